@@ -8,12 +8,11 @@ import (
 	"shardstream/stream"
 )
 
-// countingLog has batches of one record and batchBytes each. The batch at offset o arrived at time o.
+// countingLog has batches of one record. The batch at offset o arrived at time o.
 type countingLog struct {
 	emptyLog
-	end        stream.Offset
-	batchBytes int64
-	damaged    stream.OffsetRange
+	end     stream.Offset
+	damaged stream.OffsetRange
 
 	searches, batchesRead int
 }
@@ -32,11 +31,6 @@ func (l *countingLog) Read(from, _ stream.Offset, _ int) ([]stream.Batch, error)
 	}
 	l.batchesRead++
 	return []stream.Batch{batchOf(byte(from), 0, 0, from, int64(from), 1)}, nil
-}
-
-func (l *countingLog) Span(from, limit stream.Offset, maxBytes int64) (stream.Offset, int64) {
-	n := min(int64(limit-from), (maxBytes+l.batchBytes-1)/l.batchBytes)
-	return from + stream.Offset(n), n * l.batchBytes
 }
 
 func leaderOf(log Log, env Env) *Replica {
@@ -82,14 +76,13 @@ type laterEnv struct {
 
 func (e *laterEnv) Recent() int64 { return e.recent }
 
-func TestRestoreReadsABoundedAmount_I22(t *testing.T) {
-	const fit = 50
+func TestRestoreReadsOnlyRecentBatches_I22(t *testing.T) {
 	for _, c := range []struct {
 		end           stream.Offset
 		recent        int64
 		read, lookups int
-	}{{30, 0, 30, 1}, {1000, 990, 10, 1}, {1000, 0, fit, 1}, {100_000, 0, fit, 1}, {1000, 1000, 0, 0}} {
-		log := &countingLog{end: c.end, batchBytes: restoreBytes/fit + 1}
+	}{{30, 0, 30, 1}, {1000, 990, 10, 1}, {100_000, 99_990, 10, 1}, {1000, 1000, 0, 0}} {
+		log := &countingLog{end: c.end}
 		r := leaderOf(log, &laterEnv{recent: c.recent})
 		if err := r.Restore(); err != nil || log.batchesRead != c.read || log.searches > c.lookups || r.repeats.from != 0 {
 			t.Errorf("%+v: read %d batches after %d searches; error: %v", c, log.batchesRead, log.searches, err)

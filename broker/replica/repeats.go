@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
-	"sort"
 	"sync/atomic"
 	"time"
 
@@ -392,10 +391,6 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 	return s, nil
 }
 
-// restoreBytes is about the most that Restore reads. It is what a shard takes during
-// stream.RepeatWindow at AWS's limit of 1 MiB/s.
-const restoreBytes = 128 << 20
-
 // Restore reads the batches of the last minutes that the log had when the process started, to
 // recognise their repeats. Until Restore succeeds, a leader refuses possible repeats with Kind
 // Unavailable. Restore waits for the disk.
@@ -407,7 +402,10 @@ func (r *Replica) Restore() error {
 		return nil
 	}
 	var old []remembered
-	at, err := r.restoreStart(from)
+	at, err := from, error(nil)
+	if recent := r.env.Recent(); r.log.LastArrival() >= recent {
+		at, err = r.log.FindTime(recent)
+	}
 	for err == nil && at < from {
 		var batches []stream.Batch
 		if batches, err = r.log.Read(at, from, readStep); err != nil || len(batches) == 0 {
@@ -428,20 +426,4 @@ func (r *Replica) Restore() error {
 	defer r.unlock()
 	r.repeats.restore(old, r.env.Elapsed())
 	return nil
-}
-
-// restoreStart returns the first offset of the recent batches below end that fit restoreBytes.
-func (r *Replica) restoreStart(end stream.Offset) (stream.Offset, error) {
-	recent := r.env.Recent()
-	if r.log.LastArrival() < recent {
-		return end, nil
-	}
-	first, err := r.log.FindTime(recent)
-	if err != nil || first >= end {
-		return end, err
-	}
-	return first + stream.Offset(sort.Search(int(end-first), func(i int) bool {
-		reached, _ := r.log.Span(first+stream.Offset(i), end, restoreBytes)
-		return reached >= end
-	})), nil
 }

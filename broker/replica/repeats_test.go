@@ -305,8 +305,6 @@ func (emptyLog) Start() stream.Offset { return 0 }
 func (emptyLog) HW() stream.Offset    { return 0 }
 func (emptyLog) LastArrival() int64   { return 0 }
 
-func (emptyLog) Span(_, limit stream.Offset, _ int64) (stream.Offset, int64) { return limit, 0 }
-
 // TestOvertakenAttempts_I22 throttles an SDK's second attempt. The table must then refuse only a
 // late first attempt, because the SDK has told its caller that nothing is stored.
 func TestOvertakenAttempts_I22(t *testing.T) {

@@ -47,9 +47,6 @@ type Log interface {
 	TailStart() stream.Offset // batches from this offset on are in memory
 	Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error)
 	FindTime(ms int64) (stream.Offset, error)
-	// Span returns the offset, at most limit, up to which the records from an offset on have about
-	// maxBytes.
-	Span(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64)
 	// TrimBefore moves the log's start to the first batch that arrived at or after ms, but not
 	// beyond limit. It returns the new start.
 	TrimBefore(ms int64, limit stream.Offset) stream.Offset

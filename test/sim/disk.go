@@ -264,7 +264,6 @@ func (l *log) FindTime(ms int64) (stream.Offset, error) {
 }
 
 // Span reaches the limit, because the simulation's logs are tiny.
-func (l *log) Span(_, limit stream.Offset, _ int64) (stream.Offset, int64) { return limit, 0 }
 
 func (l *log) TrimBefore(ms int64, limit stream.Offset) stream.Offset {
 	o, _ := l.FindTime(ms)

@@ -7,7 +7,7 @@ import "shardstream/stream"
 // stores the hint.
 
 // maxHints limits the number of high watermarks in one frame.
-const maxHints = 512
+const maxHints = 128
 
 // SetHW raises the high watermark to o. Only a cut or Restart lowers the high watermark.
 func (r *Replica) SetHW(o stream.Offset) {

@@ -172,7 +172,11 @@ func (d *decoder) segments(segs []segment) {
 }
 
 func (m *manifest) encode() []byte {
-	e := encoder{make([]byte, manifestHeader, 4096)}
+	size := pageSize // an estimate, which saves most copies
+	for i := range m.replicas {
+		size += minReplica + 32 + 3*minSegment*len(m.replicas[i].segs)
+	}
+	e := encoder{make([]byte, manifestHeader, size)}
 	e.b = append(e.b, m.uuid[:]...)
 	e.u64(m.firstFile)
 	e.u64(m.firstFrame)

@@ -294,9 +294,14 @@ func (r *Replica) dropTailLocked(n int) {
 		}
 	}
 	r.log.tailBytes.Add(-bytes)
-	clear(r.tail[:n])
-	if r.tail = r.tail[n:]; len(r.tail) == 0 {
+	switch rest := len(r.tail) - n; {
+	case rest == 0:
 		r.tail = nil
+	case rest <= 4*n && cap(r.tail) <= 8*len(r.tail): // keep the room for the next appends
+		r.tail = slices.Delete(r.tail, 0, n)
+	default:
+		clear(r.tail[:n])
+		r.tail = r.tail[n:]
 	}
 }
 

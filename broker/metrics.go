@@ -32,6 +32,7 @@ var metrics = []struct {
 	{"shardstream_log_checkpoints_total", "Checkpoints, which free old journal files.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Checkpoints) }},
 	{"shardstream_log_open_files", "Segment files held open.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.OpenSegments) }},
 	{"shardstream_log_damage_found_total", "Ranges of stored records that failed their checksum when they were read or scrubbed, including those that were repaired since.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Damage) }},
+	{"shardstream_log_shared_bytes", "Bytes of the files in which the records of slow shards wait for a write of their own. From 3 GiB on, puts slow down.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.SharedBytes) }},
 	{"shardstream_log_scrubbed_bytes_total", "Bytes of cold segments that the scrub has read and verified.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.ScrubbedBytes) }},
 	{"shardstream_disk_free_bytes", "Free bytes on the fullest file system that the node writes to.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.DiskFree) }},
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},

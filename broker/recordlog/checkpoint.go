@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// parallelSyncs is the number of files that a checkpoint or the flusher works on at a time. The file system
+// parallelSyncs is the number of files that a checkpoint, the flusher or the mover works on at a time. The file system
 // combines syncs that overlap.
 const parallelSyncs = 16
 

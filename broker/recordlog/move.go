@@ -13,9 +13,6 @@ import (
 // The mover empties the shared files: it moves each replica's pieces to the replica's own segment, in one
 // write. That bounds the number of pieces, makes old records cheap to read, and lets them expire by replica.
 
-// parallelMoves is the number of replicas that the mover works on at a time. More would delay the journal.
-const parallelMoves = 4
-
 // leastPiece is the least number of bytes that a piece counts towards Config.sharedBudget, because each
 // piece takes memory and a part of each manifest.
 const leastPiece = 2 << 10
@@ -101,18 +98,25 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 	l.shared.mu.Lock()
 	l.shared.current.Store(max(l.shared.current.Load(), below))
 	l.shared.mu.Unlock()
-	err := inParallel(parallelMoves, l.Replicas(), func(r *Replica) error {
+	for replicas := range slices.Chunk(l.Replicas(), 4*parallelSyncs) {
 		select {
 		case <-stop:
 			return errStopped
 		default:
 		}
-		r.files.Lock()
-		defer r.files.Unlock()
-		return l.movePieces(r, below)
-	})
-	if err != nil {
-		return err
+		// One replica at a time leaves most of the disk to the journal. Hurry only if the puts are faster.
+		workers := 1
+		if l.shared.bytes.Load() >= 2*l.cfg.sharedBudget {
+			workers = parallelSyncs
+		}
+		err := inParallel(workers, replicas, func(r *Replica) error {
+			r.files.Lock()
+			defer r.files.Unlock()
+			return l.movePieces(r, below)
+		})
+		if err != nil {
+			return err
+		}
 	}
 	l.checkpointMu.Lock()
 	defer l.checkpointMu.Unlock()

@@ -11,15 +11,19 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
+	"shardstream/internal/wait"
 )
 
 const (
 	recordSize = 1024
 	streamName = "growth"
-	refusal    = "ProvisionedThroughputExceededException"
+	// sharedBudget is the size of the shared files below which the mover rests.
+	sharedBudget = 1 << 30
+	refusal      = "ProvisionedThroughputExceededException"
 
 	rowMB      = "MB/s"
 	rowP99     = "p99, ms"
@@ -78,7 +82,7 @@ var shardsDimension = dimension{
 			return err
 		}
 		before, errBefore := s.servers[0].metric(ctx, appended)
-		r, c, err := s.put(ctx, "puts", bench.Load{Connections: 4, Duration: seconds(6)}, 500)
+		r, c, err := s.put(ctx, "puts", bench.Load{Connections: 4, Duration: seconds(30)}, 500) // long enough for rounds of the log's mover
 		stored, errAfter := s.servers[0].metric(ctx, appended)
 		memory, _, errMemory := s.group.Usage()
 		if err := cmp.Or(err, errBefore, errAfter, errMemory); err != nil {
@@ -92,6 +96,16 @@ var shardsDimension = dimension{
 		s.note("stored bytes per byte of data", (stored-before)/float64(r.Bytes))
 		s.note("bytes written per stored byte", c.written/(stored-before))
 
+		// During a round, the mover has records on the disk twice.
+		for ; ; wait.For(ctx, time.Second/4) {
+			shared, err := s.servers[0].metric(ctx, "shardstream_log_shared_bytes")
+			if err != nil {
+				return err
+			}
+			if shared < sharedBudget {
+				break
+			}
+		}
 		s.group.Stop()
 		files, allocated, records, err := survey(ctx, filepath.Join(s.group.DataDir(1), "shards"))
 		if err != nil {

@@ -145,6 +145,11 @@ func (d *differ) shards(old []*pb.Shard, new *entry) {
 		e := d.room(shardSize(sh))
 		e.Shards = append(e.Shards, sh)
 	}
+	addForgotten := func(number uint32) {
+		sh := standIn(new.stream, number)
+		sh.Forgotten = !d.fillGaps // an older release would copy the field into its backups, and no state may have it
+		add(sh)
+	}
 	unsent := NextNumber(old)
 	for _, sh := range new.shards {
 		if len(old) > 0 && old[0] == sh {
@@ -152,10 +157,10 @@ func (d *differ) shards(old []*pb.Shard, new *entry) {
 			continue
 		}
 		for ; len(old) > 0 && old[0].GetNumber() < sh.GetNumber(); old = old[1:] {
-			add(standIn(new.stream, old[0].GetNumber()))
+			addForgotten(old[0].GetNumber())
 		}
 		for ; d.fillGaps && unsent < sh.GetNumber(); unsent++ {
-			add(standIn(new.stream, unsent))
+			addForgotten(unsent)
 		}
 		unsent = max(unsent, sh.GetNumber()+1)
 		known := len(old) > 0 && old[0].GetNumber() == sh.GetNumber()

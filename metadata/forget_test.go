@@ -208,3 +208,24 @@ func TestOlderBrokersSeeNoGap_I26(t *testing.T) {
 	}
 	w.refusesFor(stream.NotFound, pb.Refusal_REFUSAL_SHARD_UNKNOWN, w.placed(merge(id, 0, 1), "a"))
 }
+
+// TestBackupByAnOlderReleaseOpens writes what an older watcher has received as a snapshot, as its command
+// "backup" does. That release keeps the fields that it does not know.
+func TestBackupByAnOlderReleaseOpens(t *testing.T) {
+	w := newWorld(t, "a")
+	id := w.active("s", 4, "a")
+	w.scaleDaily(id, 3, true)
+	d := newDraft(w.s, w.s.Index(), &pb.Command{})
+	older := d.edit(d.entry(id))
+	older.shards = nil
+	for _, e := range WatchDiff(&pb.WatchMetadataRequest{WithDeleted: true}, nil, w.s) {
+		older.shards = append(older.shards, e.GetShards()...)
+	}
+
+	want := w.s.Shards(id)
+	w.s = decode(t, encode(t, d.finish()))
+	w.must(forget(id, w.now))
+	if got := w.s.Shards(id); !sameShards(got, want) {
+		t.Errorf("the backup leads to the shards %v instead of %v", got, want)
+	}
+}

@@ -22,12 +22,23 @@ func isRoutine(old, state *metadata.State, view planView) bool {
 		return false
 	}
 	p.giveUpBrokers()
+	copies := func(id uint64) bool {
+		return slices.ContainsFunc(old.Shards(id), func(shard *pb.Shard) bool { return canCatchUp(old, shard) && len(shard.InSync) < len(shard.Replicas) })
+	}
 	for _, e := range metadata.Diff(old, state) {
 		for _, shard := range e.Shards {
 			if s := old.Stream(shard.StreamId); s != nil && s.Status != pb.StreamStatus_STREAM_STATUS_CREATING {
 				return false
 			}
+			if slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE }) {
+				return false // see repeatStops
+			}
 			p.shard(shard)
+		}
+		// The end of a stream's copies makes room for other repairs.
+		if slices.ContainsFunc(e.RemovedStreams, copies) ||
+			slices.ContainsFunc(e.Streams, func(s *pb.Stream) bool { return s.Status == pb.StreamStatus_STREAM_STATUS_DELETING && copies(s.Id) }) {
+			return false
 		}
 	}
 	return len(p.commands())+len(p.incomplete) == 0

@@ -50,6 +50,38 @@ func TestRoutineChanges(t *testing.T) {
 	expect(false, "a rebalance", func() { w.apply(&pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{}}}) })
 }
 
+// checkPressing fails unless a change gives the full plan new work, which does not wait.
+func (w *planWorld) checkPressing(change func()) {
+	w.t.Helper()
+	w.view.balance = false
+	w.checkNoCommands("before the change")
+	old := w.state
+	change()
+	if commands := w.plan().commands; len(commands) == 0 || isRoutine(old, w.state, w.view) {
+		w.t.Errorf("the change is routine, or needs no command; the plan has %d commands", len(commands))
+	}
+}
+
+func TestShardThatFormsOnAStoppingBrokerIsNotRoutine(t *testing.T) {
+	w := newPlanWorld(t, "a", "b", "c")
+	w.create("s", 1)
+	w.apply(stopCommand(w.state.Broker("c")))
+	w.checkPressing(func() { w.makeReplicas(); w.carryOut(w.urgentPlan()) })
+}
+
+func TestDeletionThatMakesRoomForRepairsIsNotRoutine(t *testing.T) {
+	w, _ := settledStream(t, addsPerNode, "a", "b")
+	w.create("other", addsPerNode+1)
+	w.settle()
+	w.register("c")
+	for w.step() > 0 { // c gets as many replicas as it may copy at once
+	}
+	w.checkPressing(func() {
+		w.apply(&pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
+		w.carryOut(w.urgentPlan())
+	})
+}
+
 func TestFullPlanWaitsAfterRoutineChanges(t *testing.T) {
 	const took = 10 * time.Millisecond
 	planned, changed, now := metadata.NewState(), metadata.NewState(), time.Now()

@@ -2,10 +2,12 @@ package rounds
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // scout looks at the shards of all channels that have no work soon, with one call per broker and
@@ -95,5 +97,15 @@ func (w *worker) lookFor(ctx context.Context, due map[*follower]time.Duration) {
 			}
 		})
 	}
-	w.ask(ctx, m, asked)
+	silent := w.ask(ctx, m, asked)
+	if len(silent) == 0 {
+		return
+	}
+	// A broker that is too slow for the shared call may still answer the call of one channel.
+	unanswered := func(sh *pb.Shard) bool { return slices.Contains(silent, metadata.LeaderNode(sh)) }
+	for f := range due {
+		if v, _ := f.find(m); v != nil && slices.ContainsFunc(v.Shards, unanswered) {
+			w.scout.wake(f)
+		}
+	}
 }

@@ -20,6 +20,7 @@ import (
 type observedBroker struct {
 	pb.DataClient
 	silent        bool
+	perShard      time.Duration // how long each query takes
 	calls, shards atomic.Int64
 }
 
@@ -28,6 +29,11 @@ func (b *observedBroker) Progress(ctx context.Context, in *pb.ProgressRequest, _
 	b.shards.Add(int64(len(in.Shards)))
 	if b.silent {
 		return nil, wait.For(ctx, time.Hour)
+	}
+	if b.perShard > 0 {
+		if err := wait.For(ctx, time.Duration(len(in.Shards))*b.perShard); err != nil {
+			return nil, err
+		}
 	}
 	return b.DataClient.Progress(ctx, in)
 }
@@ -96,6 +102,21 @@ func TestRestingChannelKeepsItsFreshness(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A broker with a slow disk may answer each channel in time, but never all of them in one call.
+func TestChannelLooksForItselfIfTheScoutGetsNoAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const others = 10
+		w := newWorld(t, 1)
+		for i := range others {
+			w.addIdleStream(fmt.Sprint("s", i), "n", 1, 900)
+		}
+		w.create("lake", 5)
+		w.do(func() { w.start((&observedBroker{perShard: lookTimeout / others}).as("n")) })
+		w.after(time.Minute, func() { w.put(w.openShard(), true) })
+		w.after(3*maxLook, func() { w.checkDelivered("lake") })
+	})
 }
 
 func TestRestingChannelFollowsTheMetadata(t *testing.T) {

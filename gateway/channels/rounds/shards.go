@@ -64,13 +64,14 @@ func (q questions) add(v *metadata.Stream, c *pb.Channel, found func(backlog)) {
 }
 
 // ask passes the questions to the leaders. It omits the shards whose leaders do not answer, or do not
-// know their high watermark for certain yet (D7).
-func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) {
+// know their high watermark for certain yet (D7). It returns the nodes that have not answered.
+func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) (silent []string) {
 	byNode := make(map[string][]cursor)
 	for at := range q {
 		node := metadata.LeaderNode(at.shard)
 		byNode[node] = append(byNode[node], at)
 	}
+	var mu sync.Mutex // guards silent
 	var asking sync.WaitGroup
 	for node, all := range byNode {
 		asking.Go(func() {
@@ -78,6 +79,9 @@ func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) {
 				response, err := w.progress(ctx, m, node, cursors)
 				if err != nil || len(response.Shards) != len(cursors) {
 					w.Log.Debug("a broker did not report the ends of its shards", "node", node, "error", err)
+					mu.Lock()
+					silent = append(silent, node)
+					mu.Unlock()
 					return
 				}
 				for i, p := range response.Shards {
@@ -91,6 +95,7 @@ func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) {
 		})
 	}
 	asking.Wait()
+	return silent
 }
 
 func (w *worker) progress(ctx context.Context, m *metadata.View, node string, cursors []cursor) (*pb.ProgressResponse, error) {

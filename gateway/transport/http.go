@@ -180,6 +180,7 @@ func (s *Server) discardBody(w http.ResponseWriter, r *http.Request, p *peer) {
 	if r.ProtoMajor != 1 || r.ContentLength > int64(limit) || r.ContentLength > 0 && r.Header.Get("Expect") != "" {
 		return
 	}
+	p.declare(r.ContentLength)
 	buf, pace, rc := GetBuffer(SmallBody), s.newPace(), http.NewResponseController(w)
 	defer PutBuffer(buf)
 	for total := 0; total <= limit; {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"log/slog"
@@ -47,5 +48,23 @@ func TestClientLearnsThatItsBodyIsTooLarge(t *testing.T) {
 		if answer, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || answer.StatusCode != http.StatusRequestEntityTooLarge {
 			t.Errorf("%q: %v, %v", c.head, answer, err)
 		}
+	}
+}
+
+// An unproven connection's turn depends on the size of its body, so that smaller bodies go first.
+func TestTooLargeBodyTakesItsTurnBySize(t *testing.T) {
+	const limit = 1 << 20
+	m, err := metrics.New(nil, nil)
+	must(t, err)
+	s := New(Config{
+		MaxBody: limit, Memory: NewBudget(64 << 20), BodyGrace: time.Hour, BodyRate: 1, Log: slog.New(slog.DiscardHandler), Metrics: m,
+		AppendDate: func(b []byte) []byte { return b },
+	})
+	conn, _ := net.Pipe()
+	p := newGuard(1, m).add(conn)
+	defer p.Close()
+	s.serveRequest(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, 2*limit))), p, false)
+	if rank := p.declared.Load(); rank < 2*limit {
+		t.Errorf("a body of %d bytes has the rank of one of %d", 2*limit, rank)
 	}
 }

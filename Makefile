@@ -364,7 +364,7 @@ bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetS
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them. A clone
 # without the releases' commits leaves out the comparison with GROWTH_RELEASE.
 GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
-bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (ten minutes, 10 GB).
+bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (15 minutes, 6 GB).
 	$(GO) build -o bin/growth ./test/bench/growth
 	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
@@ -97,8 +99,9 @@ func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), "the queue delivers") {
 		t.Error(out.String())
 	}
-	s := v.Meta.Stream(1)
+	s := proto.CloneOf(v.Meta.Stream(1).Stream)
 	s.Name, s.Queue, s.LeaseStore = "leases/store", &pb.Queue{}, true
+	v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{s}}})
 	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
 	if !strings.Contains(out.String(), "(ledger of the lease store) is offline") || !strings.Contains(out.String(), "leases and checkpoints") {
 		t.Error(out.String())

@@ -124,7 +124,7 @@ func number(f *Field, last int) int {
 
 // node holds the keywords of a JSON Schema that decide a column's type.
 type node struct {
-	Ref                                     string
+	Ref                                     string `json:"$ref"` // test/compat finds the keyword by this tag
 	Type                                    typeNames
 	Format, ContentEncoding, Encoding       string
 	Media                                   struct{ BinaryEncoding string }

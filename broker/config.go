@@ -83,7 +83,9 @@ type Config struct {
 	// ShardLimits applies Kinesis's limits to the shards that this node leads. All nodes
 	// should have the same value.
 	ShardLimits bool
-	OnDemand    ondemand.Rules // for scaling on-demand streams while this node is the controller
+	// AcknowledgeTwo lets the shards that this node leads commit on any two of three disks.
+	AcknowledgeTwo bool
+	OnDemand       ondemand.Rules // for scaling on-demand streams while this node is the controller
 
 	Archive archive.Config
 

@@ -126,7 +126,7 @@ func (d *draft) void(sh *pb.Shard, node string) {
 			kept = append(kept, r)
 			continue
 		case !slices.Contains(sh.GetInSync(), r.GetId()):
-		case aboveMinInSync(sh):
+		case AboveMinInSync(sh):
 			sh.InSync = without(sh.GetInSync(), r.GetId())
 		default:
 			lost = append(lost, &pb.Replica{Id: r.GetId(), NodeId: node, State: pb.ReplicaState_REPLICA_STATE_LOST})

@@ -43,7 +43,7 @@ func (d *draft) vacate(sh *pb.Shard, node string) {
 			shrink(sh, node)
 		}
 		d.elect(sh)
-	case sh.GetLeader() != 0 && aboveMinInSync(sh) && inSyncOn(sh, node):
+	case sh.GetLeader() != 0 && AboveMinInSync(sh) && inSyncOn(sh, node):
 		shrink(d.editShard(sh.GetStreamId(), sh.GetNumber()), node)
 	}
 }
@@ -95,7 +95,7 @@ func (d *draft) release(sh *pb.Shard, node string) {
 		}
 		moves = true
 	}
-	leaves := sh.GetLeader() != 0 && aboveMinInSync(sh) && inSyncOn(sh, node)
+	leaves := sh.GetLeader() != 0 && AboveMinInSync(sh) && inSyncOn(sh, node)
 	if !moves && !leaves {
 		return
 	}

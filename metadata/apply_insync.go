@@ -28,6 +28,9 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	case sh.GetEpoch() != c.GetEpoch(), sh.GetVersion() != c.GetVersion(),
 		replica(sh, sh.GetLeader()).GetNodeId() != node:
 		return stream.Stale
+	case c.GetResign():
+		d.elect(d.editShard(sh.GetStreamId(), sh.GetNumber()))
+		return 0
 	case !validChange(sh, c):
 		return stream.Invalid
 	}
@@ -37,15 +40,20 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 		d.editShard(sh.GetStreamId(), sh.GetNumber())
 		return stream.Stale
 	}
-	setInSync(d.editShard(sh.GetStreamId(), sh.GetNumber()), slices.Clone(c.GetInSync()))
+	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
+	sh.Spare = c.GetSpare()
+	setInSync(sh, slices.Clone(c.GetInSync()))
 	return 0
 }
 
 // validChange reports whether the proposed in-sync set is well formed. The set
 // must consist of distinct replicas of the shard, include the leader, and reach
-// min-in-sync (I1). Only c.Added may be a new member.
+// min-in-sync without its spare (I1). Only c.Added may be a new member.
 func validChange(sh *pb.Shard, c *pb.InSyncChange) bool {
 	ids := c.GetInSync()
+	if c.GetSpare() > 0 && len(ids)-int(c.GetSpare()) < max(2, int(sh.GetMinInSync())) {
+		return false
+	}
 	if len(ids) < max(1, int(sh.GetMinInSync())) || !slices.Contains(ids, sh.GetLeader()) {
 		return false
 	}

@@ -27,7 +27,7 @@ func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
 	switch {
 	case factor == 0 || minInSync > factor:
 		return stream.Invalid
-	case IsFormed(sh) && int(minInSync) > len(sh.GetInSync()):
+	case IsFormed(sh) && int(minInSync) > certainCopies(sh):
 		return stream.WrongState // the in-sync set would be below min-in-sync
 	case minInSync < 2 && factor >= 2 && len(sh.GetInSync()) >= 2 && c.GetMinInSync() != 0:
 		return stream.Invalid // losing one disk could lose records (I1)
@@ -77,7 +77,7 @@ func (d *draft) moveLeader(c *pb.ReplicaChange) stream.Kind {
 	case sh.GetLeader() == r.GetId():
 		return 0
 	case r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED, !slices.Contains(sh.GetInSync(), r.GetId()),
-		d.Broker(r.GetNodeId()).GetState() != pb.BrokerState_BROKER_STATE_LIVE:
+		d.Broker(r.GetNodeId()).GetState() != pb.BrokerState_BROKER_STATE_LIVE, !d.CanElect(sh):
 		return stream.WrongState
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -144,12 +144,12 @@ func (d *draft) dropReplica(c *pb.ReplicaChange) stream.Kind {
 	}
 	r := sh.GetReplicas()[i]
 	member := slices.Contains(sh.GetInSync(), r.GetId())
-	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !aboveMinInSync(sh) && sh.GetLeader() != 0 && d.AllHave(FeatureSwapDamaged) {
+	if r.GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT && member && !AboveMinInSync(sh) && sh.GetLeader() != 0 && d.AllHave(FeatureSwapDamaged) {
 		d.void(sh, r.GetNodeId())
 		return 0
 	}
 	empty := r.GetState() == pb.ReplicaState_REPLICA_STATE_NEW || !IsFormed(sh)
-	if r.GetId() == sh.GetLeader() || member && !aboveMinInSync(sh) || len(sh.GetReplicas()) == 1 || sh.GetLeader() == 0 && !empty {
+	if r.GetId() == sh.GetLeader() || member && !AboveMinInSync(sh) || len(sh.GetReplicas()) == 1 || sh.GetLeader() == 0 && !empty {
 		return stream.WrongState
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())

@@ -213,7 +213,7 @@ func (d *draft) expireShard(s *pb.Stream, number uint32) stream.Kind {
 	}
 	sh = d.editShard(s.GetId(), number)
 	sh.State = pb.ShardState_SHARD_STATE_EXPIRED
-	sh.Replicas, sh.InSync, sh.Leader, sh.Archive = nil, nil, 0, nil
+	sh.Replicas, sh.InSync, sh.Spare, sh.Leader, sh.Archive = nil, nil, 0, 0, nil
 	sh.Epoch++
 	return 0
 }

@@ -21,18 +21,38 @@ func electable(b *pb.Broker) int {
 	return 0
 }
 
+// CanElect reports whether a shard has enough undamaged members on running brokers for a new leader:
+// one that leads, and Spare more with which it compares its log (I2).
+func (s *State) CanElect(sh *pb.Shard) bool {
+	n := 0
+	for _, r := range sh.GetReplicas() {
+		if s.rank(sh, r) > 0 {
+			n++
+		}
+	}
+	return n > int(sh.GetSpare())
+}
+
+// rank returns the rank of a replica's broker, or 0 if the replica cannot lead.
+func (s *State) rank(sh *pb.Shard, r *pb.Replica) int {
+	if r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED || !slices.Contains(sh.GetInSync(), r.GetId()) {
+		return 0
+	}
+	return electable(s.Broker(r.GetNodeId()))
+}
+
 // candidate returns the id of the replica that should lead the shard, or 0 if
 // none can. The replica must be in sync (I2), on disk, undamaged, and on a
 // running broker. The broker's rank decides first. The order of placement
 // breaks ties, which spreads a dead broker's shards over the other brokers.
 func (d *draft) candidate(sh *pb.Shard) uint64 {
+	if !d.CanElect(sh) {
+		return 0
+	}
 	var best uint64
 	bestRank := 0
 	for _, r := range sh.GetReplicas() {
-		if r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED || !slices.Contains(sh.GetInSync(), r.GetId()) {
-			continue
-		}
-		if rank := electable(d.Broker(r.GetNodeId())); rank > 0 && (best == 0 || rank < bestRank) {
+		if rank := d.rank(sh, r); rank > 0 && (best == 0 || rank < bestRank) {
 			best, bestRank = r.GetId(), rank
 		}
 	}

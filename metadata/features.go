@@ -3,6 +3,7 @@ package metadata
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -44,7 +45,8 @@ const (
 	// FeatureChannels is the feature level that adds channels and the archive.
 	FeatureChannels = 10
 	// FeatureCopies is the feature level at which the metadata keeps track of the cluster's backups and of
-	// the copies of its archive. It also adds scalings to equal ranges, the lease store's time to live, and ForgetShards.
+	// the copies of its archive. It also adds scalings to equal ranges, the lease store's time to live, ForgetShards,
+	// and a shard's spare.
 	FeatureCopies = 11
 )
 
@@ -103,6 +105,8 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureChannels
 	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards:
 		newer, level = true, FeatureCopies
+	case *pb.Command_AlterInSync:
+		newer, level = slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Spare > 0 || c.Resign }), FeatureCopies
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
 	}

@@ -27,9 +27,13 @@ func raiseMinInSync(sh *pb.Shard) {
 	}
 }
 
-// aboveMinInSync reports whether the in-sync set can lose a member. At
-// min-in-sync, even a dead member stays until another replica replaces it (I1).
-func aboveMinInSync(sh *pb.Shard) bool { return len(sh.GetInSync()) > int(sh.GetMinInSync()) }
+// AboveMinInSync reports whether the metadata may remove any member from the in-sync set: min-in-sync
+// of the others have each committed record (I1). Otherwise even a dead member stays, until the
+// shard's leader replaces it, or knows that the others have all records.
+func AboveMinInSync(sh *pb.Shard) bool { return certainCopies(sh) > int(sh.GetMinInSync()) }
+
+// certainCopies returns how many members of the in-sync set have each committed record at least.
+func certainCopies(sh *pb.Shard) int { return len(sh.GetInSync()) - int(sh.GetSpare()) }
 
 // shrink removes the node's replicas from the in-sync set, LOST replicas first,
 // as far as min-in-sync allows. The shard must come from editShard.
@@ -37,7 +41,7 @@ func shrink(sh *pb.Shard, node string) {
 	for _, lostOnes := range []bool{true, false} {
 		for _, r := range sh.GetReplicas() {
 			lost := r.GetState() == pb.ReplicaState_REPLICA_STATE_LOST
-			if r.GetNodeId() == node && lost == lostOnes && aboveMinInSync(sh) && slices.Contains(sh.GetInSync(), r.GetId()) {
+			if r.GetNodeId() == node && lost == lostOnes && AboveMinInSync(sh) && slices.Contains(sh.GetInSync(), r.GetId()) {
 				setInSync(sh, without(sh.GetInSync(), r.GetId()))
 			}
 		}

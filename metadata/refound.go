@@ -137,7 +137,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		sh := d.editShard(id, old.GetNumber())
 		if sh.GetState() == pb.ShardState_SHARD_STATE_CREATING {
 			// The new creation time changes the shard's sequence numbers (I24).
-			sh.CreatedMs, sh.Replicas, sh.InSync, sh.Leader, sh.LastInSync = d.now, nil, nil, 0, nil
+			sh.CreatedMs, sh.Replicas, sh.InSync, sh.Spare, sh.Leader, sh.LastInSync = d.now, nil, nil, 0, 0, nil
 			empty = append(empty, sh)
 			continue
 		}
@@ -197,6 +197,7 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 		if !AwaitsCopy(sh) {
 			sh.LastInSync = append(slices.Clone(sh.GetInSync()), only.GetId()) // never empty
 		}
+		// Spare stays, because it tells how many copies of LastInSync an operator must compare.
 		// The founder's registration adds an empty replica, for the case that no disk has a copy.
 		only.State = pb.ReplicaState_REPLICA_STATE_LOST
 		sh.Replicas, sh.InSync = []*pb.Replica{only}, []uint64{only.GetId()}
@@ -204,7 +205,7 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 	}
 	node, end := r.Restored(sh)
 	only.NodeId, only.State = node, pb.ReplicaState_REPLICA_STATE_CREATED
-	sh.Replicas, sh.InSync, sh.LastInSync = []*pb.Replica{only}, []uint64{only.GetId()}, nil
+	sh.Replicas, sh.InSync, sh.Spare, sh.LastInSync = []*pb.Replica{only}, []uint64{only.GetId()}, 0, nil
 	if hasEnd(sh) {
 		sh.FinalOffset = min(sh.GetFinalOffset(), end)
 	}

@@ -121,6 +121,8 @@ type Config struct {
 	CatchUpRate int64         // bytes per second for followers that are behind
 	LoadsEvery  time.Duration // time between two reports of the load of on-demand streams
 	Logger      *slog.Logger
+	// AcknowledgeTwo lets the shards that this node leads commit on any two of three disks.
+	AcknowledgeTwo bool
 }
 
 // Open serves the replicas that the metadata assigns to this node. It returns when this node leads

@@ -517,11 +517,12 @@ type NodeStatusResponse struct {
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
-	FsyncNs       int64          `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
-	Archive       *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                  // absent if neither the node nor the cluster has an archive
-	MetadataCheck *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"` // absent on a lone node, and if the node's release is older
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FsyncNs        int64          `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
+	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
+	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
+	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -699,6 +700,13 @@ func (x *NodeStatusResponse) GetMetadataCheck() *MetadataCheck {
 		return x.MetadataCheck
 	}
 	return nil
+}
+
+func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
+	if x != nil {
+		return x.AcknowledgeTwo
+	}
+	return false
 }
 
 type ArchiveStatus struct {
@@ -1754,7 +1762,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xd0\x06\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xf9\x06\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1780,7 +1788,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x03lag\x18\x11 \x01(\v2\x19.shardstream.v1.LagTotalsR\x03lag\x12\x19\n" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
-	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\"\xbb\x01\n" +
+	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
+	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\"\xbb\x01\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\x12\x1a\n" +

@@ -3536,8 +3536,12 @@ type InSyncChange struct {
 	InSync           []uint64               `protobuf:"varint,5,rep,packed,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
 	Added            uint64                 `protobuf:"varint,6,opt,name=added,proto3" json:"added,omitempty"`                                               // replica id, 0 if none
 	AddedIncarnation uint64                 `protobuf:"varint,7,opt,name=added_incarnation,json=addedIncarnation,proto3" json:"added_incarnation,omitempty"` // of the added replica's node
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Spare            uint32                 `protobuf:"varint,8,opt,name=spare,proto3" json:"spare,omitempty"`                                               // the shard's new spare. Feature level 11
+	// The leader gives up, because too few members are left to compare logs with. Only the fields up
+	// to version count. Feature level 11.
+	Resign        bool `protobuf:"varint,9,opt,name=resign,proto3" json:"resign,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InSyncChange) Reset() {
@@ -3617,6 +3621,20 @@ func (x *InSyncChange) GetAddedIncarnation() uint64 {
 		return x.AddedIncarnation
 	}
 	return 0
+}
+
+func (x *InSyncChange) GetSpare() uint32 {
+	if x != nil {
+		return x.Spare
+	}
+	return 0
+}
+
+func (x *InSyncChange) GetResign() bool {
+	if x != nil {
+		return x.Resign
+	}
+	return false
 }
 
 type MoveLeaders struct {
@@ -6351,7 +6369,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vAlterInSync\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x126\n" +
-	"\achanges\x18\x03 \x03(\v2\x1c.shardstream.v1.InSyncChangeR\achanges\"\xcd\x01\n" +
+	"\achanges\x18\x03 \x03(\v2\x1c.shardstream.v1.InSyncChangeR\achanges\"\xfb\x01\n" +
 	"\fInSyncChange\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -6359,7 +6377,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x17\n" +
 	"\ain_sync\x18\x05 \x03(\x04R\x06inSync\x12\x14\n" +
 	"\x05added\x18\x06 \x01(\x04R\x05added\x12+\n" +
-	"\x11added_incarnation\x18\a \x01(\x04R\x10addedIncarnation\"B\n" +
+	"\x11added_incarnation\x18\a \x01(\x04R\x10addedIncarnation\x12\x14\n" +
+	"\x05spare\x18\b \x01(\rR\x05spare\x12\x16\n" +
+	"\x06resign\x18\t \x01(\bR\x06resign\"B\n" +
 	"\vMoveLeaders\x123\n" +
 	"\x05moves\x18\x01 \x03(\v2\x1d.shardstream.v1.ReplicaChangeR\x05moves\"{\n" +
 	"\rReplicaChange\x12\x1b\n" +

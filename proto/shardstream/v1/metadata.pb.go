@@ -2405,7 +2405,10 @@ type Shard struct {
 	Archive *ShardArchive `protobuf:"bytes,20,opt,name=archive,proto3" json:"archive,omitempty"`
 	// This message stands in for an EXPIRED shard that the metadata no longer has. It has only
 	// stream_id, number, state, and the stream's forgotten_ms as closed_ms. No state stores it.
-	Forgotten     bool `protobuf:"varint,21,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	Forgotten bool `protobuf:"varint,21,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	// How many members of in_sync may lack a committed record. A commit needs the disks of all
+	// others, and a new leader compares its log with this many members (I2). Feature level 11.
+	Spare         uint32 `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2585,6 +2588,13 @@ func (x *Shard) GetForgotten() bool {
 		return x.Forgotten
 	}
 	return false
+}
+
+func (x *Shard) GetSpare() uint32 {
+	if x != nil {
+		return x.Spare
+	}
+	return 0
 }
 
 // Recovery records that an operator has accepted the loss of a range of offsets.
@@ -2896,7 +2906,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xef\x05\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x85\x06\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -2923,7 +2933,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\flast_in_sync\x18\x13 \x03(\x04R\n" +
 	"lastInSync\x126\n" +
 	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\x12\x1c\n" +
-	"\tforgotten\x18\x15 \x01(\bR\tforgotten\"\xdf\x01\n" +
+	"\tforgotten\x18\x15 \x01(\bR\tforgotten\x12\x14\n" +
+	"\x05spare\x18\x16 \x01(\rR\x05spare\"\xdf\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +

@@ -32,6 +32,7 @@ type PushFrame struct {
 	Appends       []*AppendBatch         `protobuf:"bytes,4,rep,name=appends,proto3" json:"appends,omitempty"`
 	Marks         []*HighWatermark       `protobuf:"bytes,5,rep,name=marks,proto3" json:"marks,omitempty"`
 	Ping          uint64                 `protobuf:"varint,6,opt,name=ping,proto3" json:"ping,omitempty"` // returned as pong, after the answers to all earlier messages
+	Fetches       []*Fetch               `protobuf:"bytes,7,rep,name=fetches,proto3" json:"fetches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,6 +107,13 @@ func (x *PushFrame) GetPing() uint64 {
 		return x.Ping
 	}
 	return 0
+}
+
+func (x *PushFrame) GetFetches() []*Fetch {
+	if x != nil {
+		return x.Fetches
+	}
+	return nil
 }
 
 type PushHello struct {
@@ -433,6 +441,185 @@ func (x *EpochStart) GetFirst() uint64 {
 	return 0
 }
 
+// Fetch asks a member whose log continues that of its new leader for the batches from an
+// offset on. It comes between HandReply and Cut, and only if the shard's spare is not 0.
+type Fetch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Epoch         uint32                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Target        uint64                 `protobuf:"varint,4,opt,name=target,proto3" json:"target,omitempty"`
+	Session       uint64                 `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
+	From          uint64                 `protobuf:"varint,6,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fetch) Reset() {
+	*x = Fetch{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fetch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fetch) ProtoMessage() {}
+
+func (x *Fetch) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
+func (*Fetch) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Fetch) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *Fetch) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Fetch) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Fetch) GetTarget() uint64 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *Fetch) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *Fetch) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+// Fetched answers a Fetch with the first of those batches.
+type Fetched struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Epoch         uint32                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Replica       uint64                 `protobuf:"varint,4,opt,name=replica,proto3" json:"replica,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Session       uint64                 `protobuf:"varint,6,opt,name=session,proto3" json:"session,omitempty"`
+	Batches       [][]byte               `protobuf:"bytes,7,rep,name=batches,proto3" json:"batches,omitempty"` // as stored
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fetched) Reset() {
+	*x = Fetched{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fetched) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fetched) ProtoMessage() {}
+
+func (x *Fetched) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fetched.ProtoReflect.Descriptor instead.
+func (*Fetched) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Fetched) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *Fetched) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Fetched) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Fetched) GetReplica() uint64 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+func (x *Fetched) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Fetched) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *Fetched) GetBatches() [][]byte {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
 // Cut ends a handshake: the follower removes all records from an offset on. With
 // restart, it removes all records and continues there with an empty log, because the
 // leader has no older records.
@@ -451,7 +638,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[5]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +650,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[5]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +663,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Cut) GetStreamId() uint64 {
@@ -545,7 +732,7 @@ type AppendBatch struct {
 
 func (x *AppendBatch) Reset() {
 	*x = AppendBatch{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[6]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -557,7 +744,7 @@ func (x *AppendBatch) String() string {
 func (*AppendBatch) ProtoMessage() {}
 
 func (x *AppendBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[6]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -570,7 +757,7 @@ func (x *AppendBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendBatch.ProtoReflect.Descriptor instead.
 func (*AppendBatch) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendBatch) GetStreamId() uint64 {
@@ -651,7 +838,7 @@ type HighWatermark struct {
 
 func (x *HighWatermark) Reset() {
 	*x = HighWatermark{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[7]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +850,7 @@ func (x *HighWatermark) String() string {
 func (*HighWatermark) ProtoMessage() {}
 
 func (x *HighWatermark) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[7]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +863,7 @@ func (x *HighWatermark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HighWatermark.ProtoReflect.Descriptor instead.
 func (*HighWatermark) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HighWatermark) GetStreamId() uint64 {
@@ -734,13 +921,14 @@ type AnswerFrame struct {
 	Acks          []*Ack                 `protobuf:"bytes,2,rep,name=acks,proto3" json:"acks,omitempty"`
 	Nacks         []*Nack                `protobuf:"bytes,3,rep,name=nacks,proto3" json:"nacks,omitempty"`
 	Pong          uint64                 `protobuf:"varint,4,opt,name=pong,proto3" json:"pong,omitempty"`
+	Fetched       []*Fetched             `protobuf:"bytes,5,rep,name=fetched,proto3" json:"fetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AnswerFrame) Reset() {
 	*x = AnswerFrame{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[8]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +940,7 @@ func (x *AnswerFrame) String() string {
 func (*AnswerFrame) ProtoMessage() {}
 
 func (x *AnswerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[8]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +953,7 @@ func (x *AnswerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerFrame.ProtoReflect.Descriptor instead.
 func (*AnswerFrame) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AnswerFrame) GetReplies() []*HandReply {
@@ -796,6 +984,13 @@ func (x *AnswerFrame) GetPong() uint64 {
 	return 0
 }
 
+func (x *AnswerFrame) GetFetched() []*Fetched {
+	if x != nil {
+		return x.Fetched
+	}
+	return nil
+}
+
 // Ack confirms that all records below durable_end are on the replica's disk.
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -812,7 +1007,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[9]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +1019,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[9]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +1032,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ack) GetStreamId() uint64 {
@@ -906,7 +1101,7 @@ type Nack struct {
 
 func (x *Nack) Reset() {
 	*x = Nack{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[10]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1113,7 @@ func (x *Nack) String() string {
 func (*Nack) ProtoMessage() {}
 
 func (x *Nack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[10]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1126,7 @@ func (x *Nack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nack.ProtoReflect.Descriptor instead.
 func (*Nack) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Nack) GetStreamId() uint64 {
@@ -1008,7 +1203,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1215,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[11]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1228,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DigestRequest) GetClusterId() string {
@@ -1066,7 +1261,7 @@ type DigestResponse struct {
 
 func (x *DigestResponse) Reset() {
 	*x = DigestResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1273,7 @@ func (x *DigestResponse) String() string {
 func (*DigestResponse) ProtoMessage() {}
 
 func (x *DigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[12]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1286,7 @@ func (x *DigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestResponse.ProtoReflect.Descriptor instead.
 func (*DigestResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DigestResponse) GetDigest() []byte {
@@ -1116,7 +1311,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1323,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[13]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1336,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LoadReport) GetClusterId() string {
@@ -1191,7 +1386,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1398,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[14]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1411,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShardLoad) GetStreamId() uint64 {
@@ -1255,7 +1450,7 @@ type LoadReportAnswer struct {
 
 func (x *LoadReportAnswer) Reset() {
 	*x = LoadReportAnswer{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1462,7 @@ func (x *LoadReportAnswer) String() string {
 func (*LoadReportAnswer) ProtoMessage() {}
 
 func (x *LoadReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[15]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1475,7 @@ func (x *LoadReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReportAnswer.ProtoReflect.Descriptor instead.
 func (*LoadReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{17}
 }
 
 type RecallRequest struct {
@@ -1294,7 +1489,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1501,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[16]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1514,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecallRequest) GetClusterId() string {
@@ -1356,7 +1551,7 @@ type RecallResponse struct {
 
 func (x *RecallResponse) Reset() {
 	*x = RecallResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1563,7 @@ func (x *RecallResponse) String() string {
 func (*RecallResponse) ProtoMessage() {}
 
 func (x *RecallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[17]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1576,7 @@ func (x *RecallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallResponse.ProtoReflect.Descriptor instead.
 func (*RecallResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecallResponse) GetIncarnation() uint64 {
@@ -1430,7 +1625,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1637,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[18]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1650,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SubmitRequest) GetClusterId() string {
@@ -1488,7 +1683,7 @@ type SubmitResponse struct {
 
 func (x *SubmitResponse) Reset() {
 	*x = SubmitResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1695,7 @@ func (x *SubmitResponse) String() string {
 func (*SubmitResponse) ProtoMessage() {}
 
 func (x *SubmitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[19]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1708,7 @@ func (x *SubmitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResponse.ProtoReflect.Descriptor instead.
 func (*SubmitResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SubmitResponse) GetResult() *CommandResult {
@@ -1541,7 +1736,7 @@ type Beat struct {
 
 func (x *Beat) Reset() {
 	*x = Beat{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1748,7 @@ func (x *Beat) String() string {
 func (*Beat) ProtoMessage() {}
 
 func (x *Beat) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[20]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1761,7 @@ func (x *Beat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beat.ProtoReflect.Descriptor instead.
 func (*Beat) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Beat) GetClusterId() string {
@@ -1651,7 +1846,7 @@ type BeatAnswer struct {
 
 func (x *BeatAnswer) Reset() {
 	*x = BeatAnswer{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +1858,7 @@ func (x *BeatAnswer) String() string {
 func (*BeatAnswer) ProtoMessage() {}
 
 func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[21]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +1871,7 @@ func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatAnswer.ProtoReflect.Descriptor instead.
 func (*BeatAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BeatAnswer) GetNumber() uint64 {
@@ -1720,7 +1915,7 @@ type MetadataCheck struct {
 
 func (x *MetadataCheck) Reset() {
 	*x = MetadataCheck{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1927,7 @@ func (x *MetadataCheck) String() string {
 func (*MetadataCheck) ProtoMessage() {}
 
 func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[22]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1940,7 @@ func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataCheck.ProtoReflect.Descriptor instead.
 func (*MetadataCheck) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MetadataCheck) GetIndex() uint64 {
@@ -1782,7 +1977,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1989,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +2002,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -1855,7 +2050,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +2062,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +2075,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1907,7 +2102,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2114,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2127,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1960,7 +2155,7 @@ type Founder struct {
 
 func (x *Founder) Reset() {
 	*x = Founder{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2167,7 @@ func (x *Founder) String() string {
 func (*Founder) ProtoMessage() {}
 
 func (x *Founder) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2180,7 @@ func (x *Founder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founder.ProtoReflect.Descriptor instead.
 func (*Founder) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Founder) GetNodeId() string {
@@ -2020,7 +2215,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2227,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2240,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PromiseResponse) GetPromised() bool {
@@ -2073,14 +2268,15 @@ var File_shardstream_v1_replication_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\x91\x02\n" +
+	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
 	"\tPushFrame\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x19.shardstream.v1.PushHelloR\x05hello\x12*\n" +
 	"\x05hands\x18\x02 \x03(\v2\x14.shardstream.v1.HandR\x05hands\x12'\n" +
 	"\x04cuts\x18\x03 \x03(\v2\x13.shardstream.v1.CutR\x04cuts\x125\n" +
 	"\aappends\x18\x04 \x03(\v2\x1b.shardstream.v1.AppendBatchR\aappends\x123\n" +
 	"\x05marks\x18\x05 \x03(\v2\x1d.shardstream.v1.HighWatermarkR\x05marks\x12\x12\n" +
-	"\x04ping\x18\x06 \x01(\x04R\x04ping\"\xa6\x01\n" +
+	"\x04ping\x18\x06 \x01(\x04R\x04ping\x12/\n" +
+	"\afetches\x18\a \x03(\v2\x15.shardstream.v1.FetchR\afetches\"\xa6\x01\n" +
 	"\tPushHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -2109,7 +2305,22 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x14\n" +
-	"\x05first\x18\x02 \x01(\x04R\x05first\"\xaa\x01\n" +
+	"\x05first\x18\x02 \x01(\x04R\x05first\"\x96\x01\n" +
+	"\x05Fetch\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x16\n" +
+	"\x06target\x18\x04 \x01(\x04R\x06target\x12\x18\n" +
+	"\asession\x18\x05 \x01(\x04R\asession\x12\x12\n" +
+	"\x04from\x18\x06 \x01(\x04R\x04from\"\xc2\x01\n" +
+	"\aFetched\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x18\n" +
+	"\areplica\x18\x04 \x01(\x04R\areplica\x12 \n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x18\n" +
+	"\asession\x18\x06 \x01(\x04R\asession\x12\x18\n" +
+	"\abatches\x18\a \x03(\fR\abatches\"\xaa\x01\n" +
 	"\x03Cut\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -2136,12 +2347,13 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x06target\x18\x04 \x01(\x04R\x06target\x12\x18\n" +
 	"\asession\x18\x05 \x01(\x04R\asession\x12%\n" +
 	"\x0ehigh_watermark\x18\x06 \x01(\x04R\rhighWatermark\x12\x14\n" +
-	"\x05start\x18\a \x01(\x04R\x05start\"\xab\x01\n" +
+	"\x05start\x18\a \x01(\x04R\x05start\"\xde\x01\n" +
 	"\vAnswerFrame\x123\n" +
 	"\areplies\x18\x01 \x03(\v2\x19.shardstream.v1.HandReplyR\areplies\x12'\n" +
 	"\x04acks\x18\x02 \x03(\v2\x13.shardstream.v1.AckR\x04acks\x12*\n" +
 	"\x05nacks\x18\x03 \x03(\v2\x14.shardstream.v1.NackR\x05nacks\x12\x12\n" +
-	"\x04pong\x18\x04 \x01(\x04R\x04pong\"\xc5\x01\n" +
+	"\x04pong\x18\x04 \x01(\x04R\x04pong\x121\n" +
+	"\afetched\x18\x05 \x03(\v2\x17.shardstream.v1.FetchedR\afetched\"\xc5\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -2274,80 +2486,84 @@ func file_shardstream_v1_replication_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_replication_proto_rawDescData
 }
 
-var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*PushFrame)(nil),        // 0: shardstream.v1.PushFrame
 	(*PushHello)(nil),        // 1: shardstream.v1.PushHello
 	(*Hand)(nil),             // 2: shardstream.v1.Hand
 	(*HandReply)(nil),        // 3: shardstream.v1.HandReply
 	(*EpochStart)(nil),       // 4: shardstream.v1.EpochStart
-	(*Cut)(nil),              // 5: shardstream.v1.Cut
-	(*AppendBatch)(nil),      // 6: shardstream.v1.AppendBatch
-	(*HighWatermark)(nil),    // 7: shardstream.v1.HighWatermark
-	(*AnswerFrame)(nil),      // 8: shardstream.v1.AnswerFrame
-	(*Ack)(nil),              // 9: shardstream.v1.Ack
-	(*Nack)(nil),             // 10: shardstream.v1.Nack
-	(*DigestRequest)(nil),    // 11: shardstream.v1.DigestRequest
-	(*DigestResponse)(nil),   // 12: shardstream.v1.DigestResponse
-	(*LoadReport)(nil),       // 13: shardstream.v1.LoadReport
-	(*ShardLoad)(nil),        // 14: shardstream.v1.ShardLoad
-	(*LoadReportAnswer)(nil), // 15: shardstream.v1.LoadReportAnswer
-	(*RecallRequest)(nil),    // 16: shardstream.v1.RecallRequest
-	(*RecallResponse)(nil),   // 17: shardstream.v1.RecallResponse
-	(*SubmitRequest)(nil),    // 18: shardstream.v1.SubmitRequest
-	(*SubmitResponse)(nil),   // 19: shardstream.v1.SubmitResponse
-	(*Beat)(nil),             // 20: shardstream.v1.Beat
-	(*BeatAnswer)(nil),       // 21: shardstream.v1.BeatAnswer
-	(*MetadataCheck)(nil),    // 22: shardstream.v1.MetadataCheck
-	(*JoinRequest)(nil),      // 23: shardstream.v1.JoinRequest
-	(*JoinResponse)(nil),     // 24: shardstream.v1.JoinResponse
-	(*PromiseRequest)(nil),   // 25: shardstream.v1.PromiseRequest
-	(*Founder)(nil),          // 26: shardstream.v1.Founder
-	(*PromiseResponse)(nil),  // 27: shardstream.v1.PromiseResponse
-	(ErrorKind)(0),           // 28: shardstream.v1.ErrorKind
-	(*Command)(nil),          // 29: shardstream.v1.Command
-	(*CommandResult)(nil),    // 30: shardstream.v1.CommandResult
-	(*MarksRequest)(nil),     // 31: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),       // 32: shardstream.v1.MarksEvent
+	(*Fetch)(nil),            // 5: shardstream.v1.Fetch
+	(*Fetched)(nil),          // 6: shardstream.v1.Fetched
+	(*Cut)(nil),              // 7: shardstream.v1.Cut
+	(*AppendBatch)(nil),      // 8: shardstream.v1.AppendBatch
+	(*HighWatermark)(nil),    // 9: shardstream.v1.HighWatermark
+	(*AnswerFrame)(nil),      // 10: shardstream.v1.AnswerFrame
+	(*Ack)(nil),              // 11: shardstream.v1.Ack
+	(*Nack)(nil),             // 12: shardstream.v1.Nack
+	(*DigestRequest)(nil),    // 13: shardstream.v1.DigestRequest
+	(*DigestResponse)(nil),   // 14: shardstream.v1.DigestResponse
+	(*LoadReport)(nil),       // 15: shardstream.v1.LoadReport
+	(*ShardLoad)(nil),        // 16: shardstream.v1.ShardLoad
+	(*LoadReportAnswer)(nil), // 17: shardstream.v1.LoadReportAnswer
+	(*RecallRequest)(nil),    // 18: shardstream.v1.RecallRequest
+	(*RecallResponse)(nil),   // 19: shardstream.v1.RecallResponse
+	(*SubmitRequest)(nil),    // 20: shardstream.v1.SubmitRequest
+	(*SubmitResponse)(nil),   // 21: shardstream.v1.SubmitResponse
+	(*Beat)(nil),             // 22: shardstream.v1.Beat
+	(*BeatAnswer)(nil),       // 23: shardstream.v1.BeatAnswer
+	(*MetadataCheck)(nil),    // 24: shardstream.v1.MetadataCheck
+	(*JoinRequest)(nil),      // 25: shardstream.v1.JoinRequest
+	(*JoinResponse)(nil),     // 26: shardstream.v1.JoinResponse
+	(*PromiseRequest)(nil),   // 27: shardstream.v1.PromiseRequest
+	(*Founder)(nil),          // 28: shardstream.v1.Founder
+	(*PromiseResponse)(nil),  // 29: shardstream.v1.PromiseResponse
+	(ErrorKind)(0),           // 30: shardstream.v1.ErrorKind
+	(*Command)(nil),          // 31: shardstream.v1.Command
+	(*CommandResult)(nil),    // 32: shardstream.v1.CommandResult
+	(*MarksRequest)(nil),     // 33: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),       // 34: shardstream.v1.MarksEvent
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
 	2,  // 1: shardstream.v1.PushFrame.hands:type_name -> shardstream.v1.Hand
-	5,  // 2: shardstream.v1.PushFrame.cuts:type_name -> shardstream.v1.Cut
-	6,  // 3: shardstream.v1.PushFrame.appends:type_name -> shardstream.v1.AppendBatch
-	7,  // 4: shardstream.v1.PushFrame.marks:type_name -> shardstream.v1.HighWatermark
-	4,  // 5: shardstream.v1.HandReply.epochs:type_name -> shardstream.v1.EpochStart
-	3,  // 6: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
-	9,  // 7: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
-	10, // 8: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
-	28, // 9: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
-	14, // 10: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
-	29, // 11: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
-	30, // 12: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
-	26, // 13: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	31, // 14: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
-	0,  // 15: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	18, // 16: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	20, // 17: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	23, // 18: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	25, // 19: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	16, // 20: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	13, // 21: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	11, // 22: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
-	32, // 23: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	8,  // 24: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	19, // 25: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	21, // 26: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	24, // 27: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	27, // 28: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	17, // 29: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	15, // 30: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	12, // 31: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
-	23, // [23:32] is the sub-list for method output_type
-	14, // [14:23] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	7,  // 2: shardstream.v1.PushFrame.cuts:type_name -> shardstream.v1.Cut
+	8,  // 3: shardstream.v1.PushFrame.appends:type_name -> shardstream.v1.AppendBatch
+	9,  // 4: shardstream.v1.PushFrame.marks:type_name -> shardstream.v1.HighWatermark
+	5,  // 5: shardstream.v1.PushFrame.fetches:type_name -> shardstream.v1.Fetch
+	4,  // 6: shardstream.v1.HandReply.epochs:type_name -> shardstream.v1.EpochStart
+	3,  // 7: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
+	11, // 8: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
+	12, // 9: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
+	6,  // 10: shardstream.v1.AnswerFrame.fetched:type_name -> shardstream.v1.Fetched
+	30, // 11: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
+	16, // 12: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
+	31, // 13: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
+	32, // 14: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
+	28, // 15: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	33, // 16: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	0,  // 17: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
+	20, // 18: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	22, // 19: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	25, // 20: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	27, // 21: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	18, // 22: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	15, // 23: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	13, // 24: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	34, // 25: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	10, // 26: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	21, // 27: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	23, // 28: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	26, // 29: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	29, // 30: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	19, // 31: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	17, // 32: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	14, // 33: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	25, // [25:34] is the sub-list for method output_type
+	16, // [16:25] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_replication_proto_init() }
@@ -2364,7 +2580,7 @@ func file_shardstream_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_replication_proto_rawDesc), len(file_shardstream_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -44,7 +44,9 @@ type Config struct {
 	// ReplaceAfter is how long a broker must be away before its replicas are copied to
 	// other brokers. Default 10 min.
 	ReplaceAfter time.Duration
-	OnDemand     ondemand.Rules
+	// SpreadLeaders keeps leaderships evenly spread at any load. By default they follow the load.
+	SpreadLeaders bool
+	OnDemand      ondemand.Rules
 	// Holds reports whether this node's disk has replicas of a stream.
 	Holds func(stream uint64) bool
 	// Lag returns this node's scheduling lag. Nil means that the node has no lag.

@@ -59,6 +59,8 @@ type clusterService struct {
 	votersWait func() string
 	lags       lag.Exporter
 	comparer   *comparer // nil on a lone node
+
+	acknowledgeTwo bool
 }
 
 // maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
@@ -303,6 +305,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
+		AcknowledgeTwo: s.acknowledgeTwo,
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

@@ -48,6 +48,7 @@ type brokerCmd struct {
 	gatewayFlags
 
 	storageFlags
+	acknowledgeFlag
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
@@ -200,7 +201,7 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	if c.ReplaceAfter <= 0 {
 		return cfg, fmt.Errorf("--replace-after %v: want a time above zero, such as 10m", c.ReplaceAfter)
 	}
-	cfg.KeepDeleted = c.KeepDeleted
+	cfg.KeepDeleted, cfg.AcknowledgeTwo = c.KeepDeleted, c.Acknowledge == "two"
 	if err := checkKeepDeleted(c.KeepDeleted); err != nil {
 		return cfg, err
 	}
@@ -279,6 +280,11 @@ type readiness struct{ reason atomic.Pointer[error] }
 func (r *readiness) set(err error) { r.reason.Store(&err) }
 
 func (r *readiness) get() error { return *r.reason.Load() }
+
+// acknowledgeFlag is a flag of broker and playground.
+type acknowledgeFlag struct {
+	Acknowledge string `enum:"all,two" default:"all" help:"Which disks a put waits for: all in-sync replicas, or any two of three. With two, a slow disk delays no put, but one broker alone can't take over a shard, and the loss of two disks at once can cost the newest records. Give all brokers the same value."`
+}
 
 // storageFlags are the flags that dev and broker share for their storage.
 type storageFlags struct {

@@ -19,6 +19,7 @@ type playgroundCmd struct {
 	Insecure      bool   `help:"Allow a --gateway-listen that other machines can reach. They get full access."`
 	Restart       bool   `help:"Restart a process one second after it ends, as systemd would."`
 	accountFlag
+	acknowledgeFlag
 }
 
 func (playgroundCmd) Help() string {
@@ -48,7 +49,7 @@ func (c *playgroundCmd) Run(e *env) error {
 	}
 	cfg := &playground.Config{
 		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart, Account: c.AccountID,
-		Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
+		Acknowledge: c.Acknowledge, Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
 	}
 	cfg.Console = cfg.Endpoint + console.PagePath
 	if err := cfg.CheckPorts(); err != nil {

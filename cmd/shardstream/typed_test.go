@@ -128,6 +128,8 @@ func TestErrorsNameWhereAValueIsFrom(t *testing.T) {
 		{args: "tail s", variable: "AWS_ENDPOINT_URL=a b", want: `--endpoint "a b": want http://`},
 		{args: "dev", variable: "SHARDSTREAM_KEEP_DELETED=400d", want: "8760h; the value is from SHARDSTREAM_KEEP_DELETED"},
 		{args: "dev", config: "\ndev:\n  auth: maybe", want: "--auth maybe: want none or sigv4; the value is from dev.auth in line 3 of c.yaml"},
+		{args: "broker", variable: "SHARDSTREAM_ACKNOWLEDGE=2", want: "--acknowledge 2: want all or two; the value is from SHARDSTREAM_ACKNOWLEDGE"},
+		{args: "playground", config: "acknowledge: one", want: "--acknowledge one: want all or two; the value is from acknowledge in line 1"},
 		{args: "dev", config: "listen: [a, b]", want: "--listen: want one value, not a list; the value is from listen in line 1"},
 		{args: "dev", config: "account-id: 12", want: "111122223333; the value is from account-id in line 1"},
 	} {

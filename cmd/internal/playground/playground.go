@@ -31,6 +31,7 @@ type Config struct {
 	Insecure      bool
 	Restart       bool
 	Account       string
+	Acknowledge   string
 
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
@@ -108,7 +109,7 @@ func (c *Config) broker(program string, i int) *child.Process {
 			"--grpc-listen", c.port(i, 0), "--raft-listen", c.port(i, 1), "--gossip-listen", c.port(i, 2), "--http-listen", c.port(i, 3),
 			"--advertise", host, "--join", c.ports(2), "--bootstrap-expect", strconv.Itoa(c.Nodes),
 			"--journal-budget", "268435456", "--disk-reserve", "268435456", "--shutdown-timeout", "5s", "--in-playground",
-			"--account-id=" + c.Account,
+			"--account-id=" + c.Account, "--acknowledge=" + c.Acknowledge,
 			"--certs=", // ignores an operator's SHARDSTREAM_CERTS
 		},
 	}

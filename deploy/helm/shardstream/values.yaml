@@ -32,6 +32,9 @@ broker:
   # "required" leaves a broker pending if it would make the zones uneven, or if the nodes have no
   # label topology.kubernetes.io/zone.
   spreadZones: preferred
+  # Which disks a put waits for: "all" in-sync replicas, or any "two" of three. docs/operations.md
+  # states the price of "two".
+  acknowledge: all
   # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
   # Your ServiceAccount, for an archive at AWS without keys (IRSA or Pod Identity).

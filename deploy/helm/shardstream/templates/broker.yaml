@@ -137,6 +137,9 @@ spec:
             - --certs=/etc/shardstream/broker
             - --shutdown-timeout=30s
             - --log-format=json
+            {{- if eq (toString .Values.broker.acknowledge) "two" }}
+            - --acknowledge=two
+            {{- end }}
             {{- with .Values.archive }}{{ if .url }}
             - {{ print "--archive=" .url | quote }}
             - {{ print "--archive-endpoint=" .endpoint | quote }}

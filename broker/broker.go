@@ -328,7 +328,9 @@ func (b *Broker) serve(running context.Context) {
 	b.running.Go(func() { b.host.Run(running) })
 	b.running.Go(func() { b.queues.Run(running) })
 	b.running.Go(func() { b.leases.Run(running) })
-	controls := controller.Config{ReplaceAfter: b.cfg.ReplaceAfter, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger}
+	controls := controller.Config{
+		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
+	}
 	if b.session != nil {
 		controls.Lag = b.session.Lag
 	}

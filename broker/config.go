@@ -76,6 +76,8 @@ type Config struct {
 	// ReplaceAfter is how long a broker must be dead before its replicas are copied to
 	// other brokers. It only matters while this node is the controller. Default 10 min.
 	ReplaceAfter time.Duration
+	// SpreadLeaders keeps leaderships evenly spread at any load. It only matters while this node is the controller.
+	SpreadLeaders bool
 	// KeepDeleted is how long an operator can bring a deleted stream back. The value of the
 	// controller at the time of the deletion counts. With 0, brokers delete the records at once.
 	KeepDeleted time.Duration

@@ -52,6 +52,7 @@ type brokerCmd struct {
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	Leaders         string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
 	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
 	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
@@ -193,6 +194,7 @@ func (c *brokerCmd) config(logger *slog.Logger) (broker.Config, error) {
 	cfg.DataDir, cfg.NodeID, cfg.Zone = c.DataDir, stream.NodeID(c.NodeID), c.Zone
 	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
 	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
+	cfg.SpreadLeaders = c.Leaders == "spread"
 	for _, j := range c.Join {
 		if host, port, err := net.SplitHostPort(j); err != nil || host == "" || port == "" {
 			return cfg, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", j)

@@ -87,7 +87,7 @@ func serverGroups(own ...helpGroup) []helpGroup {
 		{"Channels", "delivery-* deliver* iceberg-* schemas"},
 		{"Encryption of streams", "kms-*"},
 		{"Archive", "archive*"},
-		{"Storage and replication", "node-id acknowledge tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},
+		{"Storage and replication", "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},
 		{"Requests and shutdown", "request-timeout max-in-flight shutdown-*"},
 		{forTests, testFlags},
 	}...)

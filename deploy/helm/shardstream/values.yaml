@@ -35,6 +35,9 @@ broker:
   # Which disks a put waits for: "all" in-sync replicas, or any "two" of three. docs/operations.md
   # states the price of "two".
   acknowledge: all
+  # "by-load" lets one broker lead the shards of its group until it is busy. "spread" always gives
+  # each broker an equal share.
+  leaders: by-load
   # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
   # Your ServiceAccount, for an archive at AWS without keys (IRSA or Pod Identity).

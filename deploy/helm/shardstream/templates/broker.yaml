@@ -140,6 +140,9 @@ spec:
             {{- if eq (toString .Values.broker.acknowledge) "two" }}
             - --acknowledge=two
             {{- end }}
+            {{- if eq (toString .Values.broker.leaders) "spread" }}
+            - --leaders=spread
+            {{- end }}
             {{- with .Values.archive }}{{ if .url }}
             - {{ print "--archive=" .url | quote }}
             - {{ print "--archive-endpoint=" .endpoint | quote }}

@@ -355,15 +355,17 @@ $(PEERS)/kinesalite-%/node_modules/.bin/kinesalite:
 $(PEERS)/ferrokinesis-%/bin/ferrokinesis:
 	cargo install --quiet --locked --root $(PEERS)/ferrokinesis-$* --bin ferrokinesis ferrokinesis@$*
 
-# COMPARE passes flags, such as COMPARE='-tables cluster -before old/shardstream'. The program names
-# the peers that could not be installed, and leaves them out.
-bench-compare: build ## Measure puts, reads and a stalling disk beside NATS JetStream, kinesalite and ferrokinesis (about ten minutes).
-	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
-	@$(GO) run ./test/bench/compare -shardstream $(BIN) -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
-
-# GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them. A clone
-# without the releases' commits leaves out the comparison with GROWTH_RELEASE.
+# The release that the benchmarks compare with. A clone without the releases' commits leaves it out.
 GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
+
+# COMPARE passes flags, such as COMPARE='-tables cluster -loads 16 -only two,jetstream -rounds 1'. COMPARE=-help lists
+# them. The program names the peers that could not be installed, and leaves them out.
+bench-compare: build $(GROWTH_RELEASE) ## Measure puts, a stalling disk and a burst in both modes beside NATS JetStream and ferrokinesis, and check the aims (12 minutes).
+	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
+	@$(GO) run ./test/bench/compare -shardstream $(BIN) -before '$(GROWTH_RELEASE)' \
+	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+
+# GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (15 minutes, 6 GB).
 	$(GO) build -o bin/growth ./test/bench/growth
 	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)

@@ -5,26 +5,55 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"shardstream/internal/bench"
 	"shardstream/internal/text"
+	"shardstream/internal/wait"
 	"shardstream/test/bench/servers"
-	"shardstream/test/chaos/powerfs"
 )
 
 const (
 	recordSize   = 1024
 	drainRecords = 300_000 // more than the tail caches of three brokers hold
 
-	stallRate   = 300 // puts per second; low enough that a busy machine recovers from the stall
-	stallLength = 300 * time.Millisecond
-	stallPeriod = 10 * time.Second
+	rowBurstEnd = "seconds 8 to 10: records/s"
 )
+
+// A load puts as fast as a system answers.
+type load struct {
+	key, name          string
+	connections, batch int
+	warmUp             time.Duration // a cluster may move its leaders in this time
+}
+
+var (
+	oneConnection      = load{"1", "1 connection", 1, 0, time.Second / 2}
+	sixteenConnections = load{"16", "16 connections", 16, 0, 2 * time.Second}
+	batches            = load{"500", "batches of 500", 4, 500, time.Second}
+)
+
+func (l load) rate() string      { return l.name + ": records/s" }
+func (l load) processor() string { return l.name + ": processor µs per record" }
+
+func (l load) run(ctx context.Context, s stream, d time.Duration) (*bench.Result, error) {
+	return put(ctx, s, bench.Load{Connections: l.connections, Duration: d}, l.batch)
+}
+
+// warm runs the load without measuring it. Batches continue until a journal of Shardstream reuses its
+// files, and every other system gets as many bytes.
+func (l load) warm(ctx context.Context, s stream) error {
+	for records := 0; ; {
+		r, err := l.run(ctx, s, l.warmUp)
+		if err != nil {
+			return err
+		}
+		if records += int(r.Records); l.batch == 0 || records*recordSize >= *journal {
+			return nil
+		}
+	}
+}
 
 // put runs a load. A refused record fails the measurement, because a refusal is cheaper than a put.
 func put(ctx context.Context, s stream, l bench.Load, batch int) (*bench.Result, error) {
@@ -36,16 +65,7 @@ func put(ctx context.Context, s stream, l bench.Load, batch int) (*bench.Result,
 	if len(r.Errors) > 0 {
 		return nil, fmt.Errorf("puts failed: %v", r.Errors)
 	}
-	return r, r.Err()
-}
-
-// warmUp starts a system and puts records for a moment, so that its connections and files exist.
-func warmUp(ctx context.Context, g *servers.Group, sys system) (stream, error) {
-	s, err := sys.start(ctx, g)
-	if err == nil {
-		_, err = put(ctx, s, bench.Load{Connections: 16, Duration: 2 * time.Second}, 0)
-	}
-	return s, err
+	return r, cmp.Or(ctx.Err(), r.Err())
 }
 
 // processorTime returns the microseconds of processor time that the servers use while f runs.
@@ -56,30 +76,72 @@ func processorTime(g *servers.Group, f func() error) (float64, error) {
 	return float64((ended - began).Microseconds()), cmp.Or(err, errBefore, errAfter)
 }
 
+// puts measures the lightest load first, because leaders that have spread gather only after a long calm.
 func puts(ctx context.Context, g *servers.Group, sys system) (figures []figure, err error) {
-	s, err := warmUp(ctx, g, sys)
+	s, err := sys.start(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range []struct {
-		name               string
-		connections, batch int
-	}{{"1 connection", 1, 0}, {"16 connections", 16, 0}, {"batches of 500, 4 connections", 4, 500}} {
+	for _, l := range []load{oneConnection, sixteenConnections, batches} {
+		if !listed(*loadKeys, l.key) {
+			continue
+		}
+		if err := l.warm(ctx, s); err != nil {
+			return figures, fmt.Errorf("%s: %w", l.name, err)
+		}
 		var r *bench.Result
 		used, err := processorTime(g, func() (err error) {
-			r, err = put(ctx, s, bench.Load{Connections: l.connections, Duration: *duration}, l.batch)
+			r, err = l.run(ctx, s, *duration)
 			return err
 		})
 		if err != nil {
 			return figures, fmt.Errorf("%s: %w", l.name, err)
 		}
+		roles, err := sys.roles(ctx)
+		if err != nil {
+			return figures, err
+		}
 		figures = append(figures,
-			figure{l.name + ": records/s", r.RecordsPerSecond},
+			figure{l.rate(), r.RecordsPerSecond},
 			figure{l.name + ": p50 ms", r.Latency.P50},
 			figure{l.name + ": p99 ms", r.Latency.P99},
-			figure{l.name + ": processor µs per record", used / float64(r.Records)})
+			figure{l.processor(), used / float64(r.Records)})
+		if sys.clustered {
+			figures = append(figures, figure{l.name + ": brokers that lead", float64(len(roles.leaders))})
+		}
 	}
 	return figures, nil
+}
+
+// burst measures each of the first ten seconds of full load. Single seconds vary too much for the
+// aim, which therefore takes the mean of the last three.
+func burst(ctx context.Context, g *servers.Group, sys system) (figures []figure, err error) {
+	s, err := sys.start(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	if err := wait.For(ctx, time.Second); err != nil {
+		return nil, err
+	}
+	idle, err := sys.roles(ctx)
+	if err != nil {
+		return nil, err
+	}
+	end, began := 0.0, time.Now()
+	for second := 1; second <= 10; second++ {
+		// A late answer takes its time from the next second.
+		r, err := batches.run(ctx, s, max(time.Until(began.Add(time.Duration(second)*time.Second)), time.Second/10))
+		if err != nil {
+			return nil, err
+		}
+		figures = append(figures, figure{fmt.Sprintf("second %d: records/s", second), r.RecordsPerSecond})
+		if second >= 8 {
+			end += r.RecordsPerSecond / 3
+		}
+	}
+	busy, err := sys.roles(ctx)
+	return append(figures, figure{rowBurstEnd, end},
+		figure{"idle: brokers that lead", float64(len(idle.leaders))}, figure{"at the end: brokers that lead", float64(len(busy.leaders))}), err
 }
 
 func drain(ctx context.Context, g *servers.Group, sys system) (figures []figure, err error) {
@@ -108,41 +170,4 @@ func drain(ctx context.Context, g *servers.Group, sys system) (figures []figure,
 		figures = append(figures, figure{name + ": MB/s", r.MBPerSecond}, figure{name + ": processor µs per MB", used / float64(r.Bytes) * 1e6})
 	}
 	return figures, nil
-}
-
-// stall measures one period, with the stall in its middle.
-func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) {
-	platter := filepath.Join(g.Dir, "platter")
-	if err := errors.Join(os.Mkdir(g.DataDir(1), 0o700), os.Mkdir(platter, 0o700)); err != nil {
-		return nil, err
-	}
-	disk, err := powerfs.New(g.DataDir(1), platter)
-	if err != nil {
-		return nil, err
-	}
-	g.Cleanup(func() {
-		if err := disk.Close(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-		}
-	})
-	s, err := warmUp(ctx, g, sys)
-	if err != nil {
-		return nil, err
-	}
-	defer time.AfterFunc(stallPeriod/2, func() {
-		disk.Hang()
-		time.Sleep(stallLength)
-		disk.Heal()
-	}).Stop()
-	r, err := put(ctx, s, bench.Load{Connections: 16, Duration: stallPeriod, Rate: stallRate}, 0)
-	if err != nil {
-		return nil, err
-	}
-	return []figure{
-		{"records/s", r.RecordsPerSecond},
-		{"p50 ms", r.Latency.P50},
-		{"p99 ms", r.Latency.P99},
-		{"p99.9 ms", r.Latency.P999},
-		{"max ms", r.Latency.Max},
-	}, nil
 }

@@ -1,14 +1,16 @@
 //go:build linux
 
 // Command compare measures Shardstream beside NATS JetStream, kinesalite and ferrokinesis, and prints
-// Markdown tables. `make bench-compare` runs this command. It needs Linux.
+// Markdown tables. The last table compares the figures with the project's aims. `make bench-compare`
+// runs this command. It needs Linux.
 //
-// Each round starts every system with empty data directories, one system at a time. The rounds
-// interleave the systems, so that a busy minute of the machine does not hit one system alone.
+// Each round starts every system with empty data directories, one system at a time. The systems take
+// turns, so that a busy minute of the machine does not hit one system alone.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -28,114 +30,168 @@ import (
 var (
 	program      = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	brokerFlags  = flag.String("broker-flags", "", "more flags for the brokers of that program")
-	before       = flag.String("before", "", "another Shardstream program, for columns named \"before\"")
+	before       = flag.String("before", "", "an earlier Shardstream program, for the systems before and node-before")
 	natsServer   = flag.String("nats-server", "nats-server", "a program to compare with")
 	kinesalite   = flag.String("kinesalite", "kinesalite", "a program to compare with")
 	ferrokinesis = flag.String("ferrokinesis", "ferrokinesis", "a program to compare with")
-	selected     = flag.String("tables", "cluster,node,drain,stall", "the tables to print")
-	only         = flag.String("only", "", "measure only the systems whose names contain this text")
-	rounds       = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
-	duration     = flag.Duration("duration", 2*time.Second, "time for each load in each round, except with the stalling disk")
-	shards       = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
-	basePort     = flag.Int("base-port", 4700, "the first of 40 ports to use")
+	selected     = flag.String("tables", "cluster,node,stall,burst", "the tables to print; there is also drain")
+	loadKeys     = flag.String("loads", "1,16,500", "the loads of the tables cluster and node: 1 or 16 connections, or batches of 500")
+	only         = flag.String("only", "", "the systems to measure instead of each table's usual ones: "+
+		"all, two, all-spread, two-spread, built-in, before, jetstream, node, node-before, ferrokinesis, kinesalite")
+	rounds    = flag.Int("rounds", 3, "measurements of each figure, except with the stalling disk; the tables show their median")
+	duration  = flag.Duration("duration", 3*time.Second, "time for each load of the tables cluster, node and drain")
+	journal   = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
+	stallRate = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
+	shards    = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
+	basePort  = flag.Int("base-port", 4700, "the first of 40 ports to use")
 )
 
 // A comparison is the plan for one table.
 type comparison struct {
 	name, caption string
-	systems       []system
+	usual, others []system // others run only if -only names them
+	rounds        int
 	measure       func(context.Context, *servers.Group, system) ([]figure, error)
 	unavailable   error // why this machine can't run the comparison
 }
 
 func comparisons() []comparison {
-	separate, builtIn := builds("3 brokers and a gateway", separateGateway), builds("3 brokers with `--gateway-listen`", builtInGateways)
-	node := builds("one node", oneNode)
-	jetStreams := []system{jetStream(*shards)}
-	if *shards > 1 {
-		jetStreams = append(jetStreams, jetStream(1)) // one stream needs fewer syncs
+	all := cluster("all", "`all`", *program, separateGateway, "--acknowledge", "all")
+	two := cluster("two", "`two`", *program, separateGateway, "--acknowledge", "two")
+	allSpread := cluster("all-spread", "`all`, spread", *program, separateGateway, "--acknowledge", "all", "--leaders", "spread")
+	twoSpread := cluster("two-spread", "`two`, spread", *program, separateGateway, "--acknowledge", "two", "--leaders", "spread")
+	builtIn := cluster("built-in", "`all`, `--gateway-listen`", *program, builtInGateways, "--acknowledge", "all")
+	earlier := cluster("before", "before", *before, separateGateway)
+	node, earlierNode := oneNode("node", "one node", *program), oneNode("node-before", "one node, before", *before)
+	var jetStreams []system
+	for _, streams := range slices.Compact([]int{1, *shards}) { // one stream needs fewer syncs
+		jetStreams = append(jetStreams, jetStream(streams))
 	}
 	return []comparison{
 		{
-			name: "cluster", systems: slices.Concat(separate, builtIn, jetStreams), measure: puts,
+			name: "cluster", rounds: *rounds, measure: puts,
+			usual: append([]system{all, two}, jetStreams...), others: []system{allSpread, twoSpread, builtIn, earlier},
 			caption: "Puts with three replicas, synced before the answer. JetStream runs with `sync_interval: always`. " +
 				"Each of its clients connects to the leader of one stream, and sends a batch as 500 publishes in one write.",
 		},
 		{
-			name: "node", measure: puts,
-			systems: slices.Concat(node, []system{emulator("kinesalite", *kinesalite), emulator("ferrokinesis", *ferrokinesis)}),
+			name: "node", rounds: *rounds, measure: puts,
+			usual: []system{node, emulator("ferrokinesis", *ferrokinesis)}, others: []system{earlierNode, emulator("kinesalite", *kinesalite)},
 			caption: "Puts on one node. Shardstream syncs each record before the answer. The emulators keep records in memory.",
 		},
 		{
-			name: "drain", systems: slices.Concat(separate, node), measure: drain,
-			caption: fmt.Sprintf("GetRecords in JSON with one connection per shard, repeatedly over %s records.", text.Count(drainRecords)),
+			name: "stall", rounds: 1, measure: stall, unavailable: powerfs.Available(),
+			usual: append([]system{all, two, earlier}, jetStreams...), others: []system{allSpread, twoSpread},
+			caption: fmt.Sprintf("%s puts a second, while one disk stalls for %s in %s. Each of the three servers has a turn. "+
+				"The disks are FUSE file systems. A latency begins when its put is due.", text.Count(*stallRate), stallLength, stallPeriod),
 		},
 		{
-			name: "stall", systems: slices.Concat(separate, jetStreams[:1]), measure: stall, unavailable: powerfs.Available(),
-			caption: fmt.Sprintf("%s puts a second on 16 connections, while the disk of one of three servers stalls for %s in %s. "+
-				"That disk is a FUSE file system, and its server may lead shards or streams. A latency begins when its put is due.", text.Count(stallRate), stallLength, stallPeriod),
+			name: "burst", rounds: *rounds, measure: burst, usual: []system{all, allSpread, two, twoSpread}, others: []system{earlier},
+			caption: "An idle cluster gets batches of 500 on 4 connections, as fast as it takes them.",
+		},
+		{
+			name: "drain", rounds: *rounds, measure: drain, usual: []system{all, node}, others: []system{two, allSpread, earlier, earlierNode},
+			caption: fmt.Sprintf("GetRecords in JSON with one connection per shard, repeatedly over %s records.", text.Count(drainRecords)),
 		},
 	}
 }
 
+// listed reports whether a list with commas has the name.
+func listed(list, name string) bool { return slices.Contains(strings.Split(list, ","), name) }
+
+// checkFlags returns an error if a flag names something that does not exist.
+func checkFlags(all []comparison) error {
+	known := map[string][]string{"only": {""}, "loads": {oneConnection.key, sixteenConnections.key, batches.key}}
+	for _, c := range all {
+		known["tables"] = append(known["tables"], c.name)
+		for _, s := range slices.Concat(c.usual, c.others) {
+			known["only"] = append(known["only"], s.key)
+		}
+	}
+	for list, names := range known {
+		for name := range strings.SplitSeq(flag.Lookup(list).Value.String(), ",") {
+			if !slices.Contains(names, name) {
+				return fmt.Errorf("-%s does not know %q", list, name)
+			}
+		}
+	}
+	if min(*rounds, *shards, *stallRate) < 1 {
+		return errors.New("-rounds, -shards and -stall-rate must be at least 1")
+	}
+	return nil
+}
+
 func main() {
 	flag.Parse()
-	all, names := comparisons(), strings.Split(*selected, ",")
-	all = slices.DeleteFunc(all, func(c comparison) bool { return !slices.Contains(names, c.name) })
-	if len(all) != len(names) || *rounds < 1 || *shards < 1 {
-		flag.Usage()
+	all := comparisons()
+	if err := checkFlags(all); err != nil {
+		fmt.Fprintf(os.Stderr, "%v; see -help\n", err)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	fmt.Printf("Servers and load share %d cores. Records have %s, and the stream has %s. Figures are medians of %s.\n",
 		runtime.NumCPU(), text.Bytes(recordSize), text.Plural(*shards, "shard"), text.Plural(*rounds, "round"))
 	fmt.Println("A ratio compares a figure with the best other product in its row. Processor time is the sum over all servers.")
-	status := 0
+	status, tables := 0, make(map[string][]column)
 	for _, c := range all {
-		if ctx.Err() != nil || !c.run(ctx) {
+		if !listed(*selected, c.name) || ctx.Err() != nil {
+			continue
+		}
+		var ok bool
+		if tables[c.name], ok = c.run(ctx); !ok {
 			status = 1
 		}
 	}
+	fmt.Printf("\nThe aims, beside the better layout of JetStream in each row.\n\n%s", aims(tables))
 	stop()
 	os.Exit(status)
 }
 
-// run prints the table, and reports whether all measurements succeeded.
-func (c comparison) run(ctx context.Context) (ok bool) {
-	fmt.Printf("\n%s\n\n", c.caption)
-	if c.unavailable != nil {
-		fmt.Printf("NOTE: this table is skipped: %v.\n", c.unavailable)
-		return true
+// systems returns the systems to measure.
+func (c comparison) systems() []system {
+	systems := c.usual
+	if *only != "" {
+		systems = slices.DeleteFunc(slices.Concat(c.usual, c.others), func(s system) bool { return !listed(*only, s.key) })
 	}
-	systems := slices.DeleteFunc(c.systems, func(s system) bool {
-		if !strings.Contains(s.name, *only) {
-			return true
-		}
+	return slices.DeleteFunc(systems, func(s system) bool {
 		_, err := exec.LookPath(s.program)
-		missing := err != nil && s.peer
+		missing := s.program == "" || err != nil && s.peer
 		if missing {
-			fmt.Printf("NOTE: the column %q is left out, because its program is not installed.\n\n", s.name)
+			fmt.Printf("NOTE: the column %q is left out, because its program is missing.\n\n", s.name)
 		}
 		return missing
 	})
-	columns := make([]column, len(systems))
+}
+
+// run prints the table, and reports whether all measurements succeeded. Each round's figures go to stderr.
+func (c comparison) run(ctx context.Context) (columns []column, ok bool) {
+	fmt.Printf("\n%s\n\n", c.caption)
+	if c.unavailable != nil {
+		fmt.Printf("NOTE: this table is skipped: %v.\n", c.unavailable)
+		return nil, true
+	}
+	systems := c.systems()
+	for _, s := range systems {
+		columns = append(columns, column{key: s.key, name: s.name, peer: s.peer})
+	}
 	ok = true
-	for round := range *rounds {
-		for i, s := range systems {
-			columns[i].name, columns[i].peer = s.name, s.peer
-			figures, err := c.once(ctx, s)
+	for round := range c.rounds {
+		for turn := range systems {
+			i, began := (round+turn)%len(systems), time.Now()
+			figures, err := c.once(ctx, systems[i])
 			if ctx.Err() != nil {
-				return false
+				return nil, false
 			}
 			if err != nil {
-				fmt.Printf("FAILED: %s, round %d: %v\n\n", s.name, round+1, err)
+				fmt.Printf("FAILED: %s, round %d: %v\n\n", systems[i].name, round+1, err)
 				ok = false
 			}
 			columns[i].figures = append(columns[i].figures, figures...)
+			fmt.Fprintf(os.Stderr, "%s, round %d, %s, took %s:%s\n", c.name, round+1, systems[i].name, time.Since(began).Round(time.Second), rates(figures))
 		}
 	}
 	fmt.Print(table(columns))
-	return ok
+	return columns, ok
 }
 
 func (c comparison) once(ctx context.Context, s system) ([]figure, error) {
@@ -143,6 +199,7 @@ func (c comparison) once(ctx context.Context, s system) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer syscall.Sync() // the next system must not wait for the deletion of this one's files
 	defer g.Close()
 	return c.measure(ctx, g, s)
 }

@@ -5,7 +5,10 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
+	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +21,59 @@ import (
 )
 
 type system struct {
+	key           string // for -only
 	name, program string
 	peer          bool // the system is another product
+	clustered     bool // the system is a cluster of Shardstream
 	start         func(context.Context, *servers.Group) (stream, error)
+}
+
+// roles has the numbers of the brokers that lead the metadata and that lead shards.
+type roles struct {
+	raftLeader int
+	leaders    []int
+}
+
+// roles asks a cluster of Shardstream who leads. Other systems have no roles.
+func (s system) roles(ctx context.Context) (r roles, err error) {
+	if !s.clustered {
+		return r, nil
+	}
+	var status struct {
+		Raft  struct{ Leader string }
+		Nodes []struct {
+			Node  string
+			Leads int
+		}
+	}
+	// The command also fails if it only finds something wrong with the cluster.
+	out, err := exec.CommandContext(ctx, s.program, "cluster", "status", "--json", "--broker", strings.Join(brokerAddresses(grpcPort), ",")).Output()
+	if json.Unmarshal(out, &status) != nil {
+		return r, fmt.Errorf("cluster status: %v: %s", err, out)
+	}
+	for _, n := range status.Nodes {
+		number, _ := strconv.Atoi(strings.TrimPrefix(n.Node, "node-"))
+		if n.Node == status.Raft.Leader {
+			r.raftLeader = number
+		}
+		if n.Leads > 0 {
+			r.leaders = append(r.leaders, number)
+		}
+	}
+	return r, nil
+}
+
+// of returns the names of a server's roles.
+func (r roles) of(server int) (names []string) {
+	if slices.Contains(r.leaders, server) {
+		names = append(names, shardLeader)
+	} else if len(r.leaders) > 0 {
+		names = append(names, follower)
+	}
+	if server == r.raftLeader {
+		names = append(names, raftLeader)
+	}
+	return names
 }
 
 // A stream takes a load. It is a *bench.Stream for every system with the Kinesis API.
@@ -48,30 +101,36 @@ func readyURL(gateway string) string { return "http://" + gateway + "/_shardstre
 // A layout starts Shardstream's processes, and returns the addresses of their Kinesis API.
 type layout func(g *servers.Group, program string, brokerFlags []string) ([]string, error)
 
-// builds returns one system for each Shardstream program.
-func builds(name string, l layout) []system {
-	build := func(name, program, flags string) system {
-		return system{name: name, program: program, start: func(ctx context.Context, g *servers.Group) (stream, error) {
-			gateways, err := l(g, program, strings.Fields(flags))
-			if err == nil {
-				err = g.Await(ctx)
-			}
-			if err != nil {
-				return nil, err
-			}
-			return open(ctx, g, gateways...)
-		}}
-	}
-	if *before == "" {
-		return []system{build(name, *program, *brokerFlags)}
-	}
-	return []system{build(name+", before", *before, ""), build(name, *program, *brokerFlags)}
+func shardstream(key, name, program string, l layout, flags []string) system {
+	return system{key: key, name: name, program: program, start: func(ctx context.Context, g *servers.Group) (stream, error) {
+		gateways, err := l(g, program, slices.Concat([]string{"--journal-budget", strconv.Itoa(*journal)}, flags))
+		if err == nil {
+			err = g.Await(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return open(ctx, g, gateways...)
+	}}
 }
 
-func oneNode(g *servers.Group, program string, _ []string) ([]string, error) {
+func cluster(key, name, program string, l layout, flags ...string) system {
+	if key != "before" {
+		flags = append(flags, strings.Fields(*brokerFlags)...)
+	}
+	s := shardstream(key, name, program, l, flags)
+	s.clustered = true
+	return s
+}
+
+func oneNode(key, name, program string) system { return shardstream(key, name, program, dev, nil) }
+
+func dev(g *servers.Group, program string, flags []string) ([]string, error) {
 	api := address(0, kinesisPort)
-	return []string{api}, g.Start(readyURL(api), program, "dev", "--data-dir", g.DataDir(1), "--listen", api,
-		"--grpc-listen", address(0, grpcPort), "--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s")
+	return []string{api}, g.Start(readyURL(api), program, append([]string{
+		"dev", "--data-dir", g.DataDir(1), "--listen", api,
+		"--grpc-listen", address(0, grpcPort), "--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s",
+	}, flags...)...)
 }
 
 func startBroker(g *servers.Group, n int, ready, program string, flags []string) error {
@@ -127,7 +186,7 @@ func open(ctx context.Context, g *servers.Group, gateways ...string) (stream, er
 }
 
 func emulator(name, program string) system {
-	return system{name: name, program: program, peer: true, start: func(ctx context.Context, g *servers.Group) (stream, error) {
+	return system{key: name, name: name, program: program, peer: true, start: func(ctx context.Context, g *servers.Group) (stream, error) {
 		if err := g.Start("", program, "--port", strconv.Itoa(*basePort+kinesisPort)); err != nil {
 			return nil, err
 		}
@@ -150,7 +209,7 @@ func jetStream(streams int) system {
 		}
 		return leaders, err
 	}
-	return system{name: "JetStream R3, " + text.Plural(streams, "stream"), program: *natsServer, peer: true, start: start}
+	return system{key: "jetstream", name: "JetStream, " + text.Plural(streams, "stream"), program: *natsServer, peer: true, start: start}
 }
 
 // natsStreams holds the address of each stream's leader.

@@ -19,9 +19,9 @@ type figure struct {
 
 // A column holds the figures of one system from all rounds.
 type column struct {
-	name    string
-	peer    bool // the system is another product
-	figures []figure
+	key, name string
+	peer      bool // the system is another product
+	figures   []figure
 }
 
 // median returns the median of a row's figures, or 0 if the column has none.
@@ -57,13 +57,10 @@ func table(columns []column) string {
 		fmt.Fprintf(&b, "| %s |", row)
 		best := bestPeer(columns, row)
 		for _, c := range columns {
-			switch v := c.median(row); {
-			case v == 0:
-				b.WriteString(" - |")
-			case c.peer || best == 0:
-				fmt.Fprintf(&b, " %s |", number(v))
-			default:
-				fmt.Fprintf(&b, " %s (%.2f ×) |", number(v), v/best)
+			if c.peer {
+				fmt.Fprintf(&b, " %s |", cell(c.median(row), 0))
+			} else {
+				fmt.Fprintf(&b, " %s |", cell(c.median(row), best))
 			}
 		}
 		b.WriteString("\n")
@@ -81,8 +78,29 @@ func bestPeer(columns []column, row string) (best float64) {
 	return best
 }
 
+// cell formats a figure with its ratio to base. 0 stands for a figure that was not measured.
+func cell(v, base float64) string {
+	switch {
+	case v == 0:
+		return "-"
+	case base == 0:
+		return number(v)
+	}
+	return fmt.Sprintf("%s (%.2f ×)", number(v), v/base)
+}
+
+// rates lists the rates among figures.
+func rates(figures []figure) (list string) {
+	for _, f := range figures {
+		if strings.HasSuffix(f.row, "/s") {
+			list += " " + number(f.value)
+		}
+	}
+	return list
+}
+
 func number(v float64) string {
-	if v < 100 {
+	if v < 100 && v != math.Trunc(v) {
 		return fmt.Sprintf("%.2f", v)
 	}
 	return text.Count(int(math.Round(v)))

@@ -14,7 +14,7 @@ func TestTableComparesMediansWithTheBestPeer(t *testing.T) {
 	const want = `| | ours | a | b | failed |
 | --- | ---: | ---: | ---: | ---: |
 | puts/s | 3,000 (2.00 ×) | 1,000 | 1,500 | - |
-| ms | 1.50 (0.50 ×) | 3.00 | 6.00 | - |
+| ms | 1.50 (0.50 ×) | 3 | 6 | - |
 | MB/s | 400 | - | - | - |
 `
 	if got != want {

@@ -33,8 +33,13 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 		return nil, err
 	}
 	// Each connection rests for longer than a stall, so the puts keep coming at their rate.
-	l := bench.Load{Connections: int(float64(*stallRate)*stallLength.Seconds()*4/3) + 1, Duration: time.Second, Rate: float64(*stallRate)}
+	l := bench.Load{Connections: int(float64(*stallRate)*stallLength.Seconds()*4/3) + 1, Duration: time.Second / 2, Rate: float64(*stallRate)}
 	if _, err := put(ctx, s, l, 0); err != nil {
+		return nil, err
+	}
+	l.Duration = stallPeriod / 4
+	calm, err := put(ctx, s, l, 0) // shows what the machine and FUSE cost
+	if err != nil {
 		return nil, err
 	}
 	l.Duration = stallPeriod
@@ -58,14 +63,20 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 		if timer.Stop(); err != nil {
 			return nil, err
 		}
-		fmt.Fprintf(os.Stderr, "%s, server %d %q: %d puts, %+v\n", sys.name, server, roles, result.Records, result.Latency)
+		fmt.Fprintf(os.Stderr, "%s, server %d %q: %d puts, %v\n", sys.name, server, roles, result.Records, result.Latency)
 		for _, role := range append(roles, "turn") {
 			a, b := worst[role], result.Latency
-			worst[role] = bench.Latency{P50: max(a.P50, b.P50), P99: max(a.P99, b.P99), P999: max(a.P999, b.P999), Max: max(a.Max, b.Max)}
+			worst[role] = bench.Latency{P99: max(a.P99, b.P99), P999: max(a.P999, b.P999), Max: max(a.Max, b.Max)}
 		}
 	}
 	w := worst["turn"]
-	figures := []figure{{"worst turn: p50 ms", w.P50}, {rowWorstP99, w.P99}, {rowWorstP999, w.P999}, {"worst turn: max ms", w.Max}}
+	figures := []figure{
+		{"no stall: p50 ms", calm.Latency.P50},
+		{"no stall: p99 ms", calm.Latency.P99},
+		{rowWorstP99, w.P99},
+		{rowWorstP999, w.P999},
+		{"worst turn: max ms", w.Max},
+	}
 	for _, role := range []string{shardLeader, raftLeader, follower} {
 		if w, ok := worst[role]; ok {
 			figures = append(figures, figure{"under " + role + ": p99 ms", w.P99}, figure{"under " + role + ": p99.9 ms", w.P999})

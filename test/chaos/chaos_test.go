@@ -21,14 +21,15 @@ import (
 )
 
 // short lists the nemeses that TestShort runs. The last one combines faults.
-var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "everything"}
+var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "lag-then-kill", "everything"}
 
 // withLedgers lists those that also have a queue and leases, and aim at their leaders. A drain takes about 4 s.
 var withLedgers = []string{"isolate-from-brokers", "everything"}
 
 // TestShort runs one episode for each nemesis in short. With -short, it runs only the last one and
 // another that the seed selects. It prints its random seed. SHARDSTREAM_SEED repeats a run, and
-// SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes.
+// SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes. The seed chooses the
+// brokers' --acknowledge, unless SHARDSTREAM_ACKNOWLEDGE is set.
 func TestShort(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root for network namespaces and mounts")
@@ -53,6 +54,7 @@ func TestShort(t *testing.T) {
 	}
 	cfg := run.Config{
 		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true,
+		Acknowledge: os.Getenv("SHARDSTREAM_ACKNOWLEDGE"), Leaders: os.Getenv("SHARDSTREAM_LEADERS"),
 		Program: proctest.Build(t), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
 	}
 	nemeses := make(map[string]run.Nemesis)
@@ -74,8 +76,8 @@ func TestShort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("seed %d, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
-				r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
+			t.Logf("seed %d, %s, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
+				r.Seed, r.Settings, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
 			if r.Queue != nil {
 				t.Logf("queue: %+v; leases: %+v", *r.Queue, r.Leases)
 			}

@@ -79,6 +79,25 @@ func (p *Process) Use(program string) {
 	p.program = program
 }
 
+// Setenv sets an environment variable for the next start.
+func (p *Process) Setenv(name, value string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.env = append(p.env, name+"="+value) // the last value counts
+}
+
+// Getenv returns the value that Setenv or Config.Env gave to a variable.
+func (p *Process) Getenv(name string) (value string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, v := range p.env {
+		if rest, ok := strings.CutPrefix(v, name+"="); ok {
+			value = rest
+		}
+	}
+	return value
+}
+
 // Kill ends the process with SIGKILL, and waits for its end. It does nothing if the process
 // is not running.
 func (p *Process) Kill() {

@@ -38,11 +38,14 @@ type Config struct {
 	Tell    func(string)  // gets a line for each event; may be nil
 
 	Insecure bool // turns off TLS between the nodes
+	Aim      bool // faults prefer the leader of the queue, the lease store or the stream to a random broker
+
+	// Acknowledge and Leaders are the values of the brokers' flags. If one is empty, the seed chooses it.
+	Acknowledge, Leaders string
 
 	// Episodes that start with the previous release ignore these options.
 	Queues bool // adds a queue and its workers
 	Leases bool // adds clients of the lease store
-	Aim    bool // faults hit the leader of the queue or the lease store instead of a random broker
 	Auto   bool // see load.Style
 }
 
@@ -50,6 +53,7 @@ type Result struct {
 	Nemesis, What string
 	Seed          uint64
 	Load          string    // the load.Style
+	Settings      string    // the values of --acknowledge and --leaders at the start
 	TLS           string    // between the nodes: "on" or "off"
 	Started       time.Time // time 0 of the events
 	Took          time.Duration
@@ -103,6 +107,9 @@ func (r *Result) OK() bool {
 
 const stream = "chaos"
 
+// The brokers get these settings as variables, because the previous release would refuse the flags.
+const acknowledgeVariable, leadersVariable = "SHARDSTREAM_ACKNOWLEDGE", "SHARDSTREAM_LEADERS"
+
 // Episode runs one nemesis. It returns an error if the episode could not run.
 func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, error) {
 	started := time.Now()
@@ -129,12 +136,18 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	if style.Auto { // the cluster splits shards within an episode
 		c.Args = append(c.Args, "--on-demand-interval", "1s", "--on-demand-split-rate", "50000", "--on-demand-max-shards", "12")
 	}
+	settings := rand.New(rand.NewPCG(seed, 4))
+	acknowledge := cmp.Or(cfg.Acknowledge, []string{"all", "two"}[settings.IntN(2)])
+	leaders := cmp.Or(cfg.Leaders, []string{"by-load", "by-load", "spread"}[settings.IntN(3)])
+	r.Settings = acknowledge + ", " + leaders
+	c.Env = func(node string) []string {
+		return []string{acknowledgeVariable + "=" + acknowledge, leadersVariable + "=" + leaders, clockVariable + "=" + clockFile(dir, node)}
+	}
 	switch n.Needs {
 	case Disks:
 		c.Disks = powerDisks(cfg.PowerFS)
 	case Clocks:
 		c.Program = cfg.Clocks
-		c.Env = func(node string) []string { return []string{clockVariable + "=" + clockFile(dir, node)} }
 	case Previous:
 		c.Program = cfg.Before
 	}
@@ -252,7 +265,7 @@ func removeData(dir string) error {
 // writeEvidence writes episode.txt, which has the events and the findings.
 func (r *Result) writeEvidence() error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, seed %d, TLS %s, load: %s\nstarted %s\n\n", r.Nemesis, r.Seed, r.TLS, r.Load, r.Started.UTC().Format(time.RFC3339Nano))
+	fmt.Fprintf(&b, "%s, seed %d, %s, TLS %s, load: %s\nstarted %s\n\n", r.Nemesis, r.Seed, r.Settings, r.TLS, r.Load, r.Started.UTC().Format(time.RFC3339Nano))
 	for _, e := range r.Events {
 		fmt.Fprintf(&b, "%8.2fs  %s: %s %s\n", e.At.Seconds(), e.What, e.Whom, strings.Join(e.Led, " "))
 	}

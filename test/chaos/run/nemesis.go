@@ -4,6 +4,7 @@ package run
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -60,7 +61,7 @@ type World struct {
 	ended []*lab.Process // may have ended by themselves, because their disks had faults
 
 	ledgers []string    // the streams at whose leaders faults aim
-	target  *lab.Broker // a ledger's leader before the current fault; may be nil
+	target  *lab.Broker // a leader before the current fault; may be nil
 
 	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
 	flips    int         // for rot-live: number of flipped bits
@@ -74,21 +75,29 @@ func (w *World) span(from, to time.Duration) time.Duration {
 
 func (w *World) anyBroker() *lab.Broker { return w.some(1)[0] }
 
-// aim makes the leader of a random ledger the target of the next fault.
+func (w *World) anyOf(names []string) string { return names[w.Rand.IntN(len(names))] }
+
+// aim makes the leader of a random ledger the target of the next fault. Without a ledger, every second
+// fault aims at a leader of the stream, because a random broker may lead nothing.
 func (w *World) aim(ctx context.Context) {
-	if len(w.ledgers) > 0 {
-		w.aimAt(ctx, w.ledgers[w.Rand.IntN(len(w.ledgers))])
+	switch w.target = nil; {
+	case len(w.ledgers) > 0:
+		w.aimAt(ctx, w.anyOf(w.ledgers))
+	case w.cfg.Aim && w.Rand.IntN(2) == 0:
+		w.aimAt(ctx, stream)
 	}
 }
 
-// aimAt waits until a ledger has a leader, and makes that broker the target.
-func (w *World) aimAt(ctx context.Context, ledger string) {
+// aimAt waits until a shard of a stream or ledger has a leader, and makes that broker the target.
+func (w *World) aimAt(ctx context.Context, name string) {
+	pick := w.Rand.Int() // only once, so that the later choices do not depend on the wait
 	for w.target = nil; ctx.Err() == nil; wait.For(ctx, 100*time.Millisecond) {
-		leaders, _ := w.Leaders(ctx, ledger) // after an error, ask again
+		leaders, _ := w.Leaders(ctx, name) // after an error, ask again
+		nodes := slices.DeleteFunc(slices.Sorted(maps.Values(leaders)), func(node string) bool { return node == "" })
 		for _, b := range w.Brokers {
-			if b.Name == leaders["shardId-000000000000"] {
+			if len(nodes) > 0 && b.Name == nodes[pick%len(nodes)] {
 				w.target = b
-				w.Events.Add("leads "+ledger, b.Name)
+				w.Events.Add("leads "+name, b.Name)
 				return
 			}
 		}
@@ -176,10 +185,10 @@ func (w *World) up(ctx context.Context, victims []*lab.Broker) error {
 	return nil
 }
 
-// Nemeses returns all nemeses, in the order in which a run uses them. Those that have found
-// the most bugs come first.
+// Nemeses returns all nemeses, in the order in which a run uses them. Those that are most
+// likely to find bugs come first.
 func Nemeses() []Nemesis {
-	all := slices.Concat(clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
+	all := slices.Concat(lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
 	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
 }
 
@@ -223,8 +232,10 @@ func processNemeses() []Nemesis {
 		}},
 		{Name: "mute-then-kill-twice", What: "a broker commits records, but is killed before its followers learn that; another broker is killed during the failover", Strike: func(ctx context.Context, w *World) error {
 			const delay = 150 * time.Millisecond
+			w.aimAt(ctx, stream)
 			two := w.some(2)
-			if two[0] == w.raftLeader(ctx) { // an election would make the failover's time unpredictable
+			// An election would make the failover's time unpredictable, but the victim must lead.
+			if two[0] == w.raftLeader(ctx) && len(w.led(ctx)[two[1].Name]) > 0 {
 				slices.Reverse(two)
 			}
 			for _, a := range w.Brokers {

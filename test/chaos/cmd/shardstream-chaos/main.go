@@ -7,6 +7,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -40,6 +41,8 @@ type options struct {
 	leases           bool
 	queues, aim      bool
 	auto             bool
+	acknowledge      string
+	leaders          string
 	saboteurs        string
 	before           string
 	probe            time.Duration
@@ -66,7 +69,9 @@ func command(args []string) int {
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
 	f.BoolVar(&o.queues, "queues", false, "add a queue and its workers")
 	f.BoolVar(&o.leases, "leases", false, "add clients of the lease store")
-	f.BoolVar(&o.aim, "aim", true, "with --queues or --leases: faults hit their leader instead of a random broker")
+	f.BoolVar(&o.aim, "aim", true, "faults prefer the leader of the queue, the lease store or the stream to a random broker")
+	f.StringVar(&o.acknowledge, "acknowledge", cmp.Or(os.Getenv("SHARDSTREAM_ACKNOWLEDGE"), "all"), "the brokers' --acknowledge: all or two; if empty, each episode's seed chooses ($SHARDSTREAM_ACKNOWLEDGE)")
+	f.StringVar(&o.leaders, "leaders", os.Getenv("SHARDSTREAM_LEADERS"), "the brokers' --leaders: by-load or spread; if empty, each episode's seed chooses ($SHARDSTREAM_LEADERS)")
 	f.BoolVar(&o.auto, "auto", false, "use an on-demand stream with the RecordDistributionStrategy AUTO")
 	f.BoolVar(&o.verbose, "v", false, "print each event")
 	if err := f.Parse(args); err != nil {
@@ -125,6 +130,7 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 	}
 	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
 	cfg.Queues, cfg.Leases, cfg.Aim, cfg.Auto = o.queues, o.leases, o.aim, o.auto
+	cfg.Acknowledge, cfg.Leaders = o.acknowledge, o.leaders
 	if o.verbose {
 		cfg.Tell = func(s string) { fmt.Println("  ", s) }
 	}
@@ -204,8 +210,8 @@ func printResult(r *run.Result) {
 	if !r.OK() {
 		verdict = "FAILED"
 	}
-	fmt.Printf("%-20s seed %-8d TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
-		r.Nemesis, r.Seed, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
+	fmt.Printf("%-20s seed %-8d %-12s TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
+		r.Nemesis, r.Seed, r.Settings, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
 	if r.Leases.Calls > 0 {
 		fmt.Printf("    leases: %+v\n", r.Leases)
 	}
@@ -233,7 +239,7 @@ func (o options) write(results []*run.Result) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(report.HTML(f, fmt.Sprintf("Shardstream under faults, seed %d", o.seed), results), f.Close())
+	return errors.Join(report.HTML(f, fmt.Sprintf("Shardstream under faults, seed %d, --acknowledge %s", o.seed, cmp.Or(o.acknowledge, "all and two")), results), f.Close())
 }
 
 func (o options) buildMutant(ctx context.Context, m mutants.Mutant) (string, error) {

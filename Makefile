@@ -9,6 +9,12 @@ FUZZTIME ?= 20s
 BENCHTIME ?= 10s
 ROUNDS ?= 5
 
+# ACKNOWLEDGE=two runs the brokers of test-cluster, test-disasters, test-chaos and test-saboteurs with
+# `--acknowledge two`. They inherit the flag's variable.
+ifdef ACKNOWLEDGE
+export SHARDSTREAM_ACKNOWLEDGE := $(ACKNOWLEDGE)
+endif
+
 # All targets use the Go that go.mod names as its toolchain, because the standard library is part of
 # the program and has vulnerabilities too. `make GOTOOLCHAIN=local` uses the installed Go.
 export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
@@ -214,18 +220,20 @@ endif
 test-floods: ## Flood the API without a key, and print memory and the latency of good clients (two minutes).
 	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run 'TestFloods/$(RUN)' ./test/flood
 
-# Needs root, because it makes network namespaces and mounts. It prints its seed. See
-# `go run ./test/chaos/cmd/shardstream-chaos --help` for more.
+# Needs root, because it makes network namespaces and mounts. It prints its seed. CHAOS passes flags, such as
+# CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.
 HOURS ?= 0.5
 test-chaos: ## Break clusters in every way for HOURS (half an hour), and check what clients saw. Report: chaos.html.
-	$(GO) run ./test/chaos/cmd/shardstream-chaos --hours $(HOURS) --report chaos.html
+	$(GO) run ./test/chaos/cmd/shardstream-chaos --hours $(HOURS) --report chaos.html $(CHAOS)
 
 test-saboteurs: ## Check that test-chaos detects builds that lack one protection each (under an hour).
-	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all
+	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all $(CHAOS)
 
-test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault, 20,000 schedules, the model test, all mutants (three hours).
-	SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster
-	$(GO) test -v -count=1 -timeout 20m ./test/chaos
+test-soak: build ## The long form of the cluster tests and simulations: 20 rounds per fault in both modes, 20,000 schedules, the model test, all mutants (about four hours).
+	set -e; for mode in all two; do \
+	  SHARDSTREAM_ACKNOWLEDGE=$$mode SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster; \
+	  SHARDSTREAM_ACKNOWLEDGE=$$mode $(GO) test -v -count=1 -timeout 20m ./test/chaos; \
+	done
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds -runs=2000
@@ -376,10 +384,11 @@ bench-queues: build $(NATS) ## Measure queues with busy and idle workers on one 
 bench-leases: build ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
 	$(GO) run ./test/bench/queues -shardstream $(BIN) -leases -duration 15s
 
-# PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle.
+# PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle, or a part
+# such as Failover/two/silent.
 FAILOVERS ?= 100
 BUSY_SECONDS ?= 600
-bench-failover: ## Measure failovers of the raft leader, a cluster on starved cores, and an idle cluster (20 minutes).
+bench-failover: ## Measure failovers in both modes, a cluster on starved cores, and an idle cluster (20 minutes).
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
 	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster
 

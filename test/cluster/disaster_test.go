@@ -81,6 +81,7 @@ var disasters = []struct {
 		for _, n := range d.nodes {
 			d.awaitHealthy(d.t)
 			d.promised = d.load.History.Acknowledgements()
+			d.awaitReplicated(d.t)
 			n.Stop(d.t, syscall.SIGTERM)
 			if err := os.CopyFS(d.dataDir(n)+".copy", os.DirFS(d.dataDir(n))); err != nil {
 				d.t.Fatal(err)
@@ -199,9 +200,10 @@ func (d *disaster) lose(nodes ...*broker) {
 }
 
 // promiseWhileInSync promises the records that were acknowledged before the survivors were seen in
-// sync. On a busy machine, they can leave the in-sync sets just before the disaster.
+// sync and complete. On a busy machine, they can leave the in-sync sets just before the disaster.
 func (d *disaster) promiseWhileInSync() {
 	d.promised = d.load.History.Acknowledgements()
+	d.awaitReplicated(d.t)
 	d.awaitHealthy(d.t)
 }
 

@@ -55,7 +55,7 @@ var (
 	}}
 )
 
-// TestClusterSurvivesKills kills each node with kill -9, and pauses each, while writers without
+// TestClusterSurvivesKills kills leaders and followers with kill -9, and pauses them, while writers without
 // retries put. No acknowledged record may be lost or stored twice, and each key must keep its
 // order. The test prints how long shards accepted no writes. SHARDSTREAM_ROUNDS=20 runs 20
 // rounds of each fault.
@@ -68,7 +68,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 	for round := range n {
 		for i, f := range []fault{killed, paused} {
 			before := c.awaitHealthy(t)
-			victim := c.nodes[(round+i)%len(c.nodes)]
+			victim := c.victim(t, round, (round+i)%3 != 1)
 			kind := f.name
 			if before.Raft.Leader == victim.name {
 				kind += ", the victim led the metadata"

@@ -72,51 +72,76 @@ func (g *gaps) take(t *testing.T) (longest []time.Duration) {
 	return longest
 }
 
-// TestMeasureFailover kills or pauses the raft leader SHARDSTREAM_ROUNDS times each. It prints the
-// longest gap of puts in each round, over all shards and for the shard that recovers first.
+// TestMeasureFailover kills or pauses a leader of shards SHARDSTREAM_ROUNDS times, for each value of
+// --acknowledge. In at least a third of the rounds, the victim is also the raft leader. The test prints
+// the longest gap of puts in each round, and then the table for docs/performance.md.
 func TestMeasureFailover(t *testing.T) {
-	for _, f := range []struct {
-		name   string
-		signal syscall.Signal
-	}{{"killed", syscall.SIGKILL}, {"silent", syscall.SIGSTOP}} {
-		t.Run(f.name, func(t *testing.T) {
-			c := startMeasured(t)
-			l := c.createWithLoad(t, shards, 0)
-			g, found := watchGaps(l), make(samples)
-			for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 100) {
-				before := c.awaitHealthy(t)
-				victim := c.nodes[slices.IndexFunc(c.nodes, func(n *broker) bool { return n.name == before.Raft.Leader })]
-				g.take(t)
-				at := time.Now()
-				victim.Signal(t, f.signal)
-				early := g.take(t) // puts may still succeed until the signal takes effect
-				longest := g.take(t)
-				for i := range longest {
-					longest[i] = max(longest[i], early[i]).Round(time.Millisecond)
+	table := "| `--acknowledge` | the leader is | times | of them the raft leader | median, s | worst, s | aim, s |\n" +
+		"| --- | --- | ---: | ---: | ---: | ---: | --- |\n"
+	for _, mode := range []string{"all", "two"} {
+		for _, f := range []struct {
+			name   string
+			signal syscall.Signal
+			aim    time.Duration
+		}{{"killed", syscall.SIGKILL, 700 * time.Millisecond}, {"silent", syscall.SIGSTOP, 1500 * time.Millisecond}} {
+			t.Run(mode+"/"+f.name, func(t *testing.T) {
+				t.Setenv("SHARDSTREAM_ACKNOWLEDGE", mode) // not a flag, because SHARDSTREAM_PROGRAM may be a release without it
+				found, ofRaft := failovers(t, f.signal)
+				slices.Sort(found)
+				worst, verdict := slices.Max(found), "met"
+				if worst >= f.aim {
+					verdict = "**missed**"
 				}
-				t.Logf("round %d at %s: %s, %v", round+1, at.Format("15:04:05.000"), victim.name, longest)
-				found["slowest shard"] = append(found["slowest shard"], slices.Max(longest))
-				found["fastest shard"] = append(found["fastest shard"], slices.Min(longest))
-				// A paused broker restarts too. Otherwise it would report its pauses as scheduling
-				// lag, which extends the timeouts of the next rounds.
-				_ = victim.Cmd.Process.Kill()
-				<-victim.Exited
-				victim.startAndWait(t)
-			}
-			restarted := time.Now()
-			c.awaitStatus(t, func(s status) error {
-				for _, n := range s.Nodes {
-					if n.Leads != shards/len(s.Nodes) {
-						return fmt.Errorf("%s leads %d shards", n.Node, n.Leads)
-					}
-				}
-				return nil
+				table += fmt.Sprintf("| `%s` | %s | %d | %d | %.2f | %.2f | %g: %s |\n",
+					mode, f.name, len(found), ofRaft, found[len(found)/2].Seconds(), worst.Seconds(), f.aim.Seconds(), verdict)
 			})
-			t.Logf("leaderships are even %s after the last restart", time.Since(restarted).Round(100*time.Millisecond))
-			t.Logf("longest gap of puts, raft leader %s:%s", f.name, found)
-			c.verify(t, l)
-		})
+		}
 	}
+	if os.Getenv("SHARDSTREAM_MEASURE") != "" {
+		fmt.Print("\n", table, "\n")
+	}
+}
+
+// failovers returns the longest gap of puts in each round, and how often the victim was the raft leader.
+func failovers(t *testing.T, signal syscall.Signal) (found []time.Duration, ofRaft int) {
+	c := startMeasured(t)
+	l := c.createWithLoad(t, shards, 0)
+	g := watchGaps(l)
+	// A paused broker restarts too. Otherwise it would report its pauses as scheduling lag, which
+	// extends the timeouts of the next rounds.
+	restart := func(b *broker) {
+		b.End()
+		b.startAndWait(t)
+	}
+	for round := 1; round <= proctest.Count(t, "SHARDSTREAM_ROUNDS", 100); {
+		before := c.awaitHealthy(t)
+		raft := c.named(before.Raft.Leader)
+		leads := make(map[*broker]int)
+		for _, n := range before.Nodes {
+			leads[c.named(n.Node)] = n.Leads
+		}
+		victim := slices.MaxFunc(c.nodes, func(a, b *broker) int { return cmp.Compare(leads[a], leads[b]) })
+		if 3*ofRaft < round {
+			if victim = raft; leads[raft] == 0 {
+				restart(raft) // the election may bring both roles together
+				continue
+			}
+		}
+		g.take(t)
+		at := time.Now()
+		victim.Signal(t, signal)
+		early := g.take(t) // puts may still succeed until the signal takes effect
+		longest := max(slices.Max(early), slices.Max(g.take(t)))
+		t.Logf("round %d at %s: %s, with %d leaderships, raft leader: %v, %s",
+			round, at.Format("15:04:05.000"), victim.name, leads[victim], victim == raft, longest.Round(time.Millisecond))
+		if found = append(found, longest); victim == raft {
+			ofRaft++
+		}
+		restart(victim)
+		round++
+	}
+	c.verify(t, l)
+	return found, ofRaft
 }
 
 // TestMeasureBusy runs 16 busy processes beside a cluster under load for SHARDSTREAM_SECONDS. It

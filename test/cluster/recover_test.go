@@ -17,10 +17,14 @@ import (
 
 // placement has the nodes of a shard's replicas.
 type placement struct {
-	Epoch    int
-	Leader   string
-	InSync   []string
-	Replicas []struct{ Node string }
+	Shard, Leader string
+	Epoch         int
+	HighWatermark *uint64 // nil if the leader does not answer
+	InSync        []string
+	Replicas      []struct {
+		Node       string
+		DurableEnd uint64
+	}
 }
 
 // describe returns the placement of each shard, as `stream describe` reports it.
@@ -61,6 +65,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	if err := put(0, kept); err != nil {
 		t.Fatal(err)
 	}
+	c.awaitReplicated(t)
 	shard := c.describe(t, stream)[0]
 	var nodes []string
 	for _, r := range shard.Replicas {

@@ -19,7 +19,7 @@ import (
 )
 
 // TestSubscriptionsSurviveKills subscribes to each shard before the load begins. Then each node is
-// killed with kill -9, and one is paused. No subscription may end early. Each subscription must get
+// killed with kill -9, and a leader is paused. No subscription may end early. Each subscription must get
 // exactly the records of its shard, in order.
 func TestSubscriptionsSurviveKills(t *testing.T) {
 	t.Parallel()
@@ -29,8 +29,11 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 	l := startLoad(t, c.client(), stream, history.New(), writers)
 	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		for i, f := range []fault{killed, killed, killed, paused} {
-			victim := c.nodes[i%len(c.nodes)]
 			c.awaitHealthy(t)
+			victim := c.nodes[i%len(c.nodes)]
+			if i == len(c.nodes) {
+				victim = c.leader(t, round)
+			}
 			f.begin(victim, t)
 			l.writable(t, fmt.Sprintf("%d%s%d", round, f.name, i))
 			f.end(victim, t)

@@ -13,6 +13,7 @@ type cursorState uint8
 
 const (
 	handshaking cursorState = iota // waits for the follower's answer to a Hand
+	replied                        // has the answer, which waits until the leader has all committed records
 	cutting                        // has compared the logs, and waits until the follower has cut its log
 	pushing                        // the follower's log is a prefix of the leader's and gets batches
 )
@@ -24,19 +25,20 @@ const pushWindow = 4 << 20
 type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID
-	// eligible and registered come from the metadata: whether the follower may join the in-sync
-	// set, and its node's current incarnation.
-	eligible   bool
-	registered uint64
+	// eligible, damaged and registered come from the metadata; see Member.
+	eligible, damaged bool
+	registered        uint64
 
 	state cursorState
 	// session and incarnation come from the follower's last HandReply. incarnation may be older
 	// than registered.
 	session, incarnation uint64
 
-	sendHand, sendCut bool // the next Fill sends the message
-	handAt            time.Duration
-	restart           bool // see reconcile
+	sendHand, sendFetch, sendCut bool // the next Fill sends the message
+	handAt                       time.Duration
+	theirs                       *logSummary // the follower's log while the state is replied
+	restart                      bool        // see reconcile
+	matched                      bool        // the follower has durably cut its log in this epoch
 
 	lane     Lane
 	next     stream.Offset // offset of the next batch to send; while cutting, also of the cut
@@ -56,6 +58,9 @@ type cursor struct {
 	acked            bool
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
 	doublings        int           // how often repeatAfter and lostAfter have doubled for this follower
+	// goal was the end of the leader's log at goalAt. Until the follower has reached it, it lags since then.
+	goal   stream.Offset
+	goalAt time.Duration
 
 	// awaited is how many more ticks the high watermark waits for this follower. The follower
 	// may join, and was less than one tick behind. In a busy shard, a follower that is slower than
@@ -80,7 +85,7 @@ type sent struct {
 // shakeHands begins a new handshake.
 func (c *cursor) shakeHands(r *Replica) {
 	c.state, c.acked = handshaking, false
-	c.sendHand, c.sendCut = true, false
+	c.sendHand, c.sendFetch, c.sendCut = true, false, false
 	c.handAt = r.env.Elapsed()
 	c.stopPushing()
 	c.lane = Tail
@@ -119,8 +124,8 @@ func (c *cursor) bar(now time.Duration) {
 	c.barredAt, c.barredUntil = now, now+c.barredFor
 }
 
-// HandleReply handles a follower's answer to a Hand. It compares the two logs, and sends the offset
-// at which the follower must cut its log.
+// HandleReply handles a follower's answer to a Hand. Once the leader has all committed records, it
+// sends the offset at which the follower must cut its log.
 func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -128,7 +133,6 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	if c == nil || m.Incarnation < c.incarnation || m.Incarnation == c.incarnation && m.Session <= c.session {
 		return // the reply belongs to an earlier epoch or handshake
 	}
-	l := r.lead
 	c.stopPushing()
 	c.acked = false
 	if m.Incarnation > c.incarnation {
@@ -141,17 +145,30 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	for _, e := range m.Epochs {
 		follower.epochs = append(follower.epochs, recordlog.EpochStart{Epoch: stream.Epoch(e.Epoch), First: stream.Offset(e.First)})
 	}
-	own := logSummary{start: r.log.Start(), end: r.log.End(), epochs: r.log.EpochTable()}
-	inSync := slices.Contains(l.commitSet, c.replica)
 	if follower.end < c.highest {
 		r.env.Alarm(r, c.replica, "a follower has lost records that it had acknowledged: its disk did not keep them, or was restored from a backup")
 	}
-	to, restart, ok := reconcile(own, follower, inSync)
+	c.state, c.theirs, c.handAt, c.sendFetch, c.sendCut = replied, &follower, r.env.Elapsed(), false, false
+	if r.lead.comparing {
+		r.compare()
+	} else {
+		r.cut(c)
+	}
+}
+
+func (r *Replica) summary() logSummary {
+	return logSummary{start: r.log.Start(), end: r.log.End(), epochs: r.log.EpochTable()}
+}
+
+// cut tells a follower that has replied where to cut its log.
+func (r *Replica) cut(c *cursor) {
+	complete := r.lead.inSync.spare == 0 && slices.Contains(r.lead.commitSet, c.replica)
+	to, restart, ok := reconcile(r.summary(), *c.theirs, complete)
 	if !ok {
 		r.env.Alarm(r, c.replica, "an in-sync follower has no epoch in common with its leader")
 		return
 	}
-	c.state, c.next, c.restart, c.sendCut = cutting, to, restart, true
+	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendCut = cutting, nil, to, restart, false, true
 	c.handAt = r.env.Elapsed()
 	r.env.PushReady(c.node, Tail, r)
 }
@@ -172,7 +189,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
-	if c == nil || c.state == handshaking || c.session != m.Session || c.incarnation != m.Incarnation {
+	if c == nil || c.state < cutting || c.session != m.Session || c.incarnation != m.Incarnation {
 		return // the ack is from another handshake, or from an earlier process (I7, I11)
 	}
 	durable := stream.Offset(m.DurableEnd)
@@ -182,7 +199,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 		if c.sendCut {
 			return
 		}
-		c.state, c.hwSent = pushing, 0
+		c.state, c.matched, c.hwSent = pushing, true, 0
 		c.progressAt = now
 	}
 	if !c.acked || durable > c.durable {
@@ -200,8 +217,10 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	if caughtUp {
 		c.lane = Tail
 	}
-	if begins || caughtUp || c.next < r.log.End() { // otherwise Fill has only a high watermark, which can wait
+	if begins || caughtUp {
 		r.env.PushReady(c.node, c.lane, r)
+	} else if c.next < r.log.End() { // otherwise Fill has only a high watermark, which can wait
+		r.pushOrDelay(c)
 	}
 	r.advance()
 	r.changeInSync()
@@ -230,7 +249,7 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	// The follower's disk is full or damaged, or the follower is closed. Tick repeats the
 	// handshake.
 	c.stopPushing()
-	c.state, c.acked, c.sendHand, c.sendCut = handshaking, false, false, false
+	c.state, c.acked, c.sendHand, c.sendFetch, c.sendCut = handshaking, false, false, false, false
 	c.handAt = r.env.Elapsed()
 	c.mustReach = min(expected+1, r.log.End())
 	if expected >= r.hw {
@@ -269,6 +288,13 @@ func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) {
 		c.sendHand = false
 		f.Hands = append(f.Hands, &pb.Hand{
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Leader: uint64(r.key.Replica), Target: uint64(c.replica),
+		})
+	}
+	if c.sendFetch {
+		c.sendFetch = false
+		f.Fetches = append(f.Fetches, &pb.Fetch{
+			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Target: uint64(c.replica),
+			Session: c.session, From: uint64(r.log.End()),
 		})
 	}
 	if c.sendCut {

@@ -14,6 +14,9 @@ const (
 	// stallLimit is how long a member of the in-sync set may make no durable
 	// progress while the leader waits for it.
 	stallLimit = 400 * time.Millisecond
+	// lagLimit is how far a member may lag if commits do not need it. Until it is evicted, each new
+	// record is on two disks only, and a new leader may have to fetch that much.
+	lagLimit = 2 * time.Second
 	// TickEvery is the time between two calls of Tick. If more time has passed, the leader's own
 	// process was paused. That time does not count against its followers, because their answers
 	// may be waiting to be read.
@@ -43,18 +46,22 @@ const (
 // leadership is the state of a leader in one epoch.
 type leadership struct {
 	stranded   bool          // in the last view
-	epochStart stream.Offset // the log's end at the election
+	comparing  bool          // the log may lack committed records; see compare
+	epochStart stream.Offset // the log's end at the election, or after the comparison
 	version    uint64        // the shard's version that inSync is from
-	inSync     []stream.ReplicaID
-	// commitSet holds the replicas that must have a batch before it is committed. While a change is
-	// pending, it is the union of the old and the new in-sync set. It becomes smaller only when the
-	// leader reads the outcome from the metadata. A refusal is not enough, because an earlier
-	// attempt of the same proposal may have succeeded (I3).
+	inSync     quorum
+	// next is the quorum that the leader is changing to, and has no members if there is none. A commit
+	// needs both quorums. Once it is proposed, next stays until the leader reads the outcome from the
+	// metadata. A refusal is not enough, because an earlier attempt of the same proposal may have
+	// succeeded (I3).
+	next quorum
+	// commitSet holds the replicas that may be members in the metadata: those of inSync and of pending.
 	commitSet  []stream.ReplicaID
 	pending    *pb.InSyncChange // proposed, with an unknown outcome; nil if there is none
 	proposedAt time.Duration
 
 	cursors  []*cursor
+	late     *cursor // the member that may get batches late, or nil; see late.go
 	tickedAt time.Duration
 	tickedHW stream.Offset // the high watermark at tickedAt
 
@@ -66,6 +73,7 @@ type leadership struct {
 type waiter struct {
 	end   stream.Offset
 	bytes int64
+	since time.Duration
 	done  func(error)
 	err   error
 	next  *waiter
@@ -80,7 +88,7 @@ func (r *Replica) takeOver() {
 	}
 	r.role = leading
 	r.hw = max(r.hw, r.log.Start())
-	r.lead = &leadership{epochStart: r.log.End(), tickedHW: r.hw}
+	r.lead = &leadership{comparing: v.Spare > 0, epochStart: r.log.End(), tickedHW: r.hw}
 	r.lead.setView(r, v)
 	r.advance()
 	r.needTick()
@@ -96,8 +104,8 @@ func (l *leadership) setView(r *Replica, v View) {
 		l.fail(r, errStranded("replica.Append", r.key.Shard))
 	}
 	l.stranded = v.Stranded
-	if v.Version > l.version || l.inSync == nil {
-		l.version, l.inSync = v.Version, slices.Clone(v.InSync)
+	if v.Version > l.version || l.inSync.members == nil {
+		l.version, l.inSync = v.Version, quorum{slices.Clone(v.InSync), v.Spare}
 		if l.pending != nil && l.pending.Version < v.Version {
 			// The proposal has succeeded, or can't succeed any more: it was for an older version.
 			added := stream.ReplicaID(l.pending.Added)
@@ -106,10 +114,10 @@ func (l *leadership) setView(r *Replica, v View) {
 			}
 			l.pending = nil
 		}
-		l.commitSet = l.inSync
-		if l.pending != nil {
-			l.commitSet = union(l.inSync, fromIDs(l.pending.InSync))
+		if l.pending == nil {
+			l.next = quorum{}
 		}
+		l.commitSet = union(l.inSync.members, l.next.members)
 	}
 	now := r.env.Elapsed()
 	kept := l.cursors[:0:0]
@@ -122,7 +130,7 @@ func (l *leadership) setView(r *Replica, v View) {
 		if i >= 0 {
 			c = l.cursors[i]
 		} else {
-			c = &cursor{replica: m.ID, node: m.Node, progressAt: now}
+			c = &cursor{replica: m.ID, node: m.Node, progressAt: now, goalAt: now}
 			c.shakeHands(r)
 		}
 		if m.Eligible && !c.eligible && c.state == handshaking {
@@ -131,19 +139,12 @@ func (l *leadership) setView(r *Replica, v View) {
 			c.doublings = 0
 			c.shakeHands(r)
 		}
-		c.eligible, c.registered = m.Eligible, m.Incarnation
+		c.eligible, c.damaged, c.registered = m.Eligible, m.Damaged, m.Incarnation
 		kept = append(kept, c)
 	}
 	l.cursors = kept
+	l.chooseLate()
 	r.needTick()
-}
-
-func fromIDs(ids []uint64) []stream.ReplicaID {
-	out := make([]stream.ReplicaID, len(ids))
-	for i, id := range ids {
-		out[i] = stream.ReplicaID(id)
-	}
-	return out
 }
 
 func (l *leadership) cursorOf(id stream.ReplicaID) *cursor {
@@ -196,27 +197,48 @@ func (r *Replica) needTick() {
 	now := r.env.Elapsed()
 	r.lead.tickedAt, r.lead.tickedHW = now, r.hw
 	for _, c := range r.lead.cursors {
-		c.progressAt = now
+		c.progressAt, c.goalAt = now, now
 	}
 	r.env.NeedTick(r)
 }
 
-// commitPoint returns the smallest durable end in the commit set. It returns false if the in-sync
-// set is below MinInSync, or if a member has not acknowledged its log since its last handshake.
+// durableEnd returns the durable end of a replica, and false if the replica has not acknowledged its
+// log since its last handshake. Where a commit can do without it, a damaged replica counts for nothing.
+func (r *Replica) durableEnd(id stream.ReplicaID) (stream.Offset, bool) {
+	if id == r.key.Replica {
+		return r.log.DurableEnd(), true // not End: the disk may lack the last batches (I2)
+	}
+	if c := r.lead.cursorOf(id); c != nil && c.acked && !(c.damaged && r.lead.inSync.spare > 0) {
+		return c.durable, true
+	}
+	return 0, false
+}
+
+// mayCommit reports whether the in-sync set is large enough, and each member has cut its log in this
+// epoch. That includes a member whose disk a commit does not need. It could otherwise keep other
+// records at the committed offsets, and the next leader could not tell which log is right (I2).
+func (r *Replica) mayCommit() bool {
+	l := r.lead
+	for _, id := range l.commitSet {
+		if c := l.cursorOf(id); id != r.key.Replica && (c == nil || !c.matched) {
+			return false
+		}
+	}
+	return len(l.inSync.members) >= r.view.MinInSync
+}
+
+// commitPoint returns the offset below which all records are committed, and false if it is not known.
 func (r *Replica) commitPoint() (stream.Offset, bool) {
 	l := r.lead
-	if len(l.inSync) < r.view.MinInSync {
+	if !r.mayCommit() {
 		return 0, false
 	}
-	return commitPoint(l.commitSet, func(id stream.ReplicaID) (stream.Offset, bool) {
-		if id == r.key.Replica {
-			return r.log.DurableEnd(), true // not End: the disk may lack the last batches (I2)
-		}
-		if c := l.cursorOf(id); c != nil && c.acked {
-			return c.durable, true
-		}
-		return 0, false
-	})
+	hw, known := l.inSync.reached(r.durableEnd)
+	if known && l.next.members != nil {
+		next, known := l.next.reached(r.durableEnd)
+		return min(hw, next), known
+	}
+	return hw, known
 }
 
 // advance moves the high watermark to the commit point, but not past an awaited follower. It
@@ -312,11 +334,15 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		return 0, 0, errStranded(op, r.key.Shard)
 	}
 	l := r.lead
+	if l.comparing {
+		return 0, 0, stream.Errorf(stream.NotLeader, op, "the new leader of shard %s compares its log with another", r.key.Shard)
+	}
+	now := r.env.Elapsed()
 	switch first, records := r.repeats.find(b, o.Part); records {
 	case 0:
 	case b.Count():
 		r.repeats.memory.answers.Add(1)
-		l.await(r, &waiter{end: first.base + stream.Offset(records), done: done})
+		l.await(r, &waiter{end: first.base + stream.Offset(records), since: now, done: done})
 		return first.base, first.arrival, nil
 	default: // the log has only a part; the client may know already that the other records failed
 		return 0, 0, errThrottled(op, r.key.Shard, records, b)
@@ -341,7 +367,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 			return 0, 0, errThrottled(op, r.key.Shard, 0, b)
 		}
 		if n := o.Admit(b); n < b.Count() {
-			r.repeats.addRefusal(b, r.log.End(), r.env.Elapsed())
+			r.repeats.addRefusal(b, r.log.End(), now)
 			return 0, 0, errThrottled(op, r.key.Shard, n, b)
 		}
 	}
@@ -355,13 +381,13 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if err := r.log.Append(b, r.onDurable); err != nil {
 		return 0, 0, err
 	}
-	r.repeats.add(b, r.env.Elapsed())
-	l.await(r, &waiter{end: b.End(), bytes: int64(len(b)), done: done})
+	r.repeats.add(b, now)
+	l.await(r, &waiter{end: b.End(), bytes: int64(len(b)), since: now, done: done})
 	if len(l.cursors) > 0 {
 		r.needTick()
 		for _, c := range l.cursors {
 			if c.state == pushing {
-				r.env.PushReady(c.node, c.lane, r)
+				r.pushOrDelay(c)
 				if c.lane == CatchUp {
 					r.env.Deferred(c.node, len(b))
 				}
@@ -388,58 +414,6 @@ func (r *Replica) PeerUp(node stream.NodeID) {
 	r.needTick()
 }
 
-// changeInSync proposes the next change of the in-sync set, if one is due.
-func (r *Replica) changeInSync() {
-	l := r.lead
-	if l.pending != nil {
-		return
-	}
-	now := r.env.Elapsed()
-	end := r.log.End()
-	waiting := r.hw < end || r.view.Sealing // the leader needs the durable end of each member
-	awake := min(now, l.tickedAt+TickEvery) // now, without a pause of this process
-	others := make([]candidate, 0, 8)
-	for _, c := range l.cursors {
-		member := slices.Contains(l.inSync, c.replica)
-		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= stallLimit
-		others = append(others, candidate{
-			id: c.replica, member: member, down: !c.eligible, stalled: member && stalls && waiting,
-			// A ready follower has all committed records, and all records that the leader had at its
-			// election. Some of these records may be committed without the leader knowing it (I9).
-			ready:  !member && c.mayJoin(now) && !stalls && c.durable >= r.hw && c.durable >= l.epochStart,
-			barred: now < c.barredUntil,
-		})
-	}
-	for _, id := range l.inSync { // members without a cursor have lost their disks
-		if id != r.key.Replica && l.cursorOf(id) == nil {
-			others = append(others, candidate{id: id, member: true, stalled: true})
-		}
-	}
-	set, added, change := nextInSync(l.inSync, r.view.MinInSync, others)
-	if !change {
-		return
-	}
-	p := &pb.InSyncChange{
-		StreamId: uint64(r.key.Shard.Stream), Shard: r.key.Shard.Number, Epoch: uint32(r.epoch), Version: l.version,
-	}
-	for _, id := range set {
-		p.InSync = append(p.InSync, uint64(id))
-	}
-	if added != 0 {
-		p.Added, p.AddedIncarnation = uint64(added), l.cursorOf(added).incarnation
-	}
-	for _, c := range l.cursors {
-		// A member that was replaced is not barred: the set has its minimum size, and may need
-		// the replica again soon.
-		if added == 0 && slices.Contains(l.inSync, c.replica) && !slices.Contains(set, c.replica) && c.acked {
-			c.bar(now)
-		}
-	}
-	l.pending, l.proposedAt = p, now
-	l.commitSet = union(l.inSync, set)
-	r.env.ProposeInSync(r, p)
-}
-
 // seal proposes the end of a shard that is being closed, when all its records are committed. The
 // shard stays SEALING until it is closed. So later leaders accept no records either, and no record
 // can follow the proposed end (I21).
@@ -452,7 +426,7 @@ func (r *Replica) seal() {
 		return
 	}
 	end := r.log.End()
-	if hw, known := r.commitPoint(); known && hw == end && r.hw == end {
+	if hw, known := (quorum{members: r.lead.commitSet}).reached(r.durableEnd); known && hw == end && r.hw == end && r.mayCommit() {
 		r.env.ProposeSeal(r, r.epoch, r.view.Version, end, r.log.LastArrival())
 	}
 }
@@ -487,7 +461,8 @@ func (r *Replica) Tick() bool {
 		} else if c.state == pushing && len(c.inFlight) == 0 && c.next < end {
 			r.env.PushReady(c.node, c.lane, r) // the last read for this follower may have failed
 		}
-		member := slices.Contains(l.inSync, c.replica)
+		member := slices.Contains(l.inSync.members, c.replica)
+		c.followLag(member, end, now, paused)
 		switch {
 		case member || l.pending != nil || !c.mayJoin(now) || now < c.barredUntil || c.durable >= r.hw:
 			c.awaited = 0
@@ -501,6 +476,6 @@ func (r *Replica) Tick() bool {
 	r.changeInSync()
 	r.advance()
 	l.tickedHW = r.hw
-	r.ticking = !quiet || l.pending != nil || r.view.Sealing
+	r.ticking = !quiet || l.pending != nil || l.next.members != nil || r.view.Sealing
 	return r.ticking
 }

@@ -11,7 +11,7 @@ func (r *Replica) serving(op string) (hw stream.Offset, settled bool, err error)
 	if r.role != leading {
 		return 0, false, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
-	return r.hw, r.hw >= r.lead.epochStart, nil
+	return r.hw, !r.lead.comparing && r.hw >= r.lead.epochStart, nil
 }
 
 // Unopposed reports whether this replica leads, and no newer leader had committed a record at a

@@ -6,9 +6,9 @@
 // (Log) and the node (Env). Methods never wait for another node, and wait for the disk only to read
 // records. The metadata decides which replica leads; SetView delivers that decision.
 //
-// The package keeps this invariant: all committed records are on the disks of all replicas in the
-// in-sync set of the metadata (I2, I3). So the metadata can elect any in-sync replica without
-// comparing logs.
+// The package keeps this invariant: each committed record is on the disks of the metadata's in-sync
+// set, except for as many members as the shard's spare (I2, I3). So the metadata can elect any member,
+// which then compares its log with that many others.
 package replica
 
 import (
@@ -77,7 +77,7 @@ type Env interface {
 	// PushReady asks for a call of Fill, which has messages for a node.
 	PushReady(to stream.NodeID, lane Lane, r *Replica)
 	// MarkReady asks for a call of Fill within a few milliseconds. Fill has a newer high
-	// watermark for a node. If a batch is sent before that, the high watermark goes with it.
+	// watermark or late batches for a node. If a batch is sent before that, they go with it.
 	MarkReady(to stream.NodeID, lane Lane, r *Replica)
 	// Deferred reports the size of a new batch that a node gets later, because its follower is
 	// on the CatchUp lane.
@@ -93,6 +93,8 @@ type Env interface {
 	ProposeSeal(r *Replica, epoch stream.Epoch, version uint64, final stream.Offset, lastArrival int64)
 	// NeedTick asks for a call of Tick every TickEvery, until Tick returns false.
 	NeedTick(r *Replica)
+	// NeedHedge asks for a call of Hedge every HedgeEvery, until Hedge returns false.
+	NeedHedge(r *Replica)
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is
 	// wrong. An operator must examine the suspect replica.
 	Alarm(r *Replica, suspect stream.ReplicaID, what string)
@@ -105,6 +107,9 @@ type View struct {
 	Leader    stream.ReplicaID // 0 while offline
 	MinInSync int
 	InSync    []stream.ReplicaID
+	Spare     int      // how many of InSync may lack a committed record
+	MaySpare  bool     // a leader should make Spare 1 if the in-sync set is large enough, and otherwise 0
+	Alone     bool     // too few members run for a new leader to compare its log (metadata.State.CanElect)
 	Members   []Member // all replicas, including this one
 	CreatedMs int64    // no record of the shard may have an earlier arrival time
 	Open      bool     // the shard accepts puts
@@ -120,6 +125,7 @@ type Member struct {
 	ID       stream.ReplicaID
 	Node     stream.NodeID
 	Eligible bool // may join the in-sync set (metadata.State.MayJoin)
+	Damaged  bool
 	// Incarnation identifies the node's current process. The replica may join only if it has caught
 	// up in this process (I11).
 	Incarnation uint64
@@ -153,6 +159,7 @@ type Replica struct {
 	// committed (I12). It never decreases in a process.
 	hw      stream.Offset
 	ticking bool     // Env calls Tick
+	hedging bool     // Env calls Hedge
 	done    *waiter  // puts with a known outcome; unlock runs their callbacks
 	watches []*Watch // wait for a change
 	woken   []*Watch // unlock wakes them
@@ -289,6 +296,9 @@ func (r *Replica) durable(err error) {
 	switch r.role {
 	case leading:
 		r.advance()
+		if r.lead.next.members != nil { // the change may have waited for this disk
+			r.changeInSync()
+		}
 	case following:
 		r.env.AnswerReady(r.up.node, r)
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"shardstream/broker/recordlog"
@@ -9,21 +10,27 @@ import (
 
 // This file has the protocol's rules as stateless functions.
 
-// commitPoint returns the smallest durable end in a set of replicas. All records below it
-// are committed. It returns false if one of the ends is not known.
-func commitPoint(set []stream.ReplicaID, durableEnd func(stream.ReplicaID) (stream.Offset, bool)) (stream.Offset, bool) {
-	if len(set) == 0 {
+// quorum names the disks that a commit needs: those of all members but spare.
+type quorum struct {
+	members []stream.ReplicaID
+	spare   int
+}
+
+// reached returns the offset below which enough members have all records on their disks. It returns
+// false if the durable ends of too many members are not known.
+func (q quorum) reached(durableEnd func(stream.ReplicaID) (stream.Offset, bool)) (stream.Offset, bool) {
+	ends := make([]stream.Offset, 0, 8)
+	for _, id := range q.members {
+		if end, known := durableEnd(id); known {
+			ends = append(ends, end)
+		}
+	}
+	needed := len(q.members) - q.spare
+	if needed <= 0 || len(ends) < needed {
 		return 0, false
 	}
-	lowest := ^stream.Offset(0)
-	for _, id := range set {
-		end, known := durableEnd(id)
-		if !known {
-			return 0, false
-		}
-		lowest = min(lowest, end)
-	}
-	return lowest, true
+	slices.Sort(ends)
+	return ends[len(ends)-needed], true
 }
 
 // logSummary describes a log. In a handshake, the leader compares the follower's log with its
@@ -62,12 +69,26 @@ func agreement(a, b logSummary) (stream.Offset, bool) {
 	return 0, false
 }
 
+// continues reports whether a member's log has all that a new leader's has, and more. Only then can
+// the member have a committed record that the leader lacks. No member has another record at a
+// committed offset (I2), so nothing is committed from where two members' logs differ.
+func continues(leader, member logSummary) bool {
+	if member.end <= leader.end {
+		return false
+	}
+	if leader.start == leader.end || member.start >= leader.end { // trimmed records were committed
+		return true
+	}
+	to, common := agreement(leader, member)
+	return common && to == leader.end
+}
+
 // reconcile decides how a follower's log becomes a prefix of the leader's. Either the
 // follower cuts its log at an offset, or it drops all records and begins empty there
-// (restart), because the leader has trimmed the next records that the follower needs. Only a
-// replica outside the in-sync set may restart. If an in-sync replica needs a restart, ok is
+// (restart), because the leader has trimmed the next records that the follower needs. complete says
+// that the follower must have all committed records. If such a replica needs a restart, ok is
 // false: a disk has lost data, or there is a bug.
-func reconcile(leader, follower logSummary, inSync bool) (to stream.Offset, restart, ok bool) {
+func reconcile(leader, follower logSummary, complete bool) (to stream.Offset, restart, ok bool) {
 	if to, common := agreement(leader, follower); common && to >= leader.start && to >= follower.start {
 		return to, false, true
 	}
@@ -76,10 +97,10 @@ func reconcile(leader, follower logSummary, inSync bool) (to stream.Offset, rest
 	switch {
 	case follower.start >= leader.start && follower.start <= leader.end:
 		return follower.start, false, true
-	case inSync && follower.start < leader.start && leader.start <= follower.end:
-		// An in-sync replica has all committed records, including those below the leader's start.
+	case complete && follower.start < leader.start && leader.start <= follower.end:
+		// The follower also has the committed records below the leader's start.
 		return leader.start, false, true
-	case inSync:
+	case complete:
 		return 0, false, false
 	}
 	return leader.start, true, true
@@ -108,24 +129,30 @@ type candidate struct {
 	stalled bool // a member that the leader waits for, without durable progress for too long
 	ready   bool // may join: it has all committed records, and all that the leader had at its election
 	barred  bool // was evicted for stalling, and may join only if writes need it
+	// end is the member's durable end, if members may lack committed records and the end is known.
+	end stream.Offset
 }
 
 // nextInSync returns the next change of the in-sync set, if one is due. The set never becomes
 // smaller than min-in-sync (I1). At that size, the change replaces a stalled member with a ready
-// replica in one step. If no replica is ready, the member stays, and writes wait for it.
+// replica in one step. If no replica is ready, the member stays, and writes wait for it. The members
+// that have the fewest records leave first, and among equals those that are down.
 //
 // A barred replica would probably slow down writes again. So it joins only if the set has fewer
 // than min-in-sync healthy members.
 func nextInSync(inSync []stream.ReplicaID, minInSync int, others []candidate) (set []stream.ReplicaID, added stream.ReplicaID, change bool) {
-	var stalled, ready, barred stream.ReplicaID
+	var stalled []candidate
+	var ready, barred stream.ReplicaID
 	healthy := len(inSync)
 	for _, c := range others {
 		if c.member && (c.down || c.stalled) {
 			healthy--
 		}
 		switch {
-		case c.member && c.stalled && (stalled == 0 || c.down):
-			stalled = c.id
+		case c.member && c.stalled && c.down:
+			stalled = slices.Insert(stalled, 0, c)
+		case c.member && c.stalled:
+			stalled = append(stalled, c)
 		case !c.member && c.ready && c.barred && barred == 0:
 			barred = c.id
 		case !c.member && c.ready && !c.barred && ready == 0:
@@ -135,13 +162,15 @@ func nextInSync(inSync []stream.ReplicaID, minInSync int, others []candidate) (s
 	if ready == 0 && healthy < minInSync {
 		ready = barred
 	}
-	switch {
-	case stalled != 0 && len(inSync) > minInSync:
-		return without(inSync, stalled), 0, true
-	case stalled != 0 && ready != 0:
-		return append(without(inSync, stalled), ready), ready, true
-	case ready != 0:
-		return append(slices.Clone(inSync), ready), ready, true
+	set = inSync
+	if ready != 0 && (len(stalled) == 0 || healthy < minInSync) {
+		set, added, change = append(slices.Clone(inSync), ready), ready, true
 	}
-	return nil, 0, false
+	slices.SortStableFunc(stalled, func(a, b candidate) int { return cmp.Compare(a.end, b.end) })
+	for _, c := range stalled {
+		if len(set) > minInSync {
+			set, change = without(set, c.id), true
+		}
+	}
+	return set, added, change
 }

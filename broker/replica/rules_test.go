@@ -102,22 +102,49 @@ func TestReconcileWithTrimmedLogs_I17(t *testing.T) {
 	}
 }
 
-func TestCommitPoint_I2(t *testing.T) {
+func TestContinues_I2(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		leader, member history
+		want           bool
+	}{
+		{"equal logs", history{0, []stream.Epoch{1}}, history{0, []stream.Epoch{1}}, false},
+		{"the leader has more", history{0, []stream.Epoch{1, 1}}, history{0, []stream.Epoch{1}}, false},
+		{"the member has more of the epoch", history{0, []stream.Epoch{1}}, history{0, []stream.Epoch{1, 1}}, true},
+		{"the member has a later epoch too", history{0, []stream.Epoch{1}}, history{0, []stream.Epoch{1, 2}}, true},
+		{"the leader is empty", history{}, history{0, []stream.Epoch{1}}, true},
+		{"the member has trimmed all that the leader has", history{0, []stream.Epoch{1}}, history{3, []stream.Epoch{2}}, true},
+		{"the logs differ, and the member has the later epoch", history{0, []stream.Epoch{1, 1}}, history{0, []stream.Epoch{1, 2, 2}}, false},
+		{"the logs differ, and the leader has the later epoch", history{0, []stream.Epoch{1, 2}}, history{0, []stream.Epoch{1, 1, 1}}, false},
+		{"the logs differ from the start", history{0, []stream.Epoch{1}}, history{0, []stream.Epoch{2, 2}}, false},
+	} {
+		if got := continues(c.leader.summary(), c.member.summary()); got != c.want {
+			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
+func TestQuorumReached_I2(t *testing.T) {
 	ends := map[stream.ReplicaID]stream.Offset{1: 10, 2: 7, 3: 9}
 	durable := func(id stream.ReplicaID) (stream.Offset, bool) { end, ok := ends[id]; return end, ok }
 	for _, c := range []struct {
 		set   []stream.ReplicaID
+		spare int
 		want  stream.Offset
 		known bool
 	}{
-		{[]stream.ReplicaID{1, 2, 3}, 7, true},
-		{[]stream.ReplicaID{1, 3}, 9, true},
-		{[]stream.ReplicaID{1}, 10, true},
-		{[]stream.ReplicaID{1, 4}, 0, false},
-		{nil, 0, false},
+		{[]stream.ReplicaID{1, 2, 3}, 0, 7, true},
+		{[]stream.ReplicaID{1, 3}, 0, 9, true},
+		{[]stream.ReplicaID{1}, 0, 10, true},
+		{[]stream.ReplicaID{1, 4}, 0, 0, false},
+		{nil, 0, 0, false},
+		{[]stream.ReplicaID{1, 2, 3}, 1, 9, true},
+		{[]stream.ReplicaID{1, 2, 4}, 1, 7, true},
+		{[]stream.ReplicaID{1, 2, 3, 4}, 1, 7, true},
+		{[]stream.ReplicaID{1, 4, 5}, 1, 0, false},
 	} {
-		if got, known := commitPoint(c.set, durable); got != c.want || known != c.known {
-			t.Errorf("%v: %d, %v, want %d, %v", c.set, got, known, c.want, c.known)
+		if got, known := (quorum{c.set, c.spare}).reached(durable); got != c.want || known != c.known {
+			t.Errorf("%v, spare %d: %d, %v, want %d, %v", c.set, c.spare, got, known, c.want, c.known)
 		}
 	}
 }
@@ -142,11 +169,13 @@ func TestNextInSync_I1(t *testing.T) {
 		{"a barred replica joins if the set is too small", []stream.ReplicaID{1}, 2, []candidate{{id: 3, ready: true, barred: true}}, []stream.ReplicaID{1, 3}, 3},
 		{"a replica that is not barred joins first", []stream.ReplicaID{1}, 2, []candidate{{id: 3, ready: true, barred: true}, {id: 4, ready: true}}, []stream.ReplicaID{1, 4}, 4},
 		{"of two stalled members, the dead one is evicted first", []stream.ReplicaID{1, 2, 3}, 2, []candidate{{id: 2, member: true, stalled: true}, {id: 3, member: true, stalled: true, down: true}}, []stream.ReplicaID{1, 2}, 0},
+		{"of two stalled members, the one with fewer records is evicted", []stream.ReplicaID{1, 2, 3}, 2, []candidate{{id: 2, member: true, stalled: true, end: 4}, {id: 3, member: true, stalled: true, down: true, end: 5}}, []stream.ReplicaID{1, 3}, 0},
+		{"a ready replica replaces two stalled members", []stream.ReplicaID{1, 2, 3}, 2, []candidate{{id: 2, member: true, stalled: true}, {id: 3, member: true, stalled: true}, {id: 4, ready: true}}, []stream.ReplicaID{1, 4}, 4},
 		{"a replica has not caught up", []stream.ReplicaID{1, 2}, 2, []candidate{{id: 2, member: true}, {id: 3}}, nil, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			set, added, change := nextInSync(c.set, c.minInSync, c.others)
-			if !slices.Equal(set, c.want) || added != c.added || change != (c.want != nil) {
+			if change && !slices.Equal(set, c.want) || added != c.added || change != (c.want != nil) {
 				t.Errorf("%v, added %d, want %v, %d", set, added, c.want, c.added)
 			}
 		})

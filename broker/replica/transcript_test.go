@@ -30,6 +30,10 @@ var update = flag.Bool("update", false, "write the replicas' new output into the
 //	heal NODE          the node's connections are open again
 //	crash NODE         the node's process ends, and its disk loses all writes that are not complete
 //	start NODE         the node starts again
+//	two                the brokers get --acknowledge two; late batches then wait for "late"
+//	late               the time has come for high watermarks and late batches
+//	hedge              3 ms pass
+//	fence NODE         the metadata takes the node for dead
 //	accept             the metadata accepts the in-sync set that a leader has proposed
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
@@ -143,8 +147,25 @@ func (s *stage) run(words []string) {
 		s.publish()
 		s.connect(m)
 	case "accept":
-		s.view.InSync = fromIDs(s.pending.InSync)
+		s.view.InSync, s.view.Spare = nil, int(s.pending.Spare)
+		for _, id := range s.pending.InSync {
+			s.view.InSync = append(s.view.InSync, stream.ReplicaID(id))
+		}
 		s.pending = nil
+		s.publish()
+	case "two":
+		s.view.MaySpare = true
+		s.publish()
+	case "late":
+		s.each(func(m *machine) {
+			maps.Copy(m.pushes, m.marks)
+			clear(m.marks)
+		})
+	case "hedge":
+		s.elapsed += HedgeEvery
+		s.each(func(m *machine) { m.hedging = m.hedging && m.replica.Hedge() })
+	case "fence":
+		s.view.Members[m.id-1].Eligible = false
 		s.publish()
 	case "wait":
 		d, err := time.ParseDuration(words[1])
@@ -196,12 +217,13 @@ type machine struct {
 	cutOff  bool
 	life    uint64
 
-	pushes, answers map[stream.NodeID]bool
+	pushes, marks, answers map[stream.NodeID]bool
+	hedging                bool
 }
 
 func (m *machine) start() {
 	m.life++
-	m.pushes, m.answers = make(map[stream.NodeID]bool), make(map[stream.NodeID]bool)
+	m.pushes, m.marks, m.answers = make(map[stream.NodeID]bool), make(map[stream.NodeID]bool), make(map[stream.NodeID]bool)
 	key := stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: m.id}
 	m.replica = New(key, m.name, m.life, m.log, m, &Memory{})
 }
@@ -225,6 +247,10 @@ func (m *machine) send() (sent bool) {
 		for _, h := range f.Hands {
 			say("follow me in epoch %d", h.Epoch)
 			peer.replica.HandleHand(m.name, h)
+		}
+		for _, t := range f.Fetches {
+			say("send me your batches from %d on", t.From)
+			peer.replica.HandleFetch(m.name, t)
 		}
 		for _, c := range f.Cuts {
 			say("cut your log at %d", c.To)
@@ -261,6 +287,12 @@ func (m *machine) send() (sent bool) {
 			say("my log ends at %d%s", r.End, strings.Join(epochs, ""))
 			peer.replica.HandleReply(m.name, r)
 		}
+		for _, t := range f.Fetched {
+			for _, b := range t.Batches {
+				say("batch %d of epoch %d", stream.Batch(b).Base(), stream.Batch(b).Epoch())
+			}
+			peer.replica.HandleFetched(m.name, t)
+		}
 		for _, a := range f.Acks {
 			say("my disk has all before %d", a.DurableEnd)
 			peer.replica.HandleAck(m.name, a)
@@ -277,16 +309,27 @@ func (m *machine) Now() int64                                     { return 1 }
 func (m *machine) Recent() int64                                  { return 0 }
 func (m *machine) Elapsed() time.Duration                         { return m.stage.elapsed }
 func (m *machine) PushReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
-func (m *machine) MarkReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to] = true }
 func (m *machine) AnswerReady(to stream.NodeID, _ *Replica)       { m.answers[to] = true }
 func (m *machine) Deferred(stream.NodeID, int)                    {}
+func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
 func (m *machine) NeedTick(*Replica)                              {}
+
+func (m *machine) MarkReady(to stream.NodeID, _ Lane, _ *Replica) {
+	if m.stage.view.MaySpare {
+		m.marks[to] = true
+	} else {
+		m.pushes[to] = true
+	}
+}
 
 func (m *machine) ProposeInSync(_ *Replica, c *pb.InSyncChange) {
 	if m.stage.pending != c {
 		var names []string
 		for _, id := range c.InSync {
 			names = append(names, string(rune('a'+id-1)))
+		}
+		if c.Spare > 0 {
+			names = append(names, "with a spare")
 		}
 		m.stage.say("%s asks the metadata for the in-sync set %s", m.name, strings.Join(names, " "))
 	}

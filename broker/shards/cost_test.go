@@ -56,7 +56,7 @@ func (h *Host) openStream(t *testing.T, shards uint32) uint64 {
 	id := h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: shards})
 	state := h.meta.State()
 	for _, shard := range state.Shards(id) {
-		h.shard(stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}).SetView(ViewOf(state, shard))
+		h.shard(stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}).SetView(ViewOf(state, shard, false))
 	}
 	return id
 }
@@ -77,7 +77,7 @@ func TestTrimsThatSearchAreRare(t *testing.T) {
 	h := loneHost(t)
 	s := h.shard(stream.ShardID{Stream: stream.StreamID(h.openStream(t, 1))})
 	first := s.put(t)
-	view := ViewOf(h.meta.State(), h.meta.State().Shard(uint64(s.Key().Shard.Stream), 0))
+	view := ViewOf(h.meta.State(), h.meta.State().Shard(uint64(s.Key().Shard.Stream), 0), false)
 	view.Version, view.CreatedMs = view.Version+100, first+time.Hour.Milliseconds() // moves the next arrival time
 	s.SetView(view)
 	last := s.put(t)

@@ -21,17 +21,16 @@ const inSyncTimeout = 2 * time.Second
 // env implements replica.Env for the replicas of this node.
 type env struct {
 	// Set once.
-	node        stream.NodeID
-	incarnation uint64
-	clock       *link.Clock
-	control     *link.Control
-	peers       *peers
-	logger      *slog.Logger
-	wakeTicks   chan struct{} // capacity 1; has a value if a replica needs ticks
-	wakeChanges chan struct{} // capacity 1; has a value if there is something to propose
+	node          stream.NodeID
+	incarnation   uint64
+	clock         *link.Clock
+	control       *link.Control
+	peers         *peers
+	logger        *slog.Logger
+	ticks, hedges *rounds
+	wakeChanges   chan struct{} // capacity 1; has a value if there is something to propose
 
 	mu      sync.Mutex
-	ticking []*replica.Replica // replicas that need ticks; each asks only once
 	changes map[*replica.Replica]*pb.InSyncChange
 	seals   map[*replica.Replica]*pb.Seal
 	// suspect and created hold the damaged and the newly created replicas that this node must still
@@ -44,8 +43,9 @@ var _ replica.Env = (*env)(nil)
 func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Control, logger *slog.Logger) *env {
 	return &env{
 		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger,
-		wakeTicks: make(chan struct{}, 1), wakeChanges: make(chan struct{}, 1),
-		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
+		ticks: newRounds(replica.TickEvery, (*replica.Replica).Tick), hedges: newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
+		wakeChanges: make(chan struct{}, 1),
+		changes:     make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
 		suspect: make(map[uint64]*pb.ReplicaRef), created: make(map[uint64]*pb.ReplicaRef),
 	}
 }
@@ -70,12 +70,8 @@ func (e *env) Deferred(to stream.NodeID, bytes int) { e.peers.peer(to).deferred.
 
 func (e *env) AnswerReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
 
-func (e *env) NeedTick(r *replica.Replica) {
-	e.mu.Lock()
-	e.ticking = append(e.ticking, r)
-	e.mu.Unlock()
-	wake(e.wakeTicks)
-}
+func (e *env) NeedTick(r *replica.Replica)  { e.ticks.add(r) }
+func (e *env) NeedHedge(r *replica.Replica) { e.hedges.add(r) }
 
 func (e *env) ProposeInSync(r *replica.Replica, c *pb.InSyncChange) {
 	e.mu.Lock()
@@ -104,50 +100,6 @@ func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
-	}
-}
-
-// tick ticks the replicas that have asked for ticks, until ctx ends. An idle node runs no timer.
-func (e *env) tick(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-e.wakeTicks:
-		}
-		if !e.tickAll(ctx) {
-			return
-		}
-	}
-}
-
-// tickAll ticks the replicas until none needs more ticks. It returns false if ctx ends.
-func (e *env) tickAll(ctx context.Context) bool {
-	ticker := time.NewTicker(replica.TickEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-ticker.C:
-		}
-		e.mu.Lock()
-		rs := e.ticking
-		e.ticking = nil
-		e.mu.Unlock()
-		if len(rs) == 0 {
-			return true
-		}
-		again := rs[:0]
-		for r := range prefetched(rs) {
-			if r.Tick() {
-				again = append(again, r)
-			}
-		}
-		clear(rs[len(again):])
-		e.mu.Lock()
-		e.ticking = append(again, e.ticking...)
-		e.mu.Unlock()
 	}
 }
 

@@ -44,6 +44,8 @@ type Host struct {
 	answered     func() time.Duration // see Config.Answered
 	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
 	notifier     notifier
+	// acknowledgeTwo is Config.AcknowledgeTwo.
+	acknowledgeTwo bool
 
 	mu         sync.RWMutex // guards shards, streams and unrestored
 	shards     shardTable
@@ -133,6 +135,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	e := newEnv(node, cfg.Incarnation, ctl.Clock, ctl, cfg.Logger)
 	h := newHost(node, cfg.Incarnation, cfg.Records, ctl.Meta, e, cfg.Logger)
 	h.answered, h.Archive = cfg.Answered, archive.New(cfg.Archive, ctl, cfg.Incarnation, cfg.Logger)
+	h.acknowledgeTwo = cfg.AcknowledgeTwo
 	if cfg.Archive.Bucket != nil {
 		h.archiveAfter = max(cfg.Archive.After, time.Minute)
 	}
@@ -155,7 +158,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 func (h *Host) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	running.Go(func() { h.notifier.run(ctx, h.meta) })
-	for _, work := range []func(context.Context){h.env.tick, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run, h.archiveShards} {
+	for _, work := range []func(context.Context){h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run, h.archiveShards} {
 		running.Go(func() { work(ctx) })
 	}
 	running.Wait()

@@ -99,7 +99,7 @@ func TestFailedStepHoldsUpNoOtherShard(t *testing.T) {
 	err := h.execute(t.Context(), &plan{
 		create: []stream.ReplicaKey{missing},
 		report: []*pb.ReplicaRef{{StreamId: id, Shard: 1, ReplicaId: 99}},
-		serve:  []hosting{{key: missing, view: replica.View{}}, {key: served, view: ViewOf(state, shard)}},
+		serve:  []hosting{{key: missing, view: replica.View{}}, {key: served, view: ViewOf(state, shard, false)}},
 	})
 	if err == nil {
 		t.Error("execute returns no error, so the failed step is not repeated")

@@ -28,7 +28,7 @@ const (
 	catchUpBurst = 4 << 20
 	// maxCredit limits the deferred bytes that catch-up may save up (see peer.deferred).
 	maxCredit = 64 << 20
-	// markDelay is how long a high watermark waits for a batch to carry it.
+	// markDelay is how long a high watermark waits for a batch to carry it, and how late a spare member gets batches.
 	markDelay   = 25 * time.Millisecond
 	openTimeout = 2 * time.Second
 
@@ -287,7 +287,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		if queue.len() > 0 {
 			wake(queue.wake) // the next frame can have a ping or marks that are due
 		}
-		if f.Ping == 0 && len(f.Hands)+len(f.Cuts)+len(f.Appends)+len(f.Marks) == 0 {
+		if f.Ping == 0 && len(f.Hands)+len(f.Fetches)+len(f.Cuts)+len(f.Appends)+len(f.Marks) == 0 {
 			continue
 		}
 		if err := out.Send(f); err != nil {
@@ -317,6 +317,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 			continue
 		}
 		deliver(p.host, q.node, f.Replies, (*replica.Replica).HandleReply)
+		deliver(p.host, q.node, f.Fetched, (*replica.Replica).HandleFetched)
 		deliver(p.host, q.node, f.Acks, (*replica.Replica).HandleAck)
 		deliver(p.host, q.node, f.Nacks, (*replica.Replica).HandleNack)
 		if f.Pong > 0 {

@@ -249,7 +249,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		return
 	}
-	serve := hosting{key: key, view: ViewOf(state, shard)}
+	serve := hosting{key: key, view: ViewOf(state, shard, h.acknowledgeTwo)}
 	if shard.Leader == mine.Id && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return r.ReplicaId == mine.Id }) {
 		serve.recovered = shard
 	}
@@ -286,8 +286,9 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 }
 
 // ViewOf returns a shard's metadata for its replica. A replica whose disk is lost is not a
-// member, but it can still be in the in-sync set.
-func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
+// member, but it can still be in the in-sync set. A shard that takes no more records gains nothing from
+// a spare, and without one, any member can serve it alone.
+func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica.View {
 	v := replica.View{
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
 		CreatedMs: max(shard.CreatedMs, metadata.ArchivedMs(shard)), // an empty log does not know the last arrival time (I20)
@@ -295,6 +296,8 @@ func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
 		// A sealed shard only waits for the other parents of its reshard.
 		Sealing: shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed,
 		InSync:  make([]stream.ReplicaID, len(shard.InSync)), Members: make([]replica.Member, 0, len(shard.Replicas)),
+		Spare: int(shard.Spare), Alone: shard.Spare > 0 && !state.CanElect(shard),
+		MaySpare: acknowledgeTwo && !shard.Sealed && shard.State != pb.ShardState_SHARD_STATE_CLOSED && state.AllHave(metadata.FeatureCopies),
 	}
 	if metadata.Stranded(shard) {
 		v.Stranded, v.Open, v.MinInSync = true, false, len(shard.InSync)
@@ -308,7 +311,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard) replica.View {
 		}
 		v.Members = append(v.Members, replica.Member{
 			ID: stream.ReplicaID(r.Id), Node: stream.NodeID(r.NodeId), Incarnation: state.Broker(r.NodeId).GetIncarnation(),
-			Eligible: state.MayJoin(r),
+			Eligible: state.MayJoin(r), Damaged: r.State == pb.ReplicaState_REPLICA_STATE_SUSPECT,
 		})
 	}
 	return v

@@ -124,6 +124,7 @@ func (i *inbound) receive(ctx context.Context) error {
 			return ctx.Err()
 		}
 		deliver(host, from, f.Hands, (*replica.Replica).HandleHand)
+		deliver(host, from, f.Fetches, (*replica.Replica).HandleFetch)
 		deliver(host, from, f.Cuts, (*replica.Replica).HandleCut)
 		for n, r := range withReplicas(host, f.Appends, func(m *pb.AppendBatch) (stream.ShardID, stream.Batch) {
 			return stream.ShardID{Stream: stream.StreamID(m.StreamId), Number: m.Shard}, m.Batch
@@ -171,7 +172,7 @@ func (i *inbound) answer(ctx context.Context) {
 			if all {
 				f.Pong, ping = ping, 0
 			}
-			if f.Pong == 0 && len(f.Replies)+len(f.Acks)+len(f.Nacks) == 0 {
+			if f.Pong == 0 && len(f.Replies)+len(f.Fetched)+len(f.Acks)+len(f.Nacks) == 0 {
 				break
 			}
 			if i.in.Send(f) != nil {
@@ -195,9 +196,12 @@ func (i *inbound) fill(ctx context.Context, f *pb.AnswerFrame) (all, ok bool) {
 			return false, true
 		}
 		i.peer.answers.prefetch(n)
-		replies := len(f.Replies)
+		replies, fetched := len(f.Replies), len(f.Fetched)
 		i.peer.answers.take().FillAnswer(i.peer.node, f)
 		for _, r := range f.Replies[replies:] { // other answers are small
+			size += proto.Size(r)
+		}
+		for _, r := range f.Fetched[fetched:] {
 			size += proto.Size(r)
 		}
 	}

@@ -164,11 +164,12 @@ func flatten(c *content) map[stream.Offset]record {
 	return m
 }
 
-// checkInSync checks that every in-sync replica has all committed records on its
-// disk (I2).
+// checkInSync checks that each committed record is on the disks of all in-sync replicas, except for
+// the shard's spare, and that none has another record in its place (I2).
 func (w *world) checkInSync() {
 	for _, sh := range w.shards(w.state()) {
 		shard := shardID(sh.StreamId, sh.Number)
+		lacking := make(map[stream.Offset]uint32)
 		for _, rep := range sh.Replicas {
 			if rep.State != pb.ReplicaState_REPLICA_STATE_CREATED || !slices.Contains(sh.InSync, rep.Id) {
 				continue
@@ -184,7 +185,13 @@ func (w *world) checkInSync() {
 			}
 			have := flatten(c)
 			for o, v := range w.committed[shard] {
-				if o >= max(c.start, w.low[shard]) && have[o].value != v {
+				if o < max(c.start, w.low[shard]) || have[o].value == v {
+					continue
+				}
+				if have[o].value != "" {
+					w.fail("I2: in-sync replica %s has another record than the committed one at offset %d on its disk", key, o)
+				}
+				if lacking[o]++; lacking[o] > sh.Spare {
 					w.fail("I2: in-sync replica %s lacks the committed record at offset %d on its disk", key, o)
 				}
 			}
@@ -254,13 +261,16 @@ func (w *world) checkMetadata(before, after *metadata.State) {
 			w.fail("epoch or version of shard %d goes back", sh.Number)
 		case sh.Leader != old.Leader && sh.Epoch == old.Epoch:
 			w.fail("the leader of shard %d changes in epoch %d", sh.Number, sh.Epoch)
-		case sh.State == pb.ShardState_SHARD_STATE_OPEN && len(sh.InSync) < int(sh.MinInSync) && !recovering(sh):
-			w.fail("I1: the in-sync set of shard %d is %v, min-in-sync is %d", sh.Number, sh.InSync, sh.MinInSync)
+		case sh.State == pb.ShardState_SHARD_STATE_OPEN && len(sh.InSync) < int(sh.MinInSync+sh.Spare) && !recovering(sh):
+			w.fail("I1: the in-sync set of shard %d is %v with a spare of %d, min-in-sync is %d", sh.Number, sh.InSync, sh.Spare, sh.MinInSync)
 		case sh.Leader != 0 && !slices.Contains(sh.InSync, sh.Leader):
 			w.fail("the leader of shard %d is not in sync", sh.Number)
 		}
 		if sh.Epoch != old.Epoch {
 			w.Counts.Elections++
+		}
+		if sh.Spare != old.Spare {
+			w.Counts.SpareChanges++
 		}
 		if !slices.Equal(sh.InSync, old.InSync) {
 			w.Counts.InSyncChanges++

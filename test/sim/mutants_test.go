@@ -25,6 +25,8 @@ const (
 	cursorFile   = "broker/replica/cursor.go"
 	replicaFile  = "broker/replica/replica.go"
 	rulesFile    = "broker/replica/rules.go"
+	inSyncFile   = "broker/replica/insync.go"
+	compareFile  = "broker/replica/compare.go"
 )
 
 var allMutants = []mutant{
@@ -35,10 +37,10 @@ var allMutants = []mutant{
 		{leaderFile, "return r.log.DurableEnd(), true // not End: the disk may lack the last batches (I2)", "return r.log.End(), true"},
 	}},
 	{"shrink-before-commit", "a member is in the commit set until the metadata has its eviction (I3)", []mutants.Edit{
-		{leaderFile, "l.commitSet = union(l.inSync, set)", "l.commitSet = union(l.inSync, set)\n\tif added == 0 {\n\t\tl.commitSet = set\n\t}"},
+		{inSyncFile, "\tr.propose(p)\n", "\tr.propose(p)\n\tif added == 0 {\n\t\tl.commitSet, l.inSync = set, l.next\n\t}\n"},
 	}},
 	{"expand-without-maximal", "a new member is in the commit set as soon as it is proposed (I3)", []mutants.Edit{
-		{leaderFile, "l.commitSet = union(l.inSync, set)", "l.commitSet = union(l.inSync, set)\n\tif added != 0 {\n\t\tl.commitSet = l.inSync\n\t}"},
+		{inSyncFile, "\tr.propose(p)\n", "\tr.propose(p)\n\tif added != 0 {\n\t\tl.commitSet, l.next = l.inSync.members, quorum{}\n\t}\n"},
 	}},
 	{"same-epoch-restart", "a replica never leads in an epoch that it has adopted before (I4)", []mutants.Edit{
 		{replicaFile, "case v.Leader == r.key.Replica && v.Epoch > r.epoch:", "case v.Leader == r.key.Replica && v.Epoch >= r.epoch && r.role != leading && r.role != preparing:"},
@@ -51,8 +53,8 @@ var allMutants = []mutant{
 		{rulesFile, "if to, common := agreement(leader, follower); common &&", "if to, common := min(leader.end, follower.end), true; common &&"},
 	}},
 	{"floor-1", "the in-sync set never becomes smaller than min-in-sync (I1)", []mutants.Edit{
-		{leaderFile, "nextInSync(l.inSync, r.view.MinInSync, others)", "nextInSync(l.inSync, 1, others)"},
-		{leaderFile, "if len(l.inSync) < r.view.MinInSync {", "if len(l.inSync) < 1 {"},
+		{inSyncFile, "nextInSync(l.inSync.members, r.view.MinInSync,", "nextInSync(l.inSync.members, 1,"},
+		{leaderFile, "len(l.inSync.members) >= r.view.MinInSync", "len(l.inSync.members) >= 1"},
 		{"metadata/apply_stream.go", "uint32(min(2, len(nodes)))", "uint32(min(1, len(nodes)))"},
 		{"metadata/elect.go", "uint32(min(2, len(all)))", "uint32(min(1, len(all)))"},
 		{"metadata/insync.go", "sh.GetMinInSync() < 2 &&", "false &&"},
@@ -62,10 +64,10 @@ var allMutants = []mutant{
 		{"test/sim/node.go", "if rep.State != pb.ReplicaState_REPLICA_STATE_NEW {\n\t\t\t\t\tcontinue", "if false {\n\t\t\t\t\tcontinue"},
 	}},
 	{"expand-without-catch-up", "a new member has all committed records (I9)", []mutants.Edit{
-		{leaderFile, "!stalls && c.durable >= r.hw && c.durable >= l.epochStart", "!stalls"},
+		{inSyncFile, "!stalls && c.durable >= r.hw && c.durable >= l.epochStart", "!stalls"},
 	}},
 	{"expand-without-epoch-start", "a new member has all records that the leader had at its election (I9)", []mutants.Edit{
-		{leaderFile, "c.durable >= r.hw && c.durable >= l.epochStart", "c.durable >= r.hw"},
+		{inSyncFile, "c.durable >= r.hw && c.durable >= l.epochStart", "c.durable >= r.hw"},
 	}},
 	{"cut-without-session", "a follower ignores the cuts of earlier handshakes (I7)", []mutants.Edit{
 		{followerFile, "if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.cutting {", "if !r.attached(from, stream.Epoch(m.Epoch), r.up.session) || r.up.cutting {"},
@@ -81,7 +83,7 @@ var allMutants = []mutant{
 		{"metadata/apply_broker.go", "\t\td.vacate(d.at(at), b.GetNodeId())\n", "\t\tif gone {\n\t\t\td.vacate(d.at(at), b.GetNodeId())\n\t\t}\n"},
 	}},
 	{"seal-at-the-high-watermark", "a shard ends only after all in-sync replicas have cut their uncommitted records (I21)", []mutants.Edit{
-		{leaderFile, "known && hw == end && r.hw == end", "(known || hw == 0) && r.hw == end"},
+		{leaderFile, "known && hw == end && r.hw == end && r.mayCommit()", "(known || hw == 0) && r.hw == end"},
 	}},
 	{"seal-before-commit", "a shard ends only after all its records are committed (I21)", []mutants.Edit{
 		{leaderFile, "known && hw == end && r.hw == end", "known && hw <= end"},
@@ -90,7 +92,7 @@ var allMutants = []mutant{
 		{followerFile, "\tcase to < r.hw:", "\tcase to == r.log.End():\n\t\tr.up.reconciled, r.up.ackDue = true, true\n\t\tr.env.AnswerReady(from, r)\n\tcase to < r.hw:"},
 	}},
 	{"idle-member-never-stalls", "the leader of a sealing shard evicts members that it can't reach", []mutants.Edit{
-		{leaderFile, "waiting := r.hw < end || r.view.Sealing", "waiting := r.hw < end"},
+		{inSyncFile, "waiting := r.hw < end || r.view.Sealing", "waiting := r.hw < end"},
 	}},
 	{"join-of-an-old-process", "a leader does not propose a replica that the metadata will refuse (I11)", []mutants.Edit{
 		{cursorFile, "c.incarnation == c.registered &&", ""},
@@ -118,19 +120,19 @@ var allMutants = []mutant{
 		{"broker/replica/read.go", "c.acked && confirmed(c.node)", "confirmed(c.node)"},
 	}},
 	{"old-members-confirm-reads", "all replicas that may have been elected must confirm a leader's reads (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "range r.lead.commitSet", "range r.lead.inSync"},
+		{"broker/replica/read.go", "range r.lead.commitSet", "range r.lead.inSync.members"},
 	}},
 	{"cut-keeps-requests", "a repeat is acknowledged only if the log still has the request's records (I22)", []mutants.Edit{
 		{followerFile, "\t\tr.repeats.cut(to)\n", ""},
 	}},
 	{"followers-forget-requests", "followers remember which requests are in their logs (I22)", []mutants.Edit{
-		{followerFile, "\t\t\tr.repeats.add(b, r.env.Elapsed())\n", ""},
+		{followerFile, "\t\tr.repeats.add(b, r.env.Elapsed())\n", ""},
 	}},
 	{"repeat-before-restore", "a leader refuses repeats until Restore has ended (I22)", []mutants.Edit{
 		{leaderFile, "r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1)", "false"},
 	}},
 	{"narrow-on-refusal", "the commit set becomes smaller only when the metadata has the new in-sync set (I3)", []mutants.Edit{
-		{leaderFile, "\t\tl.proposedAt = now\n\t\tr.env.ProposeInSync(r, l.pending)\n", "\t\tl.pending, l.commitSet = nil, l.inSync\n\t\treturn true\n"},
+		{leaderFile, "\t\tl.proposedAt = now\n\t\tr.env.ProposeInSync(r, l.pending)\n", "\t\tl.pending, l.commitSet, l.next = nil, l.inSync.members, quorum{}\n\t\treturn true\n"},
 	}},
 }
 
@@ -138,7 +140,7 @@ var allMutants = []mutant{
 // SHARDSTREAM_LONG is set, the test runs one mutant, and checks that the others still apply to the
 // code.
 func TestMutants(t *testing.T) {
-	killMutants(t, allMutants, []string{"-skip=^TestQueue", "-runs=20000"}, 2)
+	killMutants(t, allMutants, []string{"-skip=^TestQueue|Two", "-runs=20000"}, 2)
 }
 
 // killMutants runs this package's tests with the flags on each mutant. always has the indexes of the

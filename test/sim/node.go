@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/replica"
 	"shardstream/broker/shards"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -31,6 +32,7 @@ type node struct {
 	id    stream.NodeID
 	disk  *disk
 	deaf  bool // settle delivers no metadata to this node
+	two   bool // --acknowledge two
 
 	up          bool
 	life        int // number of starts
@@ -69,9 +71,13 @@ func sortedKeys[V any](m map[stream.ReplicaKey]V) []stream.ReplicaKey {
 
 // register registers the process in the metadata and then opens its replicas.
 func (n *node) register() {
+	level := uint32(metadata.FeatureIncarnation)
+	if n.w.Two {
+		level = metadata.FeatureLevel
+	}
 	r := n.w.commit(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 		Broker: &pb.Broker{
-			NodeId: string(n.id), DiskId: string(rune('a' + n.disk.id)), GrpcAddress: string(n.id), FeatureLevel: 2, State: pb.BrokerState_BROKER_STATE_LIVE,
+			NodeId: string(n.id), DiskId: string(rune('a' + n.disk.id)), GrpcAddress: string(n.id), FeatureLevel: level, State: pb.BrokerState_BROKER_STATE_LIVE,
 		},
 		LastIncarnation: n.disk.incarnation,
 	}}})
@@ -130,7 +136,7 @@ func (n *node) look() {
 				n.logs[key] = openLog(n.w, n.disk, key)
 				n.open(key)
 			}
-			n.replicas[key].SetView(shards.ViewOf(st, sh))
+			n.replicas[key].SetView(shards.ViewOf(st, sh, n.two))
 		}
 	}
 	// Keep closed replicas in the map: in a broker, a message can race with Close.
@@ -231,6 +237,9 @@ func (n *node) sendPush(p push) {
 	for _, m := range f.Hands {
 		add(m, func(_ *node, r *replica.Replica) { r.HandleHand(n.id, m) })
 	}
+	for _, m := range f.Fetches {
+		add(m, func(_ *node, r *replica.Replica) { r.HandleFetch(n.id, m) })
+	}
 	for _, m := range f.Cuts {
 		add(m, func(_ *node, r *replica.Replica) { r.HandleCut(n.id, m) })
 	}
@@ -246,6 +255,8 @@ func (n *node) sendPush(p push) {
 func target(m proto.Message) uint64 {
 	switch m := m.(type) {
 	case *pb.Hand:
+		return m.Target
+	case *pb.Fetch:
 		return m.Target
 	case *pb.Cut:
 		return m.Target
@@ -322,6 +333,10 @@ func (n *node) sendAnswer(p push) {
 	}
 	for _, m := range f.Replies {
 		add(m, func(r *replica.Replica) { r.HandleReply(n.id, m) })
+	}
+	for _, m := range f.Fetched {
+		n.w.Counts.Fetches++
+		add(m, func(r *replica.Replica) { r.HandleFetched(n.id, m) })
 	}
 	for _, m := range f.Acks {
 		n.checkAck(p.key, stream.Offset(m.DurableEnd))

@@ -257,11 +257,11 @@ func TestQueueReturnedRecordsLeaveRoom_Q9(t *testing.T) {
 	}
 }
 
-// TestQueueSchedules is TestSchedules with a queue. Its long form has 2,500 schedules.
+// TestQueueSchedules is TestSchedules with a queue, in both modes. Its long form has 2,500 schedules.
 func TestQueueSchedules(t *testing.T) {
 	runSchedules(t, 2_500, func(seed uint64) Options {
 		o := options(seed)
-		o.Steps = 4000
+		o.Steps, o.Two = 4000, seed%5 >= 3
 		o.Queue = &QueueOptions{Limits: smallLimits, MaxReceives: uint32(seed % 5), Start: seed % 7 / 2, Recoveries: int(seed % 11 / 4)}
 		return o
 	}, func(c Counts) int { return min(c.Recoveries, c.Reshards, c.Compactions, c.DeadLetters) })

@@ -31,6 +31,19 @@ func TestSchedules(t *testing.T) {
 	runSchedules(t, 20_000, options, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges, c.Losses) })
 }
 
+// TestSchedulesWithTwo is TestSchedules with --acknowledge two.
+func TestSchedulesWithTwo(t *testing.T) {
+	runSchedules(t, 20_000, withTwo(options), func(c Counts) int { return min(c.Acked, c.Fetches, c.SpareChanges, c.Losses) })
+}
+
+func withTwo(options func(seed uint64) Options) func(seed uint64) Options {
+	return func(seed uint64) Options {
+		o := options(seed)
+		o.Two = true
+		return o
+	}
+}
+
 // runSchedules fails if a schedule fails, or if rarest returns 0 for the sum of all schedules.
 func runSchedules(t *testing.T, longRuns uint64, options func(seed uint64) Options, rarest func(Counts) int) {
 	runs := uint64(100)
@@ -54,7 +67,7 @@ func runSchedules(t *testing.T, longRuns uint64, options func(seed uint64) Optio
 	for seed := uint64(1); seed <= runs; seed++ {
 		counts, wrong, _ := Run(seed, options(seed))
 		if wrong != "" {
-			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run %s -seed %d -v", seed, wrong, t.Name(), seed)
+			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run '%s$' -seed %d -v", seed, wrong, t.Name(), seed)
 		}
 		sum.add(counts)
 	}

@@ -28,7 +28,9 @@ type Options struct {
 	Crashes, Losses      int           // limits on crashes and lost disks
 	Reshards             int           // limit on splits and merges
 	Queue                *QueueOptions // nil for a run without a queue
-	Trace                bool
+	// Two starts the brokers with --acknowledge two, and adds moves that change the setting.
+	Two   bool
+	Trace bool
 }
 
 // violation is the panic value for a broken invariant.
@@ -73,6 +75,8 @@ type world struct {
 // exercise nothing.
 type Counts struct {
 	Acked, Repeats, Elections, InSyncChanges, Crashes, Losses, Breaks, Reshards int
+	// These events occur only with Options.Two.
+	Fetches, SpareChanges int
 	// These events occur only with a queue.
 	Recoveries, QueueLeaders, Compactions, Deliveries, DeadLetters int
 }
@@ -172,7 +176,7 @@ func newWorld(seed uint64, o Options) *world {
 		ClusterId: "sim", TokenKey: make([]byte, 32), AccountId: "000000000000", Limits: &pb.Limits{Shards: 100, OnDemandStreams: 10},
 	}}})
 	for i := range o.Nodes {
-		n := &node{w: w, index: i, id: nodeID(i), disk: newDisk(i)}
+		n := &node{w: w, index: i, id: nodeID(i), disk: newDisk(i), two: o.Two}
 		w.nodes = append(w.nodes, n)
 		for j := range o.Nodes {
 			w.wires[[2]int{i, j}] = &wire{}
@@ -301,7 +305,7 @@ func (e env) AnswerReady(to stream.NodeID, r *replica.Replica) {
 func (e env) ProposeInSync(r *replica.Replica, c *pb.InSyncChange) {
 	if e.alive() {
 		w := e.n.w
-		w.logf("%s proposes in-sync %v (added %d) for %s at version %d", e.n.id, c.InSync, c.Added, r.Key(), c.Version)
+		w.logf("%s proposes in-sync %v (added %d, spare %d) for %s at version %d", e.n.id, c.InSync, c.Added, c.Spare, r.Key(), c.Version)
 		w.proposals = append(w.proposals, &pb.Command{Op: &pb.Command_AlterInSync{AlterInSync: &pb.AlterInSync{
 			NodeId: string(e.n.id), Incarnation: e.n.incarnation, Changes: []*pb.InSyncChange{proto.Clone(c).(*pb.InSyncChange)},
 		}}})
@@ -325,6 +329,9 @@ func (e env) NeedTick(r *replica.Replica) {
 	}
 }
 
+// NeedHedge does nothing, because MarkReady sends late batches at any time.
+func (e env) NeedHedge(*replica.Replica) {}
+
 func (e env) Alarm(r *replica.Replica, suspect stream.ReplicaID, what string) {
 	e.n.w.fail("alarm at %s of replica %d: %s", r.Key(), suspect, what)
 }
@@ -338,6 +345,8 @@ func (c *Counts) add(o Counts) {
 	c.Losses += o.Losses
 	c.Breaks += o.Breaks
 	c.Reshards += o.Reshards
+	c.Fetches += o.Fetches
+	c.SpareChanges += o.SpareChanges
 	c.Recoveries += o.Recoveries
 	c.QueueLeaders += o.QueueLeaders
 	c.Compactions += o.Compactions

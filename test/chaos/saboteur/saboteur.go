@@ -32,15 +32,15 @@ func All() []Saboteur {
 			Name: "ack-before-followers", Rule: "an acknowledged record is on all in-sync replicas (I2)",
 			Edits: []mutants.Edit{{
 				"broker/replica/leader.go",
-				"\t\tif c := l.cursorOf(id); c != nil && c.acked {\n\t\t\treturn c.durable, true\n\t\t}\n\t\treturn 0, false\n",
-				"\t\treturn r.log.DurableEnd(), true\n",
+				"\tif id == r.key.Replica {\n\t\treturn r.log.DurableEnd(), true",
+				"\tif true {\n\t\treturn r.log.DurableEnd(), true",
 			}},
 		}, []string{"kill", "isolate", "pause"}},
 		{mutants.Mutant{
 			Name: "floor-1", Rule: "the in-sync set never becomes smaller than min-in-sync (I1)",
 			Edits: []mutants.Edit{
-				{"broker/replica/leader.go", "nextInSync(l.inSync, r.view.MinInSync, others)", "nextInSync(l.inSync, 1, others)"},
-				{"broker/replica/leader.go", "if len(l.inSync) < r.view.MinInSync {", "if len(l.inSync) < 1 {"},
+				{"broker/replica/insync.go", "nextInSync(l.inSync.members, r.view.MinInSync,", "nextInSync(l.inSync.members, 1,"},
+				{"broker/replica/leader.go", "len(l.inSync.members) >= r.view.MinInSync", "len(l.inSync.members) >= 1"},
 				{"metadata/apply_stream.go", "uint32(min(2, len(nodes)))", "uint32(min(1, len(nodes)))"},
 				{"metadata/elect.go", "uint32(min(2, len(all)))", "uint32(min(1, len(all)))"},
 				{"metadata/insync.go", "sh.GetMinInSync() < 2 &&", "false &&"},

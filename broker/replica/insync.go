@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file has how a leader changes its shard's in-sync set and spare.
+
+// changeInSync proposes the next change, if one is due.
+func (r *Replica) changeInSync() {
+	l := r.lead
+	if l.pending != nil {
+		return
+	}
+	if l.comparing {
+		if r.view.Alone { // an offline shard tells the operator what is missing, and can be recovered
+			r.propose(&pb.InSyncChange{Resign: true})
+		}
+		return
+	}
+	now := r.env.Elapsed()
+	set, added, change := nextInSync(l.inSync.members, r.view.MinInSync, r.candidates(make([]candidate, 0, 8), now))
+	l.next = quorum{members: set}
+	if r.view.MaySpare && len(set) > max(2, r.view.MinInSync) {
+		l.next.spare = 1
+	}
+	if !change && l.next.spare == l.inSync.spare {
+		l.next = quorum{}
+		return
+	}
+	// Members may lack records, so the next quorum must first get all that may be committed. It will,
+	// because commits need it from now on (I3).
+	if end, known := l.next.reached(r.durableEnd); l.inSync.spare > 0 && (!known || end < max(r.hw, l.epochStart)) {
+		return
+	}
+	p := &pb.InSyncChange{Spare: uint32(l.next.spare)}
+	for _, id := range set {
+		p.InSync = append(p.InSync, uint64(id))
+	}
+	if added != 0 {
+		p.Added, p.AddedIncarnation = uint64(added), l.cursorOf(added).incarnation
+	}
+	for _, c := range l.cursors {
+		// A member that was replaced is not barred: the set has its minimum size, and may need
+		// the replica again soon.
+		if added == 0 && slices.Contains(l.inSync.members, c.replica) && !slices.Contains(set, c.replica) && c.acked && c.eligible {
+			c.bar(now)
+		}
+	}
+	l.commitSet = union(l.inSync.members, set)
+	r.propose(p)
+}
+
+// propose proposes a change of the shard's current version. Tick repeats it until the version changes.
+func (r *Replica) propose(p *pb.InSyncChange) {
+	l := r.lead
+	p.StreamId, p.Shard, p.Epoch, p.Version = uint64(r.key.Shard.Stream), r.key.Shard.Number, uint32(r.epoch), l.version
+	l.pending, l.proposedAt = p, r.env.Elapsed()
+	r.env.ProposeInSync(r, p)
+}
+
+// candidates appends a description of each other replica to a list.
+func (r *Replica) candidates(others []candidate, now time.Duration) []candidate {
+	l, end := r.lead, r.log.End()
+	waiting := r.hw < end || r.view.Sealing // the leader needs the durable end of each member
+	awake := min(now, l.tickedAt+TickEvery) // now, without a pause of this process
+	for _, c := range l.cursors {
+		member := slices.Contains(l.inSync.members, c.replica)
+		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= stallLimit
+		o := candidate{
+			id: c.replica, member: member, down: !c.eligible, stalled: member && stalls && waiting,
+			// A ready follower has all committed records, and all records that the leader had at its
+			// election. Some of these records may be committed without the leader knowing it (I9).
+			ready:  !member && c.mayJoin(now) && !stalls && c.durable >= r.hw && c.durable >= l.epochStart,
+			barred: now < c.barredUntil,
+		}
+		if member && l.inSync.spare > 0 {
+			// The metadata can't remove a member that is down, because it does not know what the others have.
+			needed := !c.matched || r.view.Sealing
+			o.stalled = o.stalled && needed || o.down || awake-c.goalAt >= lagLimit
+			o.end, _ = r.durableEnd(c.replica)
+		}
+		others = append(others, o)
+	}
+	for _, id := range l.inSync.members { // members without a cursor have lost their disks
+		if id != r.key.Replica && l.cursorOf(id) == nil {
+			others = append(others, candidate{id: id, member: true, stalled: true})
+		}
+	}
+	return others
+}
+
+// followLag moves a follower's goal to the log's end once the follower has reached it.
+func (c *cursor) followLag(member bool, end stream.Offset, now, paused time.Duration) {
+	c.goalAt = min(c.goalAt+paused, now)
+	if !member || c.durable >= c.goal {
+		c.goal, c.goalAt = end, now
+	}
+}

@@ -521,6 +521,7 @@ type NodeStatusResponse struct {
 	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
 	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
 	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	LeadersStatus  *LeadersStatus `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -709,6 +710,98 @@ func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
 	return false
 }
 
+func (x *NodeStatusResponse) GetLeadersStatus() *LeadersStatus {
+	if x != nil {
+		return x.LeadersStatus
+	}
+	return nil
+}
+
+// LeadersStatus explains who leads the shards. A group is the set of brokers that hold a shard.
+type LeadersStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HeldBy        string                 `protobuf:"bytes,1,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                   // what keeps all leaders spread: "setting", "update" or "rebalance"; empty: they follow the load
+	Gathered      uint32                 `protobuf:"varint,2,opt,name=gathered,proto3" json:"gathered,omitempty"`                            // groups in which one broker leads all shards
+	Busy          uint32                 `protobuf:"varint,3,opt,name=busy,proto3" json:"busy,omitempty"`                                    // groups that are spread, and whose load is not light
+	Calming       uint32                 `protobuf:"varint,4,opt,name=calming,proto3" json:"calming,omitempty"`                              // groups that are spread, and whose load has not been light for long enough
+	Large         uint32                 `protobuf:"varint,5,opt,name=large,proto3" json:"large,omitempty"`                                  // groups that are spread because they have too many shards for one leader
+	GathersInMs   int64                  `protobuf:"varint,6,opt,name=gathers_in_ms,json=gathersInMs,proto3" json:"gathers_in_ms,omitempty"` // when the next calming group gathers, if its load stays light
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeadersStatus) Reset() {
+	*x = LeadersStatus{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeadersStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeadersStatus) ProtoMessage() {}
+
+func (x *LeadersStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeadersStatus.ProtoReflect.Descriptor instead.
+func (*LeadersStatus) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LeadersStatus) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
+	}
+	return ""
+}
+
+func (x *LeadersStatus) GetGathered() uint32 {
+	if x != nil {
+		return x.Gathered
+	}
+	return 0
+}
+
+func (x *LeadersStatus) GetBusy() uint32 {
+	if x != nil {
+		return x.Busy
+	}
+	return 0
+}
+
+func (x *LeadersStatus) GetCalming() uint32 {
+	if x != nil {
+		return x.Calming
+	}
+	return 0
+}
+
+func (x *LeadersStatus) GetLarge() uint32 {
+	if x != nil {
+		return x.Large
+	}
+	return 0
+}
+
+func (x *LeadersStatus) GetGathersInMs() int64 {
+	if x != nil {
+		return x.GathersInMs
+	}
+	return 0
+}
+
 type ArchiveStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                                  // why the node can't use the archive; empty if it can
@@ -723,7 +816,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +828,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +841,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ArchiveStatus) GetProblem() string {
@@ -805,7 +898,7 @@ type LagTotals struct {
 
 func (x *LagTotals) Reset() {
 	*x = LagTotals{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +910,7 @@ func (x *LagTotals) String() string {
 func (*LagTotals) ProtoMessage() {}
 
 func (x *LagTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +923,7 @@ func (x *LagTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagTotals.ProtoReflect.Descriptor instead.
 func (*LagTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LagTotals) GetAgeMs() int64 {
@@ -873,7 +966,7 @@ type ConsumerLag struct {
 
 func (x *ConsumerLag) Reset() {
 	*x = ConsumerLag{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +978,7 @@ func (x *ConsumerLag) String() string {
 func (*ConsumerLag) ProtoMessage() {}
 
 func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +991,7 @@ func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerLag.ProtoReflect.Descriptor instead.
 func (*ConsumerLag) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ConsumerLag) GetName() []byte {
@@ -985,7 +1078,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1090,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1103,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -1066,7 +1159,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1171,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1184,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -1128,7 +1221,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1233,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1246,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1214,7 +1307,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1319,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1332,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1351,7 +1444,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1456,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1469,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1443,7 +1536,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1548,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1561,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type ListDamageResponse struct {
@@ -1481,7 +1574,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1586,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1599,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -1540,7 +1633,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1645,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1658,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -1641,7 +1734,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1746,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1759,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -1692,7 +1785,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1797,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1810,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -1762,7 +1855,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xf9\x06\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xbf\a\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1789,7 +1882,15 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
 	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
-	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\"\xbb\x01\n" +
+	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12D\n" +
+	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
+	"\rLeadersStatus\x12\x17\n" +
+	"\aheld_by\x18\x01 \x01(\tR\x06heldBy\x12\x1a\n" +
+	"\bgathered\x18\x02 \x01(\rR\bgathered\x12\x12\n" +
+	"\x04busy\x18\x03 \x01(\rR\x04busy\x12\x18\n" +
+	"\acalming\x18\x04 \x01(\rR\acalming\x12\x14\n" +
+	"\x05large\x18\x05 \x01(\rR\x05large\x12\"\n" +
+	"\rgathers_in_ms\x18\x06 \x01(\x03R\vgathersInMs\"\xbb\x01\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\x12\x1a\n" +
@@ -1914,7 +2015,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -1925,70 +2026,72 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
 	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-	(*ArchiveStatus)(nil),        // 9: shardstream.v1.ArchiveStatus
-	(*LagTotals)(nil),            // 10: shardstream.v1.LagTotals
-	(*ConsumerLag)(nil),          // 11: shardstream.v1.ConsumerLag
-	(*RaftStatus)(nil),           // 12: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 13: shardstream.v1.RaftServer
-	(*Member)(nil),               // 14: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 15: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 16: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 17: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 18: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 19: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 20: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 21: shardstream.v1.AcceptDamageResponse
-	(*Command)(nil),              // 22: shardstream.v1.Command
-	(*CommandResult)(nil),        // 23: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 24: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 25: shardstream.v1.Stream
-	(*Shard)(nil),                // 26: shardstream.v1.Shard
-	(*Broker)(nil),               // 27: shardstream.v1.Broker
-	(*MetadataCheck)(nil),        // 28: shardstream.v1.MetadataCheck
-	(*ReplicaRef)(nil),           // 29: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 30: shardstream.v1.EpochStart
+	(*LeadersStatus)(nil),        // 9: shardstream.v1.LeadersStatus
+	(*ArchiveStatus)(nil),        // 10: shardstream.v1.ArchiveStatus
+	(*LagTotals)(nil),            // 11: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 12: shardstream.v1.ConsumerLag
+	(*RaftStatus)(nil),           // 13: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 14: shardstream.v1.RaftServer
+	(*Member)(nil),               // 15: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 16: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 17: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 18: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 19: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 20: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 21: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 22: shardstream.v1.AcceptDamageResponse
+	(*Command)(nil),              // 23: shardstream.v1.Command
+	(*CommandResult)(nil),        // 24: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 25: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 26: shardstream.v1.Stream
+	(*Shard)(nil),                // 27: shardstream.v1.Shard
+	(*Broker)(nil),               // 28: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 29: shardstream.v1.MetadataCheck
+	(*ReplicaRef)(nil),           // 30: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 31: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	22, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	23, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	24, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	25, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	26, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	27, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	12, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	15, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	14, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	15, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
-	10, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
-	9,  // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	28, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	11, // 13: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	13, // 14: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	29, // 15: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 16: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	16, // 17: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	30, // 18: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	19, // 19: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	29, // 20: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	19, // 21: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	19, // 22: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	1,  // 23: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 24: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 25: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 26: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	17, // 27: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	20, // 28: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	2,  // 29: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 30: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 31: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 32: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	18, // 33: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	21, // 34: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	29, // [29:35] is the sub-list for method output_type
-	23, // [23:29] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	23, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	24, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	25, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	26, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	27, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	28, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	13, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	16, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	15, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	16, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	11, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
+	10, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
+	29, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	9,  // 13: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	12, // 14: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	14, // 15: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	30, // 16: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 17: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	17, // 18: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	31, // 19: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	20, // 20: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	30, // 21: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	20, // 22: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	20, // 23: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	1,  // 24: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 25: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 26: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 27: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	18, // 28: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	21, // 29: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	2,  // 30: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 31: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 32: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 33: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	19, // 34: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	22, // 35: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	30, // [30:36] is the sub-list for method output_type
+	24, // [24:30] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2005,7 +2108,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

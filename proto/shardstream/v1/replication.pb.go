@@ -1730,6 +1730,7 @@ type Beat struct {
 	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`                          // the sender is stopping and wants to give away its leaderships
 	DiskFull      bool                   `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	JournalFrame  uint64                 `protobuf:"varint,10,opt,name=journal_frame,json=journalFrame,proto3" json:"journal_frame,omitempty"` // last durable frame of the journal
+	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1834,6 +1835,126 @@ func (x *Beat) GetJournalFrame() uint64 {
 	return 0
 }
 
+func (x *Beat) GetLoad() *BrokerLoad {
+	if x != nil {
+		return x.Load
+	}
+	return nil
+}
+
+// BrokerLoad is how busy a broker has been. The broker keeps this history, so that a new raft leader has it at once.
+type BrokerLoad struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seconds       []*LoadSample          `protobuf:"bytes,1,rep,name=seconds,proto3" json:"seconds,omitempty"`              // the last few seconds; none just after the start
+	CalmMs        int64                  `protobuf:"varint,2,opt,name=calm_ms,json=calmMs,proto3" json:"calm_ms,omitempty"` // how long the load has been light, at most since the start
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokerLoad) Reset() {
+	*x = BrokerLoad{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerLoad) ProtoMessage() {}
+
+func (x *BrokerLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerLoad.ProtoReflect.Descriptor instead.
+func (*BrokerLoad) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *BrokerLoad) GetSeconds() []*LoadSample {
+	if x != nil {
+		return x.Seconds
+	}
+	return nil
+}
+
+func (x *BrokerLoad) GetCalmMs() int64 {
+	if x != nil {
+		return x.CalmMs
+	}
+	return 0
+}
+
+type LoadSample struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UsedCores     float64                `protobuf:"fixed64,1,opt,name=used_cores,json=usedCores,proto3" json:"used_cores,omitempty"` // by the broker's process
+	FreeCores     float64                `protobuf:"fixed64,2,opt,name=free_cores,json=freeCores,proto3" json:"free_cores,omitempty"` // what the process could have used in addition
+	SentBytes     float64                `protobuf:"fixed64,3,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"` // per second, by the busiest network interface
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadSample) Reset() {
+	*x = LoadSample{}
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadSample) ProtoMessage() {}
+
+func (x *LoadSample) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadSample.ProtoReflect.Descriptor instead.
+func (*LoadSample) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *LoadSample) GetUsedCores() float64 {
+	if x != nil {
+		return x.UsedCores
+	}
+	return 0
+}
+
+func (x *LoadSample) GetFreeCores() float64 {
+	if x != nil {
+		return x.FreeCores
+	}
+	return 0
+}
+
+func (x *LoadSample) GetSentBytes() float64 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
+}
+
 type BeatAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -1846,7 +1967,7 @@ type BeatAnswer struct {
 
 func (x *BeatAnswer) Reset() {
 	*x = BeatAnswer{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1979,7 @@ func (x *BeatAnswer) String() string {
 func (*BeatAnswer) ProtoMessage() {}
 
 func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[23]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1992,7 @@ func (x *BeatAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatAnswer.ProtoReflect.Descriptor instead.
 func (*BeatAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BeatAnswer) GetNumber() uint64 {
@@ -1915,7 +2036,7 @@ type MetadataCheck struct {
 
 func (x *MetadataCheck) Reset() {
 	*x = MetadataCheck{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2048,7 @@ func (x *MetadataCheck) String() string {
 func (*MetadataCheck) ProtoMessage() {}
 
 func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[24]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2061,7 @@ func (x *MetadataCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataCheck.ProtoReflect.Descriptor instead.
 func (*MetadataCheck) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MetadataCheck) GetIndex() uint64 {
@@ -1977,7 +2098,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1989,7 +2110,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[25]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2002,7 +2123,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JoinRequest) GetClusterId() string {
@@ -2050,7 +2171,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2183,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[26]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2196,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -2102,7 +2223,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2235,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[27]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2248,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -2155,7 +2276,7 @@ type Founder struct {
 
 func (x *Founder) Reset() {
 	*x = Founder{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2288,7 @@ func (x *Founder) String() string {
 func (*Founder) ProtoMessage() {}
 
 func (x *Founder) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[28]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2301,7 @@ func (x *Founder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founder.ProtoReflect.Descriptor instead.
 func (*Founder) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Founder) GetNodeId() string {
@@ -2215,7 +2336,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2348,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_replication_proto_msgTypes[29]
+	mi := &file_shardstream_v1_replication_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2361,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_replication_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PromiseResponse) GetPromised() bool {
@@ -2411,7 +2532,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xab\x02\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xdb\x02\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2424,7 +2545,20 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\bstopping\x18\b \x01(\bR\bstopping\x12\x1b\n" +
 	"\tdisk_full\x18\t \x01(\bR\bdiskFull\x12#\n" +
 	"\rjournal_frame\x18\n" +
-	" \x01(\x04R\fjournalFrame\"z\n" +
+	" \x01(\x04R\fjournalFrame\x12.\n" +
+	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\"[\n" +
+	"\n" +
+	"BrokerLoad\x124\n" +
+	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +
+	"\acalm_ms\x18\x02 \x01(\x03R\x06calmMs\"i\n" +
+	"\n" +
+	"LoadSample\x12\x1d\n" +
+	"\n" +
+	"used_cores\x18\x01 \x01(\x01R\tusedCores\x12\x1d\n" +
+	"\n" +
+	"free_cores\x18\x02 \x01(\x01R\tfreeCores\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\x03 \x01(\x01R\tsentBytes\"z\n" +
 	"\n" +
 	"BeatAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
@@ -2486,7 +2620,7 @@ func file_shardstream_v1_replication_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_replication_proto_rawDescData
 }
 
-var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_shardstream_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*PushFrame)(nil),        // 0: shardstream.v1.PushFrame
 	(*PushHello)(nil),        // 1: shardstream.v1.PushHello
@@ -2511,18 +2645,20 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*SubmitRequest)(nil),    // 20: shardstream.v1.SubmitRequest
 	(*SubmitResponse)(nil),   // 21: shardstream.v1.SubmitResponse
 	(*Beat)(nil),             // 22: shardstream.v1.Beat
-	(*BeatAnswer)(nil),       // 23: shardstream.v1.BeatAnswer
-	(*MetadataCheck)(nil),    // 24: shardstream.v1.MetadataCheck
-	(*JoinRequest)(nil),      // 25: shardstream.v1.JoinRequest
-	(*JoinResponse)(nil),     // 26: shardstream.v1.JoinResponse
-	(*PromiseRequest)(nil),   // 27: shardstream.v1.PromiseRequest
-	(*Founder)(nil),          // 28: shardstream.v1.Founder
-	(*PromiseResponse)(nil),  // 29: shardstream.v1.PromiseResponse
-	(ErrorKind)(0),           // 30: shardstream.v1.ErrorKind
-	(*Command)(nil),          // 31: shardstream.v1.Command
-	(*CommandResult)(nil),    // 32: shardstream.v1.CommandResult
-	(*MarksRequest)(nil),     // 33: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),       // 34: shardstream.v1.MarksEvent
+	(*BrokerLoad)(nil),       // 23: shardstream.v1.BrokerLoad
+	(*LoadSample)(nil),       // 24: shardstream.v1.LoadSample
+	(*BeatAnswer)(nil),       // 25: shardstream.v1.BeatAnswer
+	(*MetadataCheck)(nil),    // 26: shardstream.v1.MetadataCheck
+	(*JoinRequest)(nil),      // 27: shardstream.v1.JoinRequest
+	(*JoinResponse)(nil),     // 28: shardstream.v1.JoinResponse
+	(*PromiseRequest)(nil),   // 29: shardstream.v1.PromiseRequest
+	(*Founder)(nil),          // 30: shardstream.v1.Founder
+	(*PromiseResponse)(nil),  // 31: shardstream.v1.PromiseResponse
+	(ErrorKind)(0),           // 32: shardstream.v1.ErrorKind
+	(*Command)(nil),          // 33: shardstream.v1.Command
+	(*CommandResult)(nil),    // 34: shardstream.v1.CommandResult
+	(*MarksRequest)(nil),     // 35: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),       // 36: shardstream.v1.MarksEvent
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2536,34 +2672,36 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	11, // 8: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
 	12, // 9: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
 	6,  // 10: shardstream.v1.AnswerFrame.fetched:type_name -> shardstream.v1.Fetched
-	30, // 11: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
+	32, // 11: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
 	16, // 12: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
-	31, // 13: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
-	32, // 14: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
-	28, // 15: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	33, // 16: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
-	0,  // 17: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	20, // 18: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	22, // 19: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	25, // 20: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	27, // 21: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	18, // 22: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	15, // 23: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	13, // 24: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
-	34, // 25: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	10, // 26: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	21, // 27: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	23, // 28: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	26, // 29: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	29, // 30: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	19, // 31: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	17, // 32: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	14, // 33: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
-	25, // [25:34] is the sub-list for method output_type
-	16, // [16:25] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	33, // 13: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
+	34, // 14: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
+	23, // 15: shardstream.v1.Beat.load:type_name -> shardstream.v1.BrokerLoad
+	24, // 16: shardstream.v1.BrokerLoad.seconds:type_name -> shardstream.v1.LoadSample
+	30, // 17: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	35, // 18: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	0,  // 19: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
+	20, // 20: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	22, // 21: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	27, // 22: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	29, // 23: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	18, // 24: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	15, // 25: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	13, // 26: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	36, // 27: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	10, // 28: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	21, // 29: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	25, // 30: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	28, // 31: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	31, // 32: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	19, // 33: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	17, // 34: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	14, // 35: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	27, // [27:36] is the sub-list for method output_type
+	18, // [18:27] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_replication_proto_init() }
@@ -2580,7 +2718,7 @@ func file_shardstream_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_replication_proto_rawDesc), len(file_shardstream_v1_replication_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

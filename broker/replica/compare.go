@@ -31,7 +31,7 @@ func (r *Replica) compare() {
 		}
 	}
 	if witnesses >= l.inSync.spare {
-		l.comparing, l.epochStart = false, own.end
+		r.role, l.epochStart = leading, own.end
 		for _, c := range l.cursors {
 			if c.state == replied {
 				r.cut(c)
@@ -60,7 +60,7 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
-	if c == nil || !r.lead.comparing || c.state != replied || c.session != m.Session || c.incarnation != m.Incarnation ||
+	if c == nil || r.role != comparing || c.state != replied || c.session != m.Session || c.incarnation != m.Incarnation ||
 		!continues(r.summary(), *c.theirs) { // batches of another member may have come first
 		return
 	}

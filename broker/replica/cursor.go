@@ -149,7 +149,7 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 		r.env.Alarm(r, c.replica, "a follower has lost records that it had acknowledged: its disk did not keep them, or was restored from a backup")
 	}
 	c.state, c.theirs, c.handAt, c.sendFetch, c.sendCut = replied, &follower, r.env.Elapsed(), false, false
-	if r.lead.comparing {
+	if r.role == comparing {
 		r.compare()
 	} else {
 		r.cut(c)
@@ -176,7 +176,7 @@ func (r *Replica) cut(c *cursor) {
 // cursorFor returns the cursor of the follower that sent an answer. It returns nil if the
 // answer is for another epoch or comes from another node.
 func (r *Replica) cursorFor(from stream.NodeID, epoch uint32, replica uint64) *cursor {
-	if r.role != leading || stream.Epoch(epoch) != r.epoch {
+	if r.lead == nil || stream.Epoch(epoch) != r.epoch {
 		return nil
 	}
 	if c := r.lead.cursorOf(stream.ReplicaID(replica)); c != nil && c.node == from {
@@ -230,7 +230,7 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	r.mu.Lock()
 	defer r.unlock()
-	if stream.Kind(m.Error) == stream.Stale && r.role == leading && stream.Epoch(m.Epoch) == r.epoch && stream.Epoch(m.CurrentEpoch) > r.epoch {
+	if stream.Kind(m.Error) == stream.Stale && r.lead != nil && stream.Epoch(m.Epoch) == r.epoch && stream.Epoch(m.CurrentEpoch) > r.epoch {
 		r.stepDown("another replica was elected")
 		return
 	}
@@ -264,7 +264,7 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 func (r *Replica) Fill(to stream.NodeID, lane Lane, f *pb.PushFrame, budget int) (used int, more bool) {
 	r.mu.Lock()
 	defer r.unlock()
-	if r.role != leading {
+	if r.lead == nil {
 		return 0, false
 	}
 	for _, c := range r.lead.cursors {

@@ -70,7 +70,7 @@ func (r *Replica) HandleHand(from stream.NodeID, m *pb.Hand) {
 	case stream.ReplicaID(m.Target) != r.key.Replica:
 		r.refuse(from, epoch, 0, stream.NotFound, "this node has another replica of the shard")
 		return
-	case epoch < r.epoch, epoch == r.epoch && (r.role == leading || r.role == preparing):
+	case epoch < r.epoch, epoch == r.epoch && (r.lead != nil || r.role == preparing):
 		r.refuse(from, epoch, 0, stream.Stale, "the replica has adopted a newer epoch")
 		return
 	}

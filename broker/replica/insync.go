@@ -16,7 +16,7 @@ func (r *Replica) changeInSync() {
 	if l.pending != nil {
 		return
 	}
-	if l.comparing {
+	if r.role == comparing {
 		if r.view.Alone { // an offline shard tells the operator what is missing, and can be recovered
 			r.propose(&pb.InSyncChange{Resign: true})
 		}

@@ -46,7 +46,6 @@ const (
 // leadership is the state of a leader in one epoch.
 type leadership struct {
 	stranded   bool          // in the last view
-	comparing  bool          // the log may lack committed records; see compare
 	epochStart stream.Offset // the log's end at the election, or after the comparison
 	version    uint64        // the shard's version that inSync is from
 	inSync     quorum
@@ -64,6 +63,8 @@ type leadership struct {
 	late     *cursor // the member that may get batches late, or nil; see late.go
 	tickedAt time.Duration
 	tickedHW stream.Offset // the high watermark at tickedAt
+
+	trimTo, trimAt stream.Offset // see TrimTo; trimTo is 0 if no trim waits
 
 	first, last *waiter // puts that are not committed, in the order of their offsets
 	uncommitted int64   // bytes of these puts
@@ -87,8 +88,11 @@ func (r *Replica) takeOver() {
 		return
 	}
 	r.role = leading
+	if v.Spare > 0 {
+		r.role = comparing
+	}
 	r.hw = max(r.hw, r.log.Start())
-	r.lead = &leadership{comparing: v.Spare > 0, epochStart: r.log.End(), tickedHW: r.hw}
+	r.lead = &leadership{epochStart: r.log.End(), tickedHW: r.hw}
 	r.lead.setView(r, v)
 	r.advance()
 	r.needTick()
@@ -245,6 +249,7 @@ func (r *Replica) commitPoint() (stream.Offset, bool) {
 // acknowledges the committed puts, and proposes the seal if one is due.
 func (r *Replica) advance() {
 	l := r.lead
+	r.trimIfReplaced()
 	hw, known := r.commitPoint()
 	for _, c := range l.cursors {
 		if c.awaited > 0 {
@@ -334,9 +339,6 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		return 0, 0, errStranded(op, r.key.Shard)
 	}
 	l := r.lead
-	if l.comparing {
-		return 0, 0, stream.Errorf(stream.NotLeader, op, "the new leader of shard %s compares its log with another", r.key.Shard)
-	}
 	now := r.env.Elapsed()
 	switch first, records := r.repeats.find(b, o.Part); records {
 	case 0:
@@ -402,7 +404,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 func (r *Replica) PeerUp(node stream.NodeID) {
 	r.mu.Lock()
 	defer r.unlock()
-	if r.role != leading {
+	if r.lead == nil {
 		return
 	}
 	for _, c := range r.lead.cursors {

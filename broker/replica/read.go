@@ -11,7 +11,7 @@ func (r *Replica) serving(op string) (hw stream.Offset, settled bool, err error)
 	if r.role != leading {
 		return 0, false, stream.Errorf(stream.NotLeader, op, "this node does not lead shard %s", r.key.Shard)
 	}
-	return r.hw, !r.lead.comparing && r.hw >= r.lead.epochStart, nil
+	return r.hw, r.hw >= r.lead.epochStart, nil
 }
 
 // Unopposed reports whether this replica leads, and no newer leader had committed a record at a
@@ -74,23 +74,42 @@ func (r *Replica) Expire(cutoff int64) {
 // this replica leads.
 func (r *Replica) TrimBefore(ms int64, limit stream.Offset) {
 	if hw, _, err := r.serving("replica.TrimBefore"); err == nil {
-		r.sendStart(r.log.TrimBefore(ms, min(limit, hw)))
+		start := r.log.TrimBefore(ms, min(limit, hw))
+		r.mu.Lock()
+		defer r.unlock()
+		r.sendStart(start)
 	}
 }
 
-// TrimTo deletes the committed records below an offset, if this replica leads.
+// TrimTo deletes the committed records below an offset, if this replica leads. It is for a ledger, whose
+// later records replace them. So the trim waits until each member has those: a member that has neither
+// would be useless to an operator who has lost the others.
 func (r *Replica) TrimTo(start stream.Offset) {
-	if hw, _, err := r.serving("replica.TrimTo"); err == nil {
-		r.log.TrimTo(min(start, hw))
-		r.sendStart(r.log.Start())
+	r.mu.Lock()
+	defer r.unlock()
+	if r.role == leading {
+		r.lead.trimTo, r.lead.trimAt = min(start, r.hw), r.hw
+		r.trimIfReplaced()
 	}
+}
+
+// trimIfReplaced carries out the last TrimTo, if it is due.
+func (r *Replica) trimIfReplaced() {
+	l := r.lead
+	if l.trimTo == 0 {
+		return
+	}
+	if end, _ := (quorum{members: l.inSync.members}).reached(r.durableEnd); l.inSync.spare > 0 && end < l.trimAt {
+		return
+	}
+	r.log.TrimTo(l.trimTo)
+	l.trimTo = 0
+	r.sendStart(r.log.Start())
 }
 
 // sendStart sends the log's start to the followers. The start usually travels with the batches, but
 // an idle shard has none.
 func (r *Replica) sendStart(start stream.Offset) {
-	r.mu.Lock()
-	defer r.unlock()
 	if r.role != leading {
 		return
 	}

@@ -136,6 +136,7 @@ type role uint8
 const (
 	idle      role = iota
 	preparing      // was elected; its epoch is not durable yet
+	comparing      // exchanges messages as a leader, but serves nobody, because it may lack committed records
 	leading
 	following // a leader has begun a handshake with this replica
 )
@@ -165,7 +166,7 @@ type Replica struct {
 	woken   []*Watch // unlock wakes them
 
 	up      upstream    // used while following
-	lead    *leadership // nil unless leading
+	lead    *leadership // nil unless comparing or leading
 	repeats repeats
 }
 
@@ -222,9 +223,9 @@ func (r *Replica) SetView(v View) {
 		r.up.detach()
 		r.adopt(v.Epoch)
 		r.deposeLeader(previous, previousEpoch)
-	case v.Epoch > r.epoch && (r.role == leading || r.role == preparing):
+	case v.Epoch > r.epoch && (r.lead != nil || r.role == preparing):
 		r.stepDown("another replica was elected")
-	case r.role == leading && v.Epoch == r.epoch:
+	case r.lead != nil && v.Epoch == r.epoch:
 		r.lead.setView(r, v)
 		r.advance()
 		r.changeInSync()

@@ -50,7 +50,7 @@ func (h *Host) onDiskFor(s *pb.Stream) time.Duration {
 // alignWithArchive makes a recovered log continue the archive (T3).
 func (h *Host) alignWithArchive(s hosting) error {
 	log, end := h.records.Replica(s.key), stream.Offset(metadata.ArchivedEnd(s.recovered))
-	if log.End() < end {
+	if log.End() < end && s.recovered.GetSpare() == 0 { // with a spare, another member has the rest
 		// The journal makes the restart durable before the epoch in which the replica leads.
 		h.stopServing(s.key.Shard)
 		return log.Restart(end, func(error) {})

@@ -509,7 +509,8 @@ func (w *world) reopen() {
 	}
 	keys := sortedKeys(n.replicas)
 	key := keys[w.rng.IntN(len(keys))]
-	if r := n.replicas[key]; !r.Leading() && !r.Preparing() {
+	leader := w.states[n.seen].Shard(uint64(key.Shard.Stream), key.Shard.Number).GetLeader()
+	if uint64(key.Replica) != leader {
 		n.reopen(key)
 	}
 }

@@ -64,7 +64,7 @@ func (l ledgerLog) TrimTo(o stream.Offset) {
 	l.w.logf("%s trims to %d", l.Key(), o)
 	l.w.Counts.Compactions++
 	l.Replica.TrimTo(o)
-	l.w.low[l.w.ledger] = max(l.w.low[l.w.ledger], l.Status().Start)
+	l.w.low[l.w.ledger] = max(l.w.low[l.w.ledger], min(o, l.Status().HighWatermark)) // the trim may come later
 }
 
 func newQueue(w *world) *queue {

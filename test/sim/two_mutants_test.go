@@ -9,7 +9,7 @@ import (
 // twoMutants remove the rules that a shard with a spare needs.
 var twoMutants = []mutant{
 	{"leads-without-comparing", "a new leader compares its log with as many members as may lack a record (I2)", []mutants.Edit{
-		{leaderFile, "comparing: v.Spare > 0,", ""},
+		{leaderFile, "if v.Spare > 0 {", "if false {"},
 	}},
 	{"compares-without-fetching", "a new leader fetches what a member has after the end of its own log (I2)", []mutants.Edit{
 		{compareFile, "case !continues(own, *c.theirs):", "case true:"},
@@ -31,14 +31,13 @@ var twoMutants = []mutant{
 		{cursorFile, "\t\tr.compare()\n", "\t\tr.compare()\n\t\tif c.state == replied {\n\t\t\tr.cut(c)\n\t\t}\n"},
 	}},
 	{"puts-while-comparing", "a new leader takes no put before it has all committed records (I2)", []mutants.Edit{
-		{leaderFile, "\tif l.comparing {\n\t\treturn 0, 0,", "\tif false {\n\t\treturn 0, 0,"},
+		{leaderFile, "if r.role != leading || o.Epoch", "if r.lead == nil || o.Epoch"},
 	}},
-	{"settled-while-comparing", "a new leader says that it is settling before it has all committed records (I12)", []mutants.Edit{
-		{"broker/replica/read.go", "!r.lead.comparing && ", ""},
+	{"reads-while-comparing", "a new leader serves no reader before it has all committed records (I12)", []mutants.Edit{
+		{"broker/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
 	}},
 	{"changes-while-comparing", "a new leader changes no in-sync set before it has all committed records (I9)", []mutants.Edit{
-		{compareFile, "l.comparing, l.epochStart = false, own.end", "l.comparing = false"},
-		{inSyncFile, "\tif l.comparing {", "\tif l.comparing && r.view.Alone {"},
+		{inSyncFile, "if r.role == comparing {", "if r.role == comparing && r.view.Alone {"},
 	}},
 	{"fetch-forgets-requests", "a new leader remembers which requests are in the batches that it has fetched (I22)", []mutants.Edit{
 		{compareFile, "r.store(b) != nil", "r.log.Append(b, r.onDurable) != nil"},
@@ -69,6 +68,9 @@ var twoMutants = []mutant{
 	}},
 	{"leader-never-restarts", "a new leader that lags behind a member's start begins again (I17)", []mutants.Edit{
 		{compareFile, "start > own.end {", "start > own.end && false {"},
+	}},
+	{"trim-before-all-have-the-compaction", "a ledger is trimmed only when all members have its compaction", []mutants.Edit{
+		{"broker/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},
 	}},
 	{"laggard-stays", "a member that lags is evicted, although commits do not need it", []mutants.Edit{
 		{inSyncFile, " || awake-c.goalAt >= lagLimit", ""},

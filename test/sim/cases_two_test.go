@@ -186,7 +186,7 @@ func TestTwoLaggardBehindTheStart_I17(t *testing.T) {
 		w, leader, laggard, _ := newWorldWithSpare(3)
 		w.commitWithout(leader, laggard)
 		end := leader.only().Status().End
-		leader.only().TrimTo(end)
+		leader.only().TrimBefore(w.nowMs()+1, end)
 		w.low[leader.only().Key().Shard] = end
 		w.acknowledges(leader)
 		if leads {
@@ -197,6 +197,24 @@ func TestTwoLaggardBehindTheStart_I17(t *testing.T) {
 		if w.watch(time.Second); !w.acknowledges(leader) || laggard.only().Status().Start != end {
 			t.Errorf("leads %v: the laggard has not caught up: %+v", leads, laggard.only().Status())
 		}
+	}
+}
+
+// TestTwoLedgerIsTrimmedOnceAllHaveItsCompaction checks that no member loses old entries before it has the new ones.
+func TestTwoLedgerIsTrimmedOnceAllHaveItsCompaction(t *testing.T) {
+	defer report(t)
+	w, leader, laggard, _ := newWorldWithSpare(3)
+	w.acknowledges(leader)
+	compaction := leader.only().Status().End
+	w.commitWithout(leader, laggard)
+	leader.only().TrimTo(compaction)
+	w.low[leader.only().Key().Shard] = compaction
+	if start := leader.only().Status().Start; start != 0 {
+		t.Errorf("the log begins at %d while a member lacks the compaction", start)
+	}
+	w.mend()
+	if w.watch(time.Second); laggard.only().Status().Start != compaction {
+		t.Errorf("the log is not trimmed: %+v", laggard.only().Status())
 	}
 }
 

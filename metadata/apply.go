@@ -118,6 +118,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.removeBroker(op.RemoveBroker)
 	case *pb.Command_Rebalance:
 		return d.rebalance(op.Rebalance)
+	case *pb.Command_SetGrouping:
+		return d.setGrouping(op.SetGrouping)
 	case *pb.Command_RecoverShard:
 		return d.recoverShard(op.RecoverShard)
 	case *pb.Command_RegisterConsumer:

@@ -59,7 +59,7 @@ func (d *draft) editCluster() *pb.ClusterInfo {
 		AccountId: c.GetAccountId(), Limits: c.GetLimits(), RebalancingSinceMs: c.GetRebalancingSinceMs(),
 		Commitment: c.GetCommitment(), GapsMs: c.GetGapsMs(), LatestMs: c.GetLatestMs(), Quotas: c.GetQuotas(),
 		OriginId: c.GetOriginId(), RefoundedMs: c.GetRefoundedMs(), Archive: c.GetArchive(),
-		Backups: c.GetBackups(), LatestBackup: c.GetLatestBackup(), RestoredFrom: c.GetRestoredFrom(),
+		Backups: c.GetBackups(), LatestBackup: c.GetLatestBackup(), RestoredFrom: c.GetRestoredFrom(), Grouping: c.GetGrouping(),
 	}
 	return d.cluster
 }

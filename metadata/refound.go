@@ -64,7 +64,11 @@ func (s *State) Refound(r Refounding) *State {
 	}
 	d.refoundBrokers(r)
 
-	var empty []*pb.Shard                         // the shards that have no records yet
+	var brokers []placement.Broker
+	for _, b := range d.brokers {
+		brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.GetNodeId()), Zone: b.GetZone()})
+	}
+	placer := placement.NewPlacer(placement.Groups(Groups(c), brokers), brokers)
 	for _, e := range slices.Backward(s.byID()) { // a queue comes before its stream
 		if e.stream.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
 			if IsQueue(e.stream) {
@@ -73,19 +77,11 @@ func (s *State) Refound(r Refounding) *State {
 			d.remove(e.stream.GetId())
 			continue
 		}
-		empty = append(empty, d.refoundStream(e.stream.GetId(), r)...)
-	}
-	var brokers []placement.Broker
-	for _, b := range d.brokers {
-		brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.GetNodeId()), Zone: b.GetZone()})
-	}
-	for i, chosen := range placement.Assign(len(empty), int(d.refoundedFactor()), brokers) {
-		var nodes []string
-		for _, node := range chosen {
-			nodes = append(nodes, string(node))
+		empty := d.refoundStream(e.stream.GetId(), r) // the shards that have no records yet
+		for i, nodes := range placer.Place(len(empty), nil) {
+			d.placeShard(empty[i], NodeIDs(nodes))
+			empty[i].Epoch += epochsSkipped
 		}
-		d.placeShard(empty[i], nodes)
-		empty[i].Epoch += epochsSkipped
 	}
 	return d.finish()
 }

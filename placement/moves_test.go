@@ -132,12 +132,12 @@ func TestPreferredLeadersProperties(t *testing.T) {
 }
 
 // TestPreferredLeadersAfterFailover checks that a broker that returns gets back the
-// leaderships that Assign gave it, and that no others move.
+// leaderships that the Placer gave it, and that no others move.
 func TestPreferredLeadersAfterFailover(t *testing.T) {
 	brokers := []Broker{{Node: "a"}, {Node: "b"}, {Node: "c"}, {Node: "d"}}
 	var shards []Shard
 	away := 0
-	for i, nodes := range Assign(100, 3, brokers) {
+	for i, nodes := range spreadShards(100, brokers) {
 		sh := Shard{ID: stream.ShardID{Stream: 1, Number: uint32(i)}, Factor: 3}
 		for j, n := range nodes {
 			leads := j == 0
@@ -194,7 +194,7 @@ func TestRepairTable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, p := range Repair(withZones(c.shards, brokers), brokers, c.underway, c.limits) {
+			for _, p := range Repair(withZones(c.shards, brokers), nil, brokers, c.underway, c.limits) {
 				got = append(got, fmt.Sprintf("%d on %s", p.Shard.Number, p.Node))
 			}
 			if fmt.Sprint(got) != c.want {
@@ -216,11 +216,11 @@ func TestRepairProperties(t *testing.T) {
 		shards := withZones(drawShards(t, n), brokers)
 		limits := Limits{rapid.IntRange(0, 9).Draw(t, "total"), rapid.IntRange(1, 4).Draw(t, "per broker")}
 		before := clone(shards)
-		places := Repair(shards, brokers, underway, limits)
+		places := Repair(shards, nil, brokers, underway, limits)
 		if !reflect.DeepEqual(before, shards) {
 			t.Fatal("the argument was changed")
 		}
-		again := Repair(rapid.Permutation(shards).Draw(t, "order"), rapid.Permutation(brokers).Draw(t, "order"), underway, limits)
+		again := Repair(rapid.Permutation(shards).Draw(t, "order"), nil, rapid.Permutation(brokers).Draw(t, "order"), underway, limits)
 		if !reflect.DeepEqual(places, again) {
 			t.Fatalf("depends on the order:\n%v\n%v", places, again)
 		}
@@ -283,7 +283,7 @@ func BenchmarkPreferredLeaders100kShards(b *testing.B) {
 		brokers[i] = Broker{Node: nodeName(i), Zone: fmt.Sprint(i % 3)}
 	}
 	var shards []Shard
-	for i, nodes := range Assign(100_000, 3, brokers) {
+	for i, nodes := range spreadShards(100_000, brokers) {
 		sh := Shard{ID: stream.ShardID{Stream: 1, Number: uint32(i)}}
 		for j, n := range nodes {
 			sh.Replicas = append(sh.Replicas, Replica{Node: n, Leader: j == 1, Able: n != "n3"})

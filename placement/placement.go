@@ -21,36 +21,122 @@ type Broker struct {
 	Leaders  int    // how many shards have the broker as preferred leader
 }
 
-// Assign places new shards with rf replicas each, or with one on every broker if
-// there are fewer than rf brokers. It returns the nodes of each shard, with the
-// preferred leader first.
-//
-// Assign spreads the replicas of each shard over the zones, which matters most. Then it
-// evens out the brokers' counts of replicas, and then their counts of leaderships. If a
-// broker fails, different brokers take over its leaderships.
-//
-// If the counts are equal before the call, the replica counts of the brokers in a zone differ by at
-// most one afterwards. If all zones have the same size, this also holds for the leadership counts of
-// all brokers.
-func Assign(shards, rf int, brokers []Broker) [][]stream.NodeID {
-	a := assigner{brokers: slices.Clone(brokers), pairs: make(map[pair]int)}
-	slices.SortFunc(a.brokers, func(x, y Broker) int { return cmp.Compare(x.Node, y.Node) })
-	rf = min(rf, len(brokers))
+// Each group of a stream adds a round of messages and syncs to a PutRecords, so a stream gets only as
+// many groups as its shards need.
+const (
+	// shardsPerGroup is how many shards a stream must have for each of its groups.
+	shardsPerGroup = 8
+	// A stream may use freeBrokers, or one broker for each shardsPerBroker of its shards. At their nominal
+	// rate, that many shards need a fifth of the puts that a broker can lead.
+	freeBrokers     = 12
+	shardsPerBroker = 20
+)
+
+// A Placer chooses the groups of new shards.
+type Placer struct {
+	// SpreadLeaders rotates the order of the shards' brokers. That evens out the leaderships, and different
+	// brokers take over from one that fails. Otherwise all shards of a group have the group's order.
+	SpreadLeaders bool
+
+	groups  []Group
+	members [][]int  // for each group, the positions of its brokers in brokers
+	brokers []Broker // sorted by node; the counts include the new shards
+}
+
+// NewPlacer returns a Placer for groups that Groups has returned for these brokers.
+func NewPlacer(groups []Group, brokers []Broker) *Placer {
+	p := &Placer{groups: groups, members: make([][]int, len(groups)), brokers: sortBrokers(brokers)}
+	for g, nodes := range groups {
+		for _, node := range nodes {
+			i, _ := findBroker(p.brokers, node)
+			p.members[g] = append(p.members[g], i)
+		}
+	}
+	return p
+}
+
+// Place returns the nodes for new shards of one stream, each with its first leader first. open has
+// the groups of the stream's open shards. Each shard goes to the group with the fewest replicas. If the
+// stream has as many groups as it may use, Place considers only those.
+func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 	placed := make([][]stream.NodeID, shards)
-	if rf <= 0 {
+	if len(p.groups) == 0 {
 		return placed
 	}
-	for range shards {
-		a.picks = append(a.picks, a.pick(rf))
+	width := max(shards, len(open))
+	f := footprint{
+		groups: make([]bool, len(p.groups)), groupsLeft: (width + shardsPerGroup - 1) / shardsPerGroup,
+		brokers: make([]bool, len(p.brokers)), brokersLeft: max(freeBrokers, width/shardsPerBroker),
 	}
-	a.choose()
-	a.even()
+	for g, nodes := range p.groups {
+		if slices.ContainsFunc(open, func(other Group) bool { return slices.Equal(nodes, other) }) {
+			f.add(g, p.members[g])
+		}
+	}
+	a := assigner{brokers: p.brokers, pairs: make(map[pair]int)}
 	for i := range placed {
-		placed[i] = a.order(i)
+		g := p.take(func(g int) bool { return f.allows(g, p.members[g]) })
+		f.add(g, p.members[g])
+		placed[i], a.picks = p.groups[g], append(a.picks, p.members[g])
+	}
+	if p.SpreadLeaders {
+		a.choose()
+		a.even()
+		for i := range placed {
+			placed[i] = a.order(i)
+		}
 	}
 	return placed
 }
 
+// take counts a shard for the allowed group that has the fewest replicas, and returns that group.
+func (p *Placer) take(allowed func(group int) bool) int {
+	best, least := -1, 0
+	for g, members := range p.members {
+		replicas := 0
+		for _, i := range members {
+			replicas += p.brokers[i].Replicas
+		}
+		if (best < 0 || replicas < least) && allowed(g) {
+			best, least = g, replicas
+		}
+	}
+	for _, i := range p.members[best] {
+		p.brokers[i].Replicas++
+	}
+	return best
+}
+
+// A footprint marks the groups and brokers that a stream uses, and counts how many more it may use.
+type footprint struct {
+	groups, brokers         []bool
+	groupsLeft, brokersLeft int
+}
+
+func (f *footprint) allows(group int, members []int) bool {
+	left := f.brokersLeft
+	for _, i := range members {
+		if !f.brokers[i] {
+			left--
+		}
+	}
+	return f.groups[group] || f.groupsLeft > 0 && left >= 0
+}
+
+func (f *footprint) add(group int, members []int) {
+	if !f.groups[group] {
+		f.groups[group] = true
+		f.groupsLeft--
+	}
+	for _, i := range members {
+		if !f.brokers[i] {
+			f.brokers[i] = true
+			f.brokersLeft--
+		}
+	}
+}
+
+// An assigner evens out the leaderships of shards.
 type assigner struct {
 	brokers []Broker     // sorted by node; the counts include the new shards
 	picks   [][]int      // for each shard, the positions of its brokers in brokers
@@ -60,35 +146,6 @@ type assigner struct {
 }
 
 type pair struct{ leader, next int }
-
-// pick chooses the brokers of the next shard and returns their positions.
-func (a *assigner) pick(rf int) []int {
-	var picked []int
-	inZone := make(map[string]int)
-	for range rf {
-		best := -1
-		for i, b := range a.brokers {
-			if slices.Contains(picked, i) {
-				continue
-			}
-			if best < 0 || a.before(b, a.brokers[best], inZone) {
-				best = i
-			}
-		}
-		picked = append(picked, best)
-		inZone[a.brokers[best].Zone]++
-		a.brokers[best].Replicas++
-	}
-	return picked
-}
-
-func (a *assigner) before(x, y Broker, inZone map[string]int) bool {
-	return cmp.Or(
-		cmp.Compare(inZone[x.Zone], inZone[y.Zone]),
-		cmp.Compare(x.Replicas, y.Replicas),
-		cmp.Compare(x.Leaders, y.Leaders),
-		cmp.Compare(x.Node, y.Node)) < 0
-}
 
 // choose picks each shard's leader: of the shard's brokers, the broker that leads the fewest so far.
 func (a *assigner) choose() {

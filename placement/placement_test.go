@@ -3,8 +3,6 @@ package placement
 import (
 	"fmt"
 	"maps"
-	"math"
-	"reflect"
 	"slices"
 	"testing"
 
@@ -13,120 +11,107 @@ import (
 	"shardstream/stream"
 )
 
-func TestAssignTable(t *testing.T) {
+// spreadShards places one stream, and rotates its leaders.
+func spreadShards(shards int, brokers []Broker) [][]stream.NodeID {
+	p := NewPlacer(Groups(nil, brokers), brokers)
+	p.SpreadLeaders = true
+	return p.Place(shards, nil)
+}
+
+func TestSpreadLeadersTable(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		shards  int
-		rf      int
 		brokers []Broker
 		want    string
 	}{
-		{"one broker", 2, 3, []Broker{{Node: "a"}}, "[[a] [a]]"},
-		{"no broker", 1, 3, nil, "[[]]"},
-		{"each broker leads one shard", 3, 3, []Broker{{Node: "c"}, {Node: "a"}, {Node: "b"}}, "[[a b c] [b a c] [c a b]]"},
-		{"next leaders alternate", 4, 3, []Broker{{Node: "a"}, {Node: "b", Leaders: 9}, {Node: "c", Leaders: 9}}, "[[a b c] [a c b] [a b c] [a c b]]"},
-		{"fewest replicas", 1, 1, []Broker{{Node: "a", Replicas: 2}, {Node: "b", Replicas: 1}}, "[[b]]"},
-		{"zones matter more than counts", 1, 2, []Broker{{Node: "a", Zone: "x"}, {Node: "b", Zone: "x"}, {Node: "c", Zone: "y", Replicas: 100}}, "[[a c]]"},
+		{"one broker", 2, []Broker{{Node: "a"}}, "[[a] [a]]"},
+		{"no broker", 1, nil, "[[]]"},
+		{"each broker leads one shard", 3, []Broker{{Node: "c"}, {Node: "a"}, {Node: "b"}}, "[[a b c] [b a c] [c a b]]"},
+		{"next leaders alternate", 4, []Broker{{Node: "a"}, {Node: "b", Leaders: 9}, {Node: "c", Leaders: 9}}, "[[a b c] [a c b] [a b c] [a c b]]"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			if got := fmt.Sprint(Assign(c.shards, c.rf, c.brokers)); got != c.want {
-				t.Errorf("got %s, want %s", got, c.want)
-			}
-		})
+		if got := fmt.Sprint(spreadShards(c.shards, c.brokers)); got != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
 	}
 }
 
-func TestAssignProperties(t *testing.T) {
+func TestSpreadLeadersAreEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		n := rapid.IntRange(1, 9).Draw(t, "brokers")
-		zones := rapid.IntRange(1, 4).Draw(t, "zones")
-		fresh := rapid.Bool().Draw(t, "fresh")
-		brokers := make([]Broker, n)
-		zoneOf := make(map[stream.NodeID]string)
-		for i := range brokers {
-			b := Broker{Node: stream.NodeID(fmt.Sprintf("n%d", i)), Zone: fmt.Sprint(rapid.IntRange(1, zones).Draw(t, "zone"))}
-			if !fresh {
-				b.Replicas, b.Leaders = rapid.IntRange(0, 20).Draw(t, "replicas"), rapid.IntRange(0, 20).Draw(t, "leaders")
-			}
-			brokers[i], zoneOf[b.Node] = b, b.Zone
-		}
-		rf, shards := rapid.IntRange(1, 5).Draw(t, "rf"), rapid.IntRange(0, 40).Draw(t, "shards")
-		input := slices.Clone(brokers)
-		got := Assign(shards, rf, brokers)
-
-		if !reflect.DeepEqual(input, brokers) {
-			t.Fatal("the argument was changed")
-		}
-		if again := Assign(shards, rf, rapid.Permutation(brokers).Draw(t, "order")); !reflect.DeepEqual(got, again) {
-			t.Fatalf("depends on the order of the brokers:\n%v\n%v", got, again)
-		}
-		allZones := len(countZones(slices.Collect(maps.Keys(zoneOf)), zoneOf))
-		for _, nodes := range got {
-			if len(nodes) != min(rf, n) {
-				t.Fatalf("%d replicas of %d on %d brokers", len(nodes), rf, n)
-			}
-			if len(slices.Compact(slices.Sorted(slices.Values(nodes)))) != len(nodes) {
-				t.Fatalf("two replicas on a broker: %v", nodes)
-			}
-			if used := len(countZones(nodes, zoneOf)); used != min(allZones, len(nodes)) {
-				t.Fatalf("%v in %d of %d zones", nodes, used, allZones)
-			}
-		}
-		if fresh {
-			for z := range zones {
-				checkEven(t, got, zoneOf, fmt.Sprint(z+1))
-			}
-		}
-	})
-}
-
-// checkEven checks that the replica counts of a zone's brokers differ by at most one.
-func checkEven(t *rapid.T, got [][]stream.NodeID, zoneOf map[stream.NodeID]string, zone string) {
-	counts := make(map[stream.NodeID]int)
-	for _, nodes := range got {
-		for _, node := range nodes {
-			counts[node]++
-		}
-	}
-	lo, hi := math.MaxInt, 0
-	for node, z := range zoneOf {
-		if z == zone {
-			lo, hi = min(lo, counts[node]), max(hi, counts[node])
-		}
-	}
-	if lo != math.MaxInt && hi-lo > 1 {
-		t.Fatalf("zone %s has between %d and %d replicas a broker: %v", zone, lo, hi, got)
-	}
-}
-
-// TestAssignLeadersEven checks that the brokers' leadership counts differ by at most one if all
-// zones have the same size.
-func TestAssignLeadersEven(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		zones, perZone := rapid.IntRange(1, 3).Draw(t, "zones"), rapid.IntRange(1, 4).Draw(t, "per zone")
-		var brokers []Broker
-		for i := range zones * perZone {
-			brokers = append(brokers, Broker{Node: stream.NodeID(fmt.Sprintf("n%02d", i)), Zone: fmt.Sprint(i % zones)})
-		}
-		rf, shards := rapid.IntRange(1, 3).Draw(t, "rf"), rapid.IntRange(1, 200).Draw(t, "shards")
+		brokers := numbered(rapid.IntRange(1, freeBrokers).Draw(t, "brokers"), 1)
 		leads := make(map[stream.NodeID]int)
-		for _, nodes := range Assign(shards, rf, brokers) {
+		for _, nodes := range spreadShards(rapid.IntRange(50, 200).Draw(t, "shards"), brokers) {
 			leads[nodes[0]]++
 		}
-		lo, hi := math.MaxInt, 0
-		for _, b := range brokers {
-			lo, hi = min(lo, leads[b.Node]), max(hi, leads[b.Node])
-		}
-		if hi-lo > 1 {
-			t.Fatalf("between %d and %d leaderships a broker for %d shards, rf %d: %v", lo, hi, shards, rf, leads)
+		if gap(leads, brokers) > 1 {
+			t.Fatal(leads)
 		}
 	})
 }
 
-func countZones(nodes []stream.NodeID, zoneOf map[stream.NodeID]string) map[string]int {
-	zones := make(map[string]int)
-	for _, node := range nodes {
-		zones[zoneOf[node]]++
+// numbered returns brokers that take turns in the zones.
+func numbered(n, zones int) (brokers []Broker) {
+	for i := range n {
+		brokers = append(brokers, Broker{Node: stream.NodeID(fmt.Sprintf("n%02d", i)), Zone: fmt.Sprint(i % zones)})
 	}
-	return zones
+	return brokers
+}
+
+// gap returns the difference between the largest and the smallest count of these brokers.
+func gap(counts map[stream.NodeID]int, brokers []Broker) int {
+	var all []int
+	for _, b := range brokers {
+		all = append(all, counts[b.Node])
+	}
+	return slices.Max(all) - slices.Min(all)
+}
+
+// distinct returns how many different lists of nodes there are.
+func distinct(placed [][]stream.NodeID) int {
+	seen := make(map[string]bool)
+	for _, nodes := range placed {
+		seen[fmt.Sprint(nodes)] = true
+	}
+	return len(seen)
+}
+
+func TestStreamGetsTheGroupsThatItNeeds(t *testing.T) {
+	brokers := numbered(24, 3)
+	for shards, want := range map[int]int{1: 1, 8: 1, 9: 2, 32: 4, 240: 4, 300: 5, 480: 8, 10_000: 8} {
+		if got := distinct(NewPlacer(Groups(nil, brokers), brokers).Place(shards, nil)); got != want {
+			t.Errorf("%d shards have %d groups or orders, not %d", shards, got, want)
+		}
+	}
+}
+
+func TestChildrenStayInTheGroupsOfTheirStream(t *testing.T) {
+	brokers := numbered(9, 3)
+	groups := Groups(nil, brokers)
+	p := NewPlacer(groups, brokers)
+	var open []Group
+	for _, nodes := range p.Place(8, nil) {
+		open = append(open, nodes)
+	}
+	if got := p.Place(2, open); distinct(append(got, open[0])) != 1 {
+		t.Errorf("a split leaves %v for %v", open[0], got)
+	}
+	if got := p.Place(16, open); distinct(append(got, open[0])) != 2 {
+		t.Errorf("twice the shards of %v are in %v", open[0], got)
+	}
+}
+
+func TestManyStreamsFillAllBrokers(t *testing.T) {
+	for n := 1; n <= 26; n++ {
+		brokers := numbered(n, 1)
+		p := NewPlacer(Groups(nil, brokers), brokers)
+		counts := make(map[stream.NodeID]int)
+		for i := range 200 {
+			for _, node := range slices.Concat(p.Place([]int{1, 4, 2, 30, 8}[i%5], nil)...) {
+				counts[node]++
+			}
+		}
+		if gap(counts, brokers) > 2*shardsPerGroup {
+			t.Errorf("%d brokers have %v", n, slices.Sorted(maps.Values(counts)))
+		}
+	}
 }

@@ -13,7 +13,7 @@ type Place struct {
 	Node  stream.NodeID
 }
 
-// Limits bounds the new replicas that Repair and Spread return.
+// Limits bounds the new replicas that Repair and Mover.Moves return.
 type Limits struct {
 	Total     int // new replicas in one call
 	PerBroker int // replicas that a broker copies at a time, including those of earlier calls
@@ -24,16 +24,16 @@ type Limits struct {
 // brokers lists the brokers that may get replicas, and underway has the number of replicas that each
 // broker is still copying.
 //
-// A new replica goes to the zone that has the fewest replicas of the shard, and there
-// to the broker with the fewest replicas. If all brokers of that zone are busy, the
-// shard waits, because a replica in another zone would stay there.
-func Repair(shards []Shard, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
+// A new replica goes to the zone that has the fewest replicas of the shard. There it goes to a broker
+// that is in a group with most of the other replicas, and then to the one with the fewest replicas. If
+// all such brokers are busy, the shard waits, because a replica elsewhere would have to move again.
+func Repair(shards []Shard, groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
 	shards = slices.SortedFunc(slices.Values(shards), func(x, y Shard) int {
 		return cmp.Or(cmp.Compare(y.missing(), x.missing()), compareIDs(x.ID, y.ID))
 	})
 	r := repairer{
-		brokers: slices.SortedFunc(slices.Values(brokers), func(x, y Broker) int { return cmp.Compare(x.Node, y.Node) }),
-		busy:    make(map[stream.NodeID]int), limit: limits.PerBroker,
+		groups: indexGroups(groups), brokers: sortBrokers(brokers),
+		busy: make(map[stream.NodeID]int), limit: limits.PerBroker,
 	}
 	for _, b := range brokers {
 		r.busy[b.Node] = underway[b.Node]
@@ -61,6 +61,7 @@ func (s Shard) missing() int {
 }
 
 type repairer struct {
+	groups  groupIndex
 	brokers []Broker              // sorted by node; the counts include the new replicas
 	busy    map[stream.NodeID]int // how many replicas each broker is copying
 	limit   int                   // a broker that copies this many replicas gets no more
@@ -68,9 +69,16 @@ type repairer struct {
 
 func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 	inZone := make(map[string]int)
+	mates := make(map[stream.NodeID]int) // the most replicas of the shard that one group of a broker has
 	for _, old := range sh.Replicas {
-		if !old.Lost {
-			inZone[old.Zone]++
+		if old.Lost {
+			continue
+		}
+		inZone[old.Zone]++
+		for _, g := range r.groups.of[old.Node] {
+			for _, node := range r.groups.all[g] {
+				mates[node] = max(mates[node], sh.overlap(r.groups.all[g]))
+			}
 		}
 	}
 	best := -1
@@ -81,6 +89,7 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 		}
 		if best < 0 || cmp.Or(
 			cmp.Compare(inZone[b.Zone], inZone[r.brokers[best].Zone]),
+			-cmp.Compare(mates[b.Node], mates[r.brokers[best].Node]),
 			compareBool(r.busy[b.Node] >= r.limit, r.busy[r.brokers[best].Node] >= r.limit),
 			cmp.Compare(b.Replicas, r.brokers[best].Replicas),
 			cmp.Compare(b.Leaders, r.brokers[best].Leaders)) < 0 {

@@ -230,6 +230,7 @@ func TestPlansEnd_Property(t *testing.T) {
 		names := []string{"a1", "b2", "c3", "d1", "e2", "f3", "g1"}
 		few := names[:rapid.IntRange(1, 7).Draw(rt, "nodes")]
 		w := newPlanWorld(rapidTB{t, rt}, few...)
+		w.two = rapid.Bool().Draw(rt, "two")
 		created := 1
 		w.create("s1", 2)
 		w.rest() // so that most events find an ACTIVE stream

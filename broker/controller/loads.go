@@ -2,6 +2,7 @@ package controller
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"shardstream/metadata"
 	"shardstream/placement"
@@ -12,6 +13,8 @@ import (
 // loadCounter counts each broker's replicas and preferred leaderships. It follows the differences between
 // the states that it gets, so placing a stream does not visit the others. The zero value is ready for use.
 type loadCounter struct {
+	spreadLeaders atomic.Bool // Config.SpreadLeaders: the order of new replicas evens out the leaderships
+
 	mu                sync.Mutex // guards the fields below
 	seen              *metadata.State
 	replicas, leaders map[string]int // by node

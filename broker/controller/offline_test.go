@@ -75,6 +75,7 @@ func TestShardOfGivenUpBrokersCanBeRecovered(t *testing.T) {
 		"all brokers of a shard die": func(t *testing.T) (*planWorld, uint64) {
 			w, id := settledStream(t, 1, "a", "b", "c")
 			w.register("d", "e", "f", "g")
+			w.settle()
 			w.fence("a", "b", "c")
 			return w, id
 		},

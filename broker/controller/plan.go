@@ -7,6 +7,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -63,6 +64,7 @@ func fullPlan(state *metadata.State, view planView) planned {
 	// Placement sorts the shards by id. That costs little if they are sorted already.
 	slices.SortFunc(p.changeable, func(x, y *pb.Stream) int { return cmp.Compare(x.Id, y.Id) })
 	p.countReplicas()
+	p.chooseGroups()
 	for _, s := range p.changeable {
 		for _, shard := range state.Shards(s.Id) {
 			p.shard(shard)
@@ -70,7 +72,7 @@ func fullPlan(state *metadata.State, view planView) planned {
 	}
 	p.repair()
 	p.balance()
-	p.spread()
+	p.moveShards()
 	p.purge()
 	return planned{commands: p.commands(), next: p.next, balances: len(p.balanceMoves) > 0}
 }
@@ -105,10 +107,14 @@ type planner struct {
 	incomplete []*pb.Shard     // shards that need another replica
 	steady     []*pb.Shard     // shards that need no change
 
+	groups     []placement.Group // of the brokers that stay; only the full plan sets them
+	shardMover *placement.Mover  // see mover
+
 	// These are the planned changes, in the order of their commands.
 	urgent        []*pb.Command
 	moves         []*pb.ReplicaChange
 	unformedDrops []*pb.ReplicaChange // replicas of shards that wait for their first replicas
+	grouping      *pb.Grouping        // nil if the stored one is right
 	factors       []*pb.FactorChange
 	places        []*pb.ReplicaPlace
 	drops         []*pb.ReplicaChange
@@ -121,6 +127,9 @@ func (p *planner) commands() []*pb.Command {
 	all := p.urgent
 	all = inParts(all, p.moves, moveCommand)
 	all = inParts(all, p.unformedDrops, dropCommand)
+	if p.grouping != nil {
+		all = append(all, &pb.Command{Op: &pb.Command_SetGrouping{SetGrouping: &pb.SetGrouping{Grouping: p.grouping}}})
+	}
 	all = inParts(all, p.factors, factorCommand)
 	all = inParts(all, p.places, addCommand)
 	all = inParts(all, p.drops, dropCommand)
@@ -202,7 +211,7 @@ func (p *planner) leftovers() (stopAgain, fenceAgain map[string]bool) {
 			if shard.Leader == 0 {
 				continue
 			}
-			mayShrink := len(shard.InSync) > int(shard.MinInSync)
+			mayShrink := metadata.AboveMinInSync(shard)
 			for _, r := range shard.Replicas {
 				switch {
 				case stopping[r.NodeId] && (r.Id == shard.Leader && p.successor(shard, nil) != 0 || r.Id != shard.Leader && mayShrink && inSync(shard, r)):
@@ -319,7 +328,7 @@ func (p *planner) countReplicas() {
 	for _, s := range p.changeable {
 		for _, shard := range p.state.Shards(s.Id) {
 			for _, r := range shard.Replicas {
-				if p.stays(r) { // placement.Spread counts the same replicas
+				if p.stays(r) {
 					p.replicas[r.NodeId]++
 				}
 				if !inSync(shard, r) && canCatchUp(p.state, shard) && p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE {
@@ -347,6 +356,7 @@ func (p *planner) shard(shard *pb.Shard) {
 	case p.moveLeader(shard):
 	case p.replaceSuspect(shard):
 	case p.raiseFactor(shard):
+	case p.finishMove(shard):
 	case p.dropSurplus(shard):
 	case p.stayingReplicas(shard) < neededReplicas(shard):
 		p.incomplete = append(p.incomplete, shard)
@@ -435,10 +445,14 @@ func (p *planner) stays(r *pb.Replica) bool {
 	case pb.ReplicaState_REPLICA_STATE_LOST, pb.ReplicaState_REPLICA_STATE_LEAVING, pb.ReplicaState_REPLICA_STATE_SUSPECT:
 		return false
 	}
-	b := p.brokers[r.NodeId]
+	return p.brokerStays(r.NodeId)
+}
+
+func (p *planner) brokerStays(node string) bool {
+	b := p.brokers[node]
 	switch b.GetState() {
 	case pb.BrokerState_BROKER_STATE_LIVE, pb.BrokerState_BROKER_STATE_FENCED, pb.BrokerState_BROKER_STATE_STOPPING:
-		return !b.Draining && !p.givenUp[r.NodeId]
+		return !b.Draining && !p.givenUp[node]
 	}
 	return false
 }
@@ -529,7 +543,7 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	leads := map[uint64]int{shard.Leader: 1}
 	var worst *pb.Replica
 	for _, r := range shard.Replicas {
-		if r.Id == shard.Leader && !p.rebalancing() || inSync(shard, r) && len(shard.InSync) <= int(shard.MinInSync) {
+		if r.Id == shard.Leader && !p.rebalancing() || inSync(shard, r) && !metadata.AboveMinInSync(shard) {
 			continue
 		}
 		if worst == nil || cmp.Or(

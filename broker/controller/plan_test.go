@@ -22,6 +22,8 @@ type planWorld struct {
 	planned  map[string]int
 	changing changing
 	loads    loadCounter
+	// two makes the leaders act as with --acknowledge two.
+	two bool
 }
 
 func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
@@ -30,6 +32,7 @@ func newPlanWorld(t testing.TB, nodes ...string) *planWorld {
 		replaceAfter: defaultReplaceAfter, eligible: map[string]bool{}, health: map[string]link.Health{}, away: map[string]time.Duration{},
 		holds: func(uint64) bool { return false }, balance: true,
 	}
+	w.loads.spreadLeaders.Store(true)
 	w.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{
 		ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 1 << 20, OnDemandStreams: 100},
 	}}})
@@ -106,6 +109,9 @@ func (w *planWorld) runBrokers() {
 		for _, r := range shard.Replicas {
 			w.expand(shard.StreamId, shard.Number, r)
 		}
+		if w.two {
+			w.keepSpare(w.state.Shard(shard.StreamId, shard.Number))
+		}
 	}
 }
 
@@ -122,6 +128,31 @@ func (w *planWorld) makeReplicas() {
 				}}})
 			}
 		}
+	}
+}
+
+// keepSpare makes a shard's leader evict the members that are lost or whose brokers are down, and set the spare.
+func (w *planWorld) keepSpare(shard *pb.Shard) {
+	if shard.Leader == 0 || w.state.Stream(shard.StreamId).Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+		return
+	}
+	members := slices.Clone(shard.InSync)
+	for _, r := range shard.Replicas {
+		state := w.state.Broker(r.NodeId).State
+		up := r.State != pb.ReplicaState_REPLICA_STATE_LOST && (state == pb.BrokerState_BROKER_STATE_LIVE || state == pb.BrokerState_BROKER_STATE_DRAINING)
+		if !up && r.Id != shard.Leader && len(members) > int(shard.MinInSync) {
+			members = slices.DeleteFunc(members, func(id uint64) bool { return id == r.Id })
+		}
+	}
+	spare := uint32(0)
+	if len(members) >= 3 {
+		spare = 1
+	}
+	if leader := w.state.Broker(metadata.LeaderNode(shard)); spare != shard.Spare || len(members) != len(shard.InSync) {
+		w.apply(&pb.Command{Op: &pb.Command_AlterInSync{AlterInSync: &pb.AlterInSync{
+			NodeId: leader.NodeId, Incarnation: leader.Incarnation,
+			Changes: []*pb.InSyncChange{{StreamId: shard.StreamId, Shard: shard.Number, Epoch: shard.Epoch, Version: shard.Version, InSync: members, Spare: spare}},
+		}}})
 	}
 }
 
@@ -647,7 +678,7 @@ func TestUrgentPlanCostsWhatChanges(t *testing.T) {
 	looksAt("at rest")
 
 	id := w.apply(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
-		Name: "one", ShardCount: 1, Placement: placeShards(w.state, &w.loads, 1), TransitionAfterMs: w.nowMs + 1000,
+		Name: "one", ShardCount: 1, Placement: placeShards(w.state, &w.loads, 1, nil), TransitionAfterMs: w.nowMs + 1000,
 	}}}).StreamId
 	w.runBrokers()
 	looksAt("one is being created", id)

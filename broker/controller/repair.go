@@ -31,10 +31,13 @@ func (p *planner) repair() {
 		byID[s.ID] = shard
 	}
 	brokers, underway := p.targets()
-	for _, place := range placement.Repair(shards, brokers, underway, placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode}) {
-		shard := byID[place.Shard]
-		p.places = append(p.places, &pb.ReplicaPlace{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, NodeId: string(place.Node)})
+	for _, place := range placement.Repair(shards, p.groups, brokers, underway, placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode}) {
+		p.addReplica(byID[place.Shard], place.Node)
 	}
+}
+
+func (p *planner) addReplica(shard *pb.Shard, node stream.NodeID) {
+	p.places = append(p.places, &pb.ReplicaPlace{StreamId: shard.StreamId, Shard: shard.Number, Version: shard.Version, NodeId: string(node)})
 }
 
 // targets returns the brokers that may get replicas, and how many replicas each of them is
@@ -65,7 +68,7 @@ func (p *planner) replaceSuspect(shard *pb.Shard) bool {
 		if r.State != pb.ReplicaState_REPLICA_STATE_SUSPECT || r.Id == shard.Leader || len(shard.Replicas) == 1 {
 			continue
 		}
-		atMinimum := inSync(shard, r) && len(shard.InSync) <= int(shard.MinInSync)
+		atMinimum := inSync(shard, r) && !metadata.AboveMinInSync(shard)
 		if atMinimum && (!p.state.AllHave(metadata.FeatureSwapDamaged) || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE) {
 			continue
 		}

@@ -57,7 +57,7 @@ func TestReshardIsSealedWhenDueAndChildrenCanLead(t *testing.T) {
 			led[shard.Replicas[0].NodeId]++
 		}
 	}
-	if len(led) != 4 {
+	if len(led) != 3 { // so few shards share one group
 		t.Fatalf("the children are placed on %v", led)
 	}
 	w.checkWaits(500 * time.Millisecond)

@@ -145,9 +145,9 @@ func TestPlacementCostsTheSameBesideManyStreams(t *testing.T) {
 		for i := range streams {
 			w.create(fmt.Sprint("s", i), 1)
 		}
-		placeShards(w.state, &w.loads, 1)
+		placeShards(w.state, &w.loads, 1, nil)
 		w.create("last", 1)
-		return allocatedBytes(func() { placeShards(w.state, &w.loads, 1) })
+		return allocatedBytes(func() { placeShards(w.state, &w.loads, 1, nil) })
 	}
 	if small, large := cost(20), cost(2000); large > 2*small {
 		t.Errorf("a placement allocates %d bytes beside 20 streams, and %d beside 2,000", small, large)

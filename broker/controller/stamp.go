@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	defaultReplicationFactor = 3
+	defaultReplicationFactor = placement.GroupSize
 	// maxTransitionDelay is the longest time for which a caller can keep a stream in
 	// CREATING, UPDATING or DELETING.
 	maxTransitionDelay = time.Minute
@@ -29,12 +29,12 @@ func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.
 	case *pb.Command_CreateStream:
 		op.CreateStream.Placement = nil
 		if !state.RefusesStream(c) { // a placement can take megabytes, and would stay in raft's log
-			op.CreateStream.Placement = placeShards(state, loads, int(op.CreateStream.ShardCount))
+			op.CreateStream.Placement = placeShards(state, loads, int(op.CreateStream.ShardCount), nil)
 		}
 		op.CreateStream.TransitionAfterMs = min(op.CreateStream.TransitionAfterMs, latest)
 	case *pb.Command_Reshard:
 		op.Reshard.EqualRanges = op.Reshard.Kind == pb.ReshardKind_RESHARD_KIND_COUNT && state.AllHave(metadata.FeatureCopies)
-		op.Reshard.Placement = placeShards(state, loads, state.ReshardChildren(op.Reshard))
+		op.Reshard.Placement = placeShards(state, loads, state.ReshardChildren(op.Reshard), state.Shards(op.Reshard.StreamId))
 		op.Reshard.TransitionAfterMs = min(op.Reshard.TransitionAfterMs, latest)
 	case *pb.Command_DeleteStream:
 		op.DeleteStream.TransitionAfterMs = min(op.DeleteStream.TransitionAfterMs, latest)
@@ -71,21 +71,26 @@ func stampChannel(c *pb.ChangeChannel, latestTransition, latestClaim int64) {
 	}
 }
 
-// placeShards returns the brokers that get the replicas of each new shard. It returns nil if fewer
-// than two brokers are live and another is expected back. The metadata then refuses the command.
-// Otherwise the shards would acknowledge records that only one disk has (I1).
-func placeShards(state *metadata.State, loads *loadCounter, shards int) []*pb.ReplicaNodes {
+// placeShards returns the brokers that get the replicas of each new shard of a stream with these existing
+// shards. It returns nil if fewer than two brokers are live and another is expected back. The metadata
+// then refuses the command. Otherwise the shards would acknowledge records that only one disk has (I1).
+func placeShards(state *metadata.State, loads *loadCounter, shards int, existing []*pb.Shard) []*pb.ReplicaNodes {
 	brokers := loads.liveBrokers(state)
 	if len(brokers) < 2 && slices.ContainsFunc(state.Brokers(), expectedBack) {
 		return nil
 	}
-	var nodes []*pb.ReplicaNodes
-	for _, chosen := range placement.Assign(shards, min(defaultReplicationFactor, len(brokers)), brokers) {
-		ids := make([]string, len(chosen))
-		for i, n := range chosen {
-			ids[i] = string(n)
+	var open []placement.Group
+	for _, shard := range existing {
+		if shard.State == pb.ShardState_SHARD_STATE_OPEN {
+			open = append(open, metadata.GroupOf(shard))
 		}
-		nodes = append(nodes, &pb.ReplicaNodes{NodeIds: ids})
+	}
+	// While a broker is down, these groups differ from the stored ones. The shards later move to those.
+	placer := placement.NewPlacer(placement.Groups(metadata.Groups(state.Cluster()), brokers), brokers)
+	placer.SpreadLeaders = loads.spreadLeaders.Load()
+	var nodes []*pb.ReplicaNodes
+	for _, chosen := range placer.Place(shards, open) {
+		nodes = append(nodes, &pb.ReplicaNodes{NodeIds: metadata.NodeIDs(chosen)})
 	}
 	return nodes
 }

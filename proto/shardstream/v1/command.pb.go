@@ -277,6 +277,7 @@ type Command struct {
 	//	*Command_StampArchive
 	//	*Command_GiveUpChunks
 	//	*Command_ForgetShards
+	//	*Command_SetGrouping
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -801,6 +802,15 @@ func (x *Command) GetForgetShards() *ForgetShards {
 	return nil
 }
 
+func (x *Command) GetSetGrouping() *SetGrouping {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetGrouping); ok {
+			return x.SetGrouping
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1013,6 +1023,10 @@ type Command_ForgetShards struct {
 	ForgetShards *ForgetShards `protobuf:"bytes,61,opt,name=forget_shards,json=forgetShards,proto3,oneof"`
 }
 
+type Command_SetGrouping struct {
+	SetGrouping *SetGrouping `protobuf:"bytes,62,opt,name=set_grouping,json=setGrouping,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1116,6 +1130,8 @@ func (*Command_StampArchive) isCommand_Op() {}
 func (*Command_GiveUpChunks) isCommand_Op() {}
 
 func (*Command_ForgetShards) isCommand_Op() {}
+
+func (*Command_SetGrouping) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -5585,6 +5601,51 @@ func (x *Rebalance) GetSinceMs() int64 {
 	return 0
 }
 
+// SetGrouping stores the groups that the controller has chosen. It moves no replica. Feature level 11.
+type SetGrouping struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Grouping      *Grouping              `protobuf:"bytes,1,opt,name=grouping,proto3" json:"grouping,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGrouping) Reset() {
+	*x = SetGrouping{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGrouping) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGrouping) ProtoMessage() {}
+
+func (x *SetGrouping) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
+func (*SetGrouping) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *SetGrouping) GetGrouping() *Grouping {
+	if x != nil {
+		return x.Grouping
+	}
+	return nil
+}
+
 // RecoverShard is an operator's decision for a shard that has no sound in-sync copy:
 // the shard continues with one copy as it is, and records that this copy lacks are
 // lost. The copy leads a new epoch and is the whole in-sync set. min-in-sync stays, so
@@ -5609,7 +5670,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5682,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5695,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -5736,7 +5797,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5809,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5822,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5873,7 +5934,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5885,7 +5946,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5898,7 +5959,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -5998,7 +6059,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6071,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6084,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6058,7 +6119,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6131,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6144,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6111,7 +6172,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xb2\x1c\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xf4\x1c\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6178,7 +6239,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"noteBackup\x12C\n" +
 	"\rstamp_archive\x18; \x01(\v2\x1c.shardstream.v1.StampArchiveH\x00R\fstampArchive\x12D\n" +
 	"\x0egive_up_chunks\x18< \x01(\v2\x1c.shardstream.v1.GiveUpChunksH\x00R\fgiveUpChunks\x12C\n" +
-	"\rforget_shards\x18= \x01(\v2\x1c.shardstream.v1.ForgetShardsH\x00R\fforgetShardsB\x04\n" +
+	"\rforget_shards\x18= \x01(\v2\x1c.shardstream.v1.ForgetShardsH\x00R\fforgetShards\x12@\n" +
+	"\fset_grouping\x18> \x01(\v2\x1b.shardstream.v1.SetGroupingH\x00R\vsetGroupingB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6520,7 +6582,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x06forget\x18\x02 \x01(\bR\x06forget\"8\n" +
 	"\tRebalance\x12\x10\n" +
 	"\x03end\x18\x01 \x01(\bR\x03end\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xc6\x02\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"C\n" +
+	"\vSetGrouping\x124\n" +
+	"\bgrouping\x18\x01 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\"\xc6\x02\n" +
 	"\fRecoverShard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
@@ -6621,7 +6685,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -6695,31 +6759,33 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*LeaveMaintenance)(nil),   // 69: shardstream.v1.LeaveMaintenance
 	(*RemoveBroker)(nil),       // 70: shardstream.v1.RemoveBroker
 	(*Rebalance)(nil),          // 71: shardstream.v1.Rebalance
-	(*RecoverShard)(nil),       // 72: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 73: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 74: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 75: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 76: shardstream.v1.SnapshotEnd
-	nil,                        // 77: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 78: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 79: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 80: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 81: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 82: shardstream.v1.NoteBackup
-	(*Limits)(nil),             // 83: shardstream.v1.Limits
-	(*Broker)(nil),             // 84: shardstream.v1.Broker
-	(StreamMode)(0),            // 85: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 86: shardstream.v1.Queue
-	(ShardMetric)(0),           // 87: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 88: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 89: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 90: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 91: shardstream.v1.ArchiveStamp
-	(ErrorKind)(0),             // 92: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 93: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 94: shardstream.v1.Stream
-	(*Shard)(nil),              // 95: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 96: shardstream.v1.ClusterInfo
+	(*SetGrouping)(nil),        // 72: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 73: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 74: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 75: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 76: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 77: shardstream.v1.SnapshotEnd
+	nil,                        // 78: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 79: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 80: shardstream.v1.RegisterConsumer.TagsEntry
+	(*CreateChannel)(nil),      // 81: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 82: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 83: shardstream.v1.NoteBackup
+	(*Limits)(nil),             // 84: shardstream.v1.Limits
+	(*Broker)(nil),             // 85: shardstream.v1.Broker
+	(StreamMode)(0),            // 86: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 87: shardstream.v1.Queue
+	(ShardMetric)(0),           // 88: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 89: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 90: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 91: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 92: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 93: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 94: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 95: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 96: shardstream.v1.Stream
+	(*Shard)(nil),              // 97: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 98: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6751,7 +6817,7 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	67,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
 	70,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
 	71,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	72,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	73,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	20,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	21,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	22,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -6766,72 +6832,74 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	13,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	14,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	15,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	80,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	81,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	81,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	82,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
 	58,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
 	59,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	82,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	83,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
 	61,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
 	62,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
 	65,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	83,  // 52: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	84,  // 53: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,   // 54: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	85,  // 55: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	77,  // 56: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,   // 57: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	86,  // 58: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,   // 59: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	78,  // 60: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19,  // 61: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 62: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	79,  // 63: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19,  // 64: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 65: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26,  // 66: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25,  // 67: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27,  // 68: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28,  // 69: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29,  // 70: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30,  // 71: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	85,  // 72: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	87,  // 73: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	88,  // 74: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,   // 75: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36,  // 76: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,   // 77: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40,  // 78: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42,  // 79: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44,  // 80: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42,  // 81: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48,  // 82: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50,  // 83: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 84: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,   // 85: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52,  // 86: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54,  // 87: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	89,  // 88: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57,  // 89: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60,  // 90: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	90,  // 91: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	91,  // 92: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	63,  // 93: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	36,  // 94: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	92,  // 95: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	93,  // 96: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	92,  // 97: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 98: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	75,  // 99: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	94,  // 100: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	95,  // 101: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	84,  // 102: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	76,  // 103: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	96,  // 104: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	105, // [105:105] is the sub-list for method output_type
-	105, // [105:105] is the sub-list for method input_type
-	105, // [105:105] is the sub-list for extension type_name
-	105, // [105:105] is the sub-list for extension extendee
-	0,   // [0:105] is the sub-list for field type_name
+	72,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	84,  // 53: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	85,  // 54: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,   // 55: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	86,  // 56: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	78,  // 57: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,   // 58: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	87,  // 59: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,   // 60: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	79,  // 61: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19,  // 62: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 63: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	80,  // 64: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19,  // 65: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 66: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26,  // 67: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25,  // 68: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27,  // 69: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28,  // 70: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29,  // 71: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30,  // 72: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	86,  // 73: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	88,  // 74: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	89,  // 75: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,   // 76: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36,  // 77: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,   // 78: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40,  // 79: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42,  // 80: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44,  // 81: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42,  // 82: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48,  // 83: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50,  // 84: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 85: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,   // 86: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52,  // 87: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54,  // 88: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	90,  // 89: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57,  // 90: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60,  // 91: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	91,  // 92: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	92,  // 93: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	63,  // 94: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	93,  // 95: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	36,  // 96: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	94,  // 97: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	95,  // 98: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	94,  // 99: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 100: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	76,  // 101: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	96,  // 102: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	97,  // 103: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	85,  // 104: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	77,  // 105: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	98,  // 106: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6895,6 +6963,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_StampArchive)(nil),
 		(*Command_GiveUpChunks)(nil),
 		(*Command_ForgetShards)(nil),
+		(*Command_SetGrouping)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -6909,7 +6978,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[72].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[73].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -6922,7 +6991,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   78,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

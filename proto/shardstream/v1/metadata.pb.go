@@ -539,6 +539,7 @@ type ClusterInfo struct {
 	Backups       []*BackupNote `protobuf:"bytes,21,rep,name=backups,proto3" json:"backups,omitempty"`                               // one for each location, the last used first. Feature level 11.
 	LatestBackup  string        `protobuf:"bytes,22,opt,name=latest_backup,json=latestBackup,proto3" json:"latest_backup,omitempty"` // the greatest name that the cluster has announced, to any location. Feature level 11.
 	RestoredFrom  *RestoredFrom `protobuf:"bytes,23,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // absent unless a restore of feature level 11 created the cluster
+	Grouping      *Grouping     `protobuf:"bytes,24,opt,name=grouping,proto3" json:"grouping,omitempty"`                             // absent until the cluster has more than three brokers. Feature level 11.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,6 +707,112 @@ func (x *ClusterInfo) GetRestoredFrom() *RestoredFrom {
 	return nil
 }
 
+func (x *ClusterInfo) GetGrouping() *Grouping {
+	if x != nil {
+		return x.Grouping
+	}
+	return nil
+}
+
+// Grouping lists the groups of brokers that hold shards together.
+type Grouping struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups []*BrokerGroup         `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"` // the oldest first
+	// This broker's disk became full while it copied a replica. Shards no longer move to the groups
+	// by themselves, until the groups change or an operator asks for a rebalance.
+	HaltedBy      string `protobuf:"bytes,2,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grouping) Reset() {
+	*x = Grouping{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grouping) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grouping) ProtoMessage() {}
+
+func (x *Grouping) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grouping.ProtoReflect.Descriptor instead.
+func (*Grouping) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Grouping) GetGroups() []*BrokerGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Grouping) GetHaltedBy() string {
+	if x != nil {
+		return x.HaltedBy
+	}
+	return ""
+}
+
+type BrokerGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeIds       []string               `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"` // sorted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokerGroup) Reset() {
+	*x = BrokerGroup{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerGroup) ProtoMessage() {}
+
+func (x *BrokerGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerGroup.ProtoReflect.Descriptor instead.
+func (*BrokerGroup) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *BrokerGroup) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
 // Archive identifies the bucket that has the older records of shards.
 type Archive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -724,7 +831,7 @@ type Archive struct {
 
 func (x *Archive) Reset() {
 	*x = Archive{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +843,7 @@ func (x *Archive) String() string {
 func (*Archive) ProtoMessage() {}
 
 func (x *Archive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[1]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +856,7 @@ func (x *Archive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Archive.ProtoReflect.Descriptor instead.
 func (*Archive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{1}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Archive) GetId() string {
@@ -799,7 +906,7 @@ type ArchiveStamp struct {
 
 func (x *ArchiveStamp) Reset() {
 	*x = ArchiveStamp{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +918,7 @@ func (x *ArchiveStamp) String() string {
 func (*ArchiveStamp) ProtoMessage() {}
 
 func (x *ArchiveStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[2]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +931,7 @@ func (x *ArchiveStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStamp.ProtoReflect.Descriptor instead.
 func (*ArchiveStamp) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{2}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ArchiveStamp) GetNodeId() string {
@@ -865,7 +972,7 @@ type ShardArchive struct {
 
 func (x *ShardArchive) Reset() {
 	*x = ShardArchive{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +984,7 @@ func (x *ShardArchive) String() string {
 func (*ShardArchive) ProtoMessage() {}
 
 func (x *ShardArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[3]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +997,7 @@ func (x *ShardArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardArchive.ProtoReflect.Descriptor instead.
 func (*ShardArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{3}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ShardArchive) GetStart() uint64 {
@@ -939,7 +1046,7 @@ type ArchiveSize struct {
 
 func (x *ArchiveSize) Reset() {
 	*x = ArchiveSize{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1058,7 @@ func (x *ArchiveSize) String() string {
 func (*ArchiveSize) ProtoMessage() {}
 
 func (x *ArchiveSize) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[4]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1071,7 @@ func (x *ArchiveSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveSize.ProtoReflect.Descriptor instead.
 func (*ArchiveSize) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ArchiveSize) GetEnd() uint64 {
@@ -994,7 +1101,7 @@ type ArchiveSpan struct {
 
 func (x *ArchiveSpan) Reset() {
 	*x = ArchiveSpan{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1113,7 @@ func (x *ArchiveSpan) String() string {
 func (*ArchiveSpan) ProtoMessage() {}
 
 func (x *ArchiveSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[5]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1126,7 @@ func (x *ArchiveSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveSpan.ProtoReflect.Descriptor instead.
 func (*ArchiveSpan) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ArchiveSpan) GetClusterId() string {
@@ -1064,7 +1171,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1183,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[6]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1196,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Quota) GetTenant() string {
@@ -1135,7 +1242,7 @@ type Commitment struct {
 
 func (x *Commitment) Reset() {
 	*x = Commitment{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1254,7 @@ func (x *Commitment) String() string {
 func (*Commitment) ProtoMessage() {}
 
 func (x *Commitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[7]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1267,7 @@ func (x *Commitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commitment.ProtoReflect.Descriptor instead.
 func (*Commitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Commitment) GetEnabled() bool {
@@ -1202,7 +1309,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1321,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[8]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1334,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Limits) GetShards() uint32 {
@@ -1271,7 +1378,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1390,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[9]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1403,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Broker) GetNodeId() string {
@@ -1464,7 +1571,7 @@ type Stream struct {
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1583,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[10]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1596,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Stream) GetId() uint64 {
@@ -1738,7 +1845,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1857,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[11]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1870,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Deletion) GetName() string {
@@ -1814,7 +1921,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1933,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[12]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1946,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Queue) GetName() string {
@@ -1908,7 +2015,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2027,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2040,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -1963,7 +2070,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2082,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2095,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -2028,7 +2135,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2147,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2160,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Consumer) GetName() string {
@@ -2113,7 +2220,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2232,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2245,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -2192,7 +2299,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2311,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2324,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -2260,7 +2367,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2379,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2392,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -2327,7 +2434,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2446,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2459,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2415,7 +2522,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2427,7 +2534,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2440,7 +2547,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -2620,7 +2727,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2739,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2752,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -2715,7 +2822,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\xf9\x05\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\xaf\x06\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2739,7 +2846,13 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aarchive\x18\x14 \x01(\v2\x17.shardstream.v1.ArchiveR\aarchive\x124\n" +
 	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\x12#\n" +
 	"\rlatest_backup\x18\x16 \x01(\tR\flatestBackup\x12A\n" +
-	"\rrestored_from\x18\x17 \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\"\x9d\x01\n" +
+	"\rrestored_from\x18\x17 \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\x124\n" +
+	"\bgrouping\x18\x18 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\"\\\n" +
+	"\bGrouping\x123\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1b.shardstream.v1.BrokerGroupR\x06groups\x12\x1b\n" +
+	"\thalted_by\x18\x02 \x01(\tR\bhaltedBy\"(\n" +
+	"\vBrokerGroup\x12\x19\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x9d\x01\n" +
 	"\aArchive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -3028,7 +3141,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
@@ -3039,71 +3152,75 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ConsumerStatus)(0),  // 6: shardstream.v1.ConsumerStatus
 	(ShardMetric)(0),     // 7: shardstream.v1.ShardMetric
 	(*ClusterInfo)(nil),  // 8: shardstream.v1.ClusterInfo
-	(*Archive)(nil),      // 9: shardstream.v1.Archive
-	(*ArchiveStamp)(nil), // 10: shardstream.v1.ArchiveStamp
-	(*ShardArchive)(nil), // 11: shardstream.v1.ShardArchive
-	(*ArchiveSize)(nil),  // 12: shardstream.v1.ArchiveSize
-	(*ArchiveSpan)(nil),  // 13: shardstream.v1.ArchiveSpan
-	(*Quota)(nil),        // 14: shardstream.v1.Quota
-	(*Commitment)(nil),   // 15: shardstream.v1.Commitment
-	(*Limits)(nil),       // 16: shardstream.v1.Limits
-	(*Broker)(nil),       // 17: shardstream.v1.Broker
-	(*Stream)(nil),       // 18: shardstream.v1.Stream
-	(*Deletion)(nil),     // 19: shardstream.v1.Deletion
-	(*Queue)(nil),        // 20: shardstream.v1.Queue
-	(*QueueStart)(nil),   // 21: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),   // 22: shardstream.v1.DemandPeak
-	(*Consumer)(nil),     // 23: shardstream.v1.Consumer
-	(*DataKey)(nil),      // 24: shardstream.v1.DataKey
-	(*Resharding)(nil),   // 25: shardstream.v1.Resharding
-	(*HashRange)(nil),    // 26: shardstream.v1.HashRange
-	(*Replica)(nil),      // 27: shardstream.v1.Replica
-	(*Shard)(nil),        // 28: shardstream.v1.Shard
-	(*Recovery)(nil),     // 29: shardstream.v1.Recovery
-	nil,                  // 30: shardstream.v1.Stream.TagsEntry
-	nil,                  // 31: shardstream.v1.Queue.StartsEntry
-	nil,                  // 32: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 33: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 34: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 35: shardstream.v1.Channel
+	(*Grouping)(nil),     // 9: shardstream.v1.Grouping
+	(*BrokerGroup)(nil),  // 10: shardstream.v1.BrokerGroup
+	(*Archive)(nil),      // 11: shardstream.v1.Archive
+	(*ArchiveStamp)(nil), // 12: shardstream.v1.ArchiveStamp
+	(*ShardArchive)(nil), // 13: shardstream.v1.ShardArchive
+	(*ArchiveSize)(nil),  // 14: shardstream.v1.ArchiveSize
+	(*ArchiveSpan)(nil),  // 15: shardstream.v1.ArchiveSpan
+	(*Quota)(nil),        // 16: shardstream.v1.Quota
+	(*Commitment)(nil),   // 17: shardstream.v1.Commitment
+	(*Limits)(nil),       // 18: shardstream.v1.Limits
+	(*Broker)(nil),       // 19: shardstream.v1.Broker
+	(*Stream)(nil),       // 20: shardstream.v1.Stream
+	(*Deletion)(nil),     // 21: shardstream.v1.Deletion
+	(*Queue)(nil),        // 22: shardstream.v1.Queue
+	(*QueueStart)(nil),   // 23: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),   // 24: shardstream.v1.DemandPeak
+	(*Consumer)(nil),     // 25: shardstream.v1.Consumer
+	(*DataKey)(nil),      // 26: shardstream.v1.DataKey
+	(*Resharding)(nil),   // 27: shardstream.v1.Resharding
+	(*HashRange)(nil),    // 28: shardstream.v1.HashRange
+	(*Replica)(nil),      // 29: shardstream.v1.Replica
+	(*Shard)(nil),        // 30: shardstream.v1.Shard
+	(*Recovery)(nil),     // 31: shardstream.v1.Recovery
+	nil,                  // 32: shardstream.v1.Stream.TagsEntry
+	nil,                  // 33: shardstream.v1.Queue.StartsEntry
+	nil,                  // 34: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 35: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil), // 36: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 37: shardstream.v1.Channel
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
-	16, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
-	15, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
-	14, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
-	9,  // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	33, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	34, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
-	10, // 6: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
-	13, // 7: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	12, // 8: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
-	5,  // 9: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 10: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 11: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	30, // 12: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	25, // 13: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	23, // 14: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 15: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	24, // 16: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	22, // 17: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	20, // 18: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	19, // 19: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	35, // 20: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	31, // 21: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 22: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	32, // 23: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 24: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	26, // 25: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 26: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	27, // 27: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	29, // 28: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	11, // 29: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	21, // 30: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	18, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
+	17, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
+	16, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
+	11, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
+	35, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	36, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	9,  // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
+	10, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
+	12, // 8: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
+	15, // 9: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	14, // 10: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
+	5,  // 11: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 12: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 13: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	32, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	27, // 15: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	25, // 16: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	7,  // 17: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	26, // 18: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	24, // 19: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	22, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	21, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	37, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	33, // 23: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 24: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	34, // 25: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 26: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	28, // 27: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 28: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	29, // 29: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	31, // 30: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	13, // 31: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	23, // 32: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3119,7 +3236,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

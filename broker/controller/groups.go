@@ -1,0 +1,63 @@
+package controller
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"shardstream/metadata"
+	"shardstream/placement"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// chooseGroups sets p.groups for the brokers that stay in the cluster, and stores them if they have
+// changed. Up to three brokers are one group, which needs no record.
+func (p *planner) chooseGroups() {
+	var brokers []placement.Broker
+	for _, b := range p.state.Brokers() {
+		if p.brokerStays(b.NodeId) {
+			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone})
+		}
+	}
+	stored := metadata.Groups(p.state.Cluster())
+	stores := p.state.AllHave(metadata.FeatureCopies) && (len(brokers) > placement.GroupSize || len(stored) > 0 && len(brokers) > 0)
+	previous := stored
+	if stores && len(stored) == 0 {
+		previous = p.groupsInUse()
+	}
+	p.groups = placement.Groups(previous, brokers)
+	if stores && (!slices.EqualFunc(p.groups, stored, slices.Equal) || p.halted() && p.rebalancing()) {
+		p.storeGroups("")
+	}
+}
+
+// groupsInUse returns the sets of brokers that hold shards together, those with the most shards first.
+func (p *planner) groupsInUse() []placement.Group {
+	groups, shards := make(map[string]placement.Group), make(map[string]int)
+	for _, s := range p.state.Streams() {
+		for _, shard := range p.state.Shards(s.Id) {
+			g := metadata.GroupOf(shard)
+			key := strings.Join(metadata.NodeIDs(g), "\x00")
+			groups[key] = g
+			shards[key]++
+		}
+	}
+	var all []placement.Group
+	for _, key := range slices.SortedFunc(maps.Keys(groups), func(x, y string) int { return cmp.Or(cmp.Compare(shards[y], shards[x]), cmp.Compare(x, y)) }) {
+		all = append(all, groups[key])
+	}
+	return all
+}
+
+func (p *planner) storeGroups(haltedBy string) {
+	p.grouping = &pb.Grouping{HaltedBy: haltedBy}
+	for _, g := range p.groups {
+		p.grouping.Groups = append(p.grouping.Groups, &pb.BrokerGroup{NodeIds: metadata.NodeIDs(g)})
+	}
+}
+
+// halted reports whether a full disk has stopped the moves that no operator has asked for. Otherwise
+// they would fill that disk again as soon as it has some room.
+func (p *planner) halted() bool { return p.state.Cluster().GetGrouping().GetHaltedBy() != "" }

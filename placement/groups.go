@@ -1,0 +1,183 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/stream"
+)
+
+// GroupSize is the number of brokers in a group, and so the number of a shard's replicas.
+const GroupSize = 3
+
+// A Group is the sorted brokers that hold a shard together.
+type Group []stream.NodeID
+
+// Groups returns the groups for these brokers, the oldest first. With fewer than GroupSize brokers,
+// there is one group of all.
+//
+// Each group spans as many zones as possible. Shards can be divided among the groups so that all
+// brokers have the same share, as far as the zones allow. Groups overlap only where that needs it,
+// and there are at most as many groups as brokers.
+//
+// Groups keeps the previous groups where it can, and keeps together the brokers that remain of a group.
+// If the brokers are the same as before, so is the result.
+func Groups(previous []Group, brokers []Broker) []Group {
+	if len(brokers) == 0 {
+		return nil
+	}
+	d := newDivider(brokers)
+	var remains [][]int
+	for _, g := range previous {
+		var members []int
+		for _, node := range g {
+			if i, ok := findBroker(d.brokers, node); ok && d.fits(members, i) {
+				members = append(members, i)
+			}
+		}
+		if len(members) == d.size {
+			d.add(members)
+		} else {
+			remains = append(remains, members)
+		}
+	}
+	slices.SortStableFunc(remains, func(x, y []int) int { return cmp.Compare(len(y), len(x)) })
+	for _, members := range append(remains, nil) {
+		for d.add(d.complete(members)) {
+		}
+	}
+	return d.groups
+}
+
+// A divider gives one group after the other the largest part of all shards that leaves an even
+// division of the rest possible. After each group, another broker is full, or another broker or
+// zone is needed for all the rest. So few groups suffice. Parts and shares are fractions of all shards.
+type divider struct {
+	brokers []Broker // sorted by node
+	size    int      // brokers in a group
+	perZone int      // the most brokers of one zone in a group
+
+	rest   float64   // the part that no group has yet
+	room   []float64 // for each broker, its share less the parts of its groups
+	groups []Group
+}
+
+// tiny is above the rounding errors of parts, and far below any real part.
+const tiny = 1e-9
+
+func newDivider(brokers []Broker) *divider {
+	d := &divider{brokers: sortBrokers(brokers), size: min(GroupSize, len(brokers)), rest: 1}
+	inZone := make(map[string]int)
+	for _, b := range brokers {
+		inZone[b.Zone]++
+	}
+	for seats := 0; seats < d.size; {
+		d.perZone++
+		seats = 0
+		for _, n := range inZone {
+			seats += min(n, d.perZone)
+		}
+	}
+	// A large zone can't take an even share for each of its brokers. The smaller zones take what it leaves.
+	order := d.positions()
+	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(inZone[d.brokers[y].Zone], inZone[d.brokers[x].Zone]) })
+	d.room = make([]float64, len(brokers))
+	replicas := float64(d.size)
+	for done, i := range order {
+		d.room[i] = min(replicas/float64(len(order)-done), float64(d.perZone)/float64(inZone[d.brokers[i].Zone]))
+		replicas -= d.room[i]
+	}
+	return d
+}
+
+func (d *divider) positions() []int {
+	all := make([]int, len(d.brokers))
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
+// fits reports whether the broker at position i may join these members.
+func (d *divider) fits(members []int, i int) bool {
+	return len(members) < d.size && !slices.Contains(members, i) && d.inZone(members, d.brokers[i].Zone) < d.perZone
+}
+
+func (d *divider) inZone(members []int, zone string) (n int) {
+	for _, i := range members {
+		if d.brokers[i].Zone == zone {
+			n++
+		}
+	}
+	return n
+}
+
+// slack returns, for each zone, how much of the rest the zone need not take.
+func (d *divider) slack() map[string]float64 {
+	slack := make(map[string]float64)
+	for i, b := range d.brokers {
+		if _, ok := slack[b.Zone]; !ok {
+			slack[b.Zone] = float64(d.perZone) * d.rest
+		}
+		slack[b.Zone] -= d.room[i]
+	}
+	return slack
+}
+
+// complete adds brokers to members until they are a group. It takes first the brokers and zones that
+// all the rest needs, and then the brokers with the most room.
+func (d *divider) complete(members []int) []int {
+	members = slices.Clone(members)
+	slack, order := d.slack(), d.positions()
+	slices.SortStableFunc(order, func(x, y int) int {
+		return cmp.Or(
+			compareBool(d.room[x] < d.rest-tiny, d.room[y] < d.rest-tiny),
+			compareBool(slack[d.brokers[x].Zone] > tiny, slack[d.brokers[y].Zone] > tiny),
+			compareBool(d.room[y] > d.room[x]+tiny, d.room[x] > d.room[y]+tiny))
+	})
+	for _, i := range order {
+		if d.fits(members, i) {
+			members = append(members, i)
+		}
+	}
+	return members
+}
+
+// add makes members a group if they can take a part of the rest, and reports whether it did.
+func (d *divider) add(members []int) bool {
+	part := d.rest
+	for i, room := range d.room {
+		if !slices.Contains(members, i) {
+			room = d.rest - room // the later groups must still be able to fill this broker
+		}
+		part = min(part, room)
+	}
+	if part < tiny {
+		return false
+	}
+	for zone, slack := range d.slack() {
+		if unused := d.perZone - d.inZone(members, zone); unused > 0 {
+			part = min(part, slack/float64(unused))
+		}
+	}
+	if part < tiny {
+		return false
+	}
+	var g Group
+	for _, i := range slices.Sorted(slices.Values(members)) {
+		g = append(g, d.brokers[i].Node)
+		d.room[i] -= part
+	}
+	d.rest -= part
+	d.groups = append(d.groups, g)
+	return true
+}
+
+func sortBrokers(brokers []Broker) []Broker {
+	return slices.SortedFunc(slices.Values(brokers), func(x, y Broker) int { return cmp.Compare(x.Node, y.Node) })
+}
+
+// findBroker returns a node's position in brokers, which are sorted by node.
+func findBroker(brokers []Broker, node stream.NodeID) (int, bool) {
+	return slices.BinarySearchFunc(brokers, node, func(b Broker, node stream.NodeID) int { return cmp.Compare(b.Node, node) })
+}

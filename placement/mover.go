@@ -1,0 +1,205 @@
+package placement
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"shardstream/stream"
+)
+
+// A Mover moves shards into groups, and from one group to another. A shard moves in two steps. First
+// it gets all the replicas that it lacks in its new group. When those are in sync, the controller
+// drops the others. So the replicas of a shard show where it is going, and a move needs no other state.
+type Mover struct {
+	groups groupIndex
+	shards []Shard // sorted by id
+	homes  []int   // for each shard, the group that it is in or going to, or -1
+
+	wants  []int // for each group, how many shards it lacks of an even division; negative if it has too many
+	uneven bool  // that division is more even than the present one
+	uses   map[streamGroup]bool
+}
+
+type streamGroup struct {
+	stream stream.StreamID
+	group  int
+}
+
+// NewMover returns a Mover for all shards of a cluster. Their replicas must be listed the oldest first.
+func NewMover(shards []Shard, groups []Group) *Mover {
+	m := &Mover{groups: indexGroups(groups), wants: make([]int, len(groups)), uses: make(map[streamGroup]bool)}
+	m.shards = slices.DeleteFunc(slices.Clone(shards), func(sh Shard) bool { return len(groups) == 0 || sh.Factor != len(groups[0]) })
+	slices.SortFunc(m.shards, func(x, y Shard) int { return compareIDs(x.ID, y.ID) })
+	var brokers []Broker
+	for node := range m.groups.of {
+		brokers = append(brokers, Broker{Node: node})
+	}
+	even := NewPlacer(groups, brokers)
+	for range m.shards {
+		m.wants[even.take(func(int) bool { return true })]++
+	}
+	m.homes = make([]int, len(m.shards))
+	for _, moving := range []bool{false, true} { // a shard that moves may have a choice, so it counts last
+		for i, sh := range m.shards {
+			if len(sh.Replicas) > sh.Factor == moving {
+				m.homes[i] = -1
+				m.settle(i, m.homeOf(sh))
+			}
+		}
+	}
+	m.uneven = m.differs(even)
+	return m
+}
+
+// homeOf returns a group in which all brokers have a replica of the shard, or -1. Of several groups, it
+// prefers those with most of the added replicas, and then the group that lacks most shards.
+func (m *Mover) homeOf(sh Shard) int {
+	added := Shard{Replicas: sh.Replicas[min(sh.Factor, len(sh.Replicas)):]}
+	best := -1
+	for _, r := range sh.Replicas {
+		for _, g := range m.groups.of[r.Node] {
+			nodes := m.groups.all[g]
+			if sh.overlap(nodes) == sh.Factor && (best < 0 || cmp.Or(
+				cmp.Compare(added.overlap(nodes), added.overlap(m.groups.all[best])), cmp.Compare(m.wants[g], m.wants[best])) > 0) {
+				best = g
+			}
+		}
+	}
+	return best
+}
+
+// settle makes group g the home of the shard at position i.
+func (m *Mover) settle(i, g int) {
+	if old := m.homes[i]; old >= 0 {
+		m.wants[old]++
+	}
+	if m.homes[i] = g; g >= 0 {
+		m.wants[g]--
+		m.uses[streamGroup{m.shards[i].ID.Stream, g}] = true
+	}
+}
+
+// differs reports whether the division that even has made is more even than the present one, or a shard is in no group.
+func (m *Mover) differs(even *Placer) bool {
+	counts := make([]int, len(even.brokers))
+	for g, members := range even.members {
+		for _, i := range members {
+			counts[i] -= m.wants[g]
+		}
+	}
+	gain := 0
+	for i, b := range even.brokers {
+		now := b.Replicas + counts[i]
+		gain += now*now - b.Replicas*b.Replicas
+	}
+	return gain > 0 || slices.Contains(m.homes, -1)
+}
+
+// Home returns the group that a shard is in or going to, or nil.
+func (m *Mover) Home(id stream.ShardID) Group {
+	i, ok := slices.BinarySearchFunc(m.shards, id, func(sh Shard, id stream.ShardID) int { return compareIDs(sh.ID, id) })
+	if !ok || m.homes[i] < 0 {
+		return nil
+	}
+	return m.groups.all[m.homes[i]]
+}
+
+// Moves returns the new replicas for shards that are in no group. With rebalance, shards then also leave
+// groups that have too many. Only shards for which movable returns true move. brokers, underway and
+// limits are as for Repair, except that the replicas of the last shard may exceed limits.Total.
+//
+// A shard goes to a group that lacks shards. The moves that copy least come first.
+func (m *Mover) Moves(rebalance bool, movable func(stream.ShardID) bool, brokers []Broker, underway map[stream.NodeID]int, limits Limits) (places []Place) {
+	busy := maps.Clone(underway)
+	if busy == nil {
+		busy = make(map[stream.NodeID]int)
+	}
+	brokers = sortBrokers(brokers)
+	var waiting []int
+	for i, sh := range m.shards {
+		if g := m.homes[i]; len(sh.Replicas) == sh.Factor && (g < 0 || rebalance && m.uneven && m.wants[g] < 0) && movable(sh.ID) {
+			waiting = append(waiting, i)
+		}
+	}
+	// A shard that must wait for a busy broker counts as moved too, so that no dearer move takes its place.
+	for _, stray := range []bool{true, false} {
+		for copies := 1; copies <= GroupSize; copies++ {
+			for k, i := range waiting {
+				if i < 0 || m.homes[i] < 0 != stray || !stray && m.wants[m.homes[i]] >= 0 {
+					continue
+				}
+				sh := m.shards[i]
+				g := m.destination(sh, copies, brokers)
+				if g < 0 {
+					continue
+				}
+				m.settle(i, g)
+				waiting[k] = -1
+				added := slices.DeleteFunc(slices.Clone(m.groups.all[g]), sh.has)
+				if slices.ContainsFunc(added, func(node stream.NodeID) bool { return busy[node] >= limits.PerBroker }) {
+					continue
+				}
+				for _, node := range added {
+					busy[node]++
+					places = append(places, Place{sh.ID, node})
+				}
+				if len(places) >= limits.Total {
+					return places
+				}
+			}
+		}
+	}
+	return places
+}
+
+// destination returns a group that lacks shards, and that the shard reaches with this many copies to
+// brokers, or -1. It prefers the groups of the shard's stream, and then the group that lacks most.
+func (m *Mover) destination(sh Shard, copies int, brokers []Broker) int {
+	best := -1
+	for g, nodes := range m.groups.all {
+		if m.wants[g] <= 0 || len(nodes)-sh.overlap(nodes) != copies || slices.ContainsFunc(nodes, func(node stream.NodeID) bool {
+			_, takes := findBroker(brokers, node)
+			return !takes && !sh.has(node)
+		}) {
+			continue
+		}
+		if best < 0 || cmp.Or(
+			compareBool(m.uses[streamGroup{sh.ID.Stream, g}], m.uses[streamGroup{sh.ID.Stream, best}]),
+			cmp.Compare(m.wants[g], m.wants[best])) > 0 {
+			best = g
+		}
+	}
+	return best
+}
+
+// has reports whether the node has a replica of the shard that needs no replacement.
+func (s Shard) has(node stream.NodeID) bool {
+	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Node == node && !r.Lost })
+}
+
+// overlap returns for how many brokers of a group has is true.
+func (s Shard) overlap(g Group) (n int) {
+	for _, node := range g {
+		if s.has(node) {
+			n++
+		}
+	}
+	return n
+}
+
+// A groupIndex finds the groups of a broker.
+type groupIndex struct {
+	all []Group
+	of  map[stream.NodeID][]int // positions in all
+}
+
+func indexGroups(groups []Group) groupIndex {
+	x := groupIndex{groups, make(map[stream.NodeID][]int)}
+	for g, nodes := range groups {
+		for _, node := range nodes {
+			x.of[node] = append(x.of[node], g)
+		}
+	}
+	return x
+}

@@ -35,6 +35,8 @@ type planView struct {
 	inRaft map[string]bool          // brokers that have a raft server
 	// balance allows moves of leaderships that only balance the cluster.
 	balance bool
+	// leaders returns those moves. If it is nil, the preferred leaders lead.
+	leaders func([]placement.Shard) []placement.Move
 }
 
 type planned struct {

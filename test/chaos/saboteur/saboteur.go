@@ -20,6 +20,17 @@ func (s Saboteur) NeedsQueue() bool { return strings.HasPrefix(s.Name, "queue-")
 // NeedsLeases reports whether only the clients of the lease store can detect the saboteur.
 func (s Saboteur) NeedsLeases() bool { return strings.HasPrefix(s.Name, "leases-") }
 
+// NeedsAcknowledge returns the only value of --acknowledge with which the saboteur does harm, or "".
+func (s Saboteur) NeedsAcknowledge() string {
+	switch s.Name {
+	case "truncate-to-hw": // with two, the next leader fetches the records that one follower has lost
+		return "all"
+	case "no-fetch":
+		return "two"
+	}
+	return ""
+}
+
 // All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
 // events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
@@ -29,13 +40,17 @@ func All() []Saboteur {
 			Edits: []mutants.Edit{{"broker/recordlog/journal.go", "if !j.log.cfg.mutantNoSync {", "if false {"}},
 		}, []string{"power-all", "power-torn"}},
 		{mutants.Mutant{
-			Name: "ack-before-followers", Rule: "an acknowledged record is on all in-sync replicas (I2)",
+			Name: "ack-before-followers", Rule: "an acknowledged record is on as many in-sync replicas as --acknowledge says (I2)",
 			Edits: []mutants.Edit{{
 				"broker/replica/leader.go",
 				"\tif id == r.key.Replica {\n\t\treturn r.log.DurableEnd(), true",
 				"\tif true {\n\t\treturn r.log.DurableEnd(), true",
 			}},
-		}, []string{"kill", "isolate", "pause"}},
+		}, []string{"lag-then-kill", "isolate", "pause"}},
+		{mutants.Mutant{
+			Name: "no-fetch", Rule: "a new leader fetches the committed records that it lacks (I2)",
+			Edits: []mutants.Edit{{"broker/replica/compare.go", "case !continues(own, *c.theirs):", "case true:"}},
+		}, []string{"lag-then-kill", "lag-then-power"}},
 		{mutants.Mutant{
 			Name: "floor-1", Rule: "the in-sync set never becomes smaller than min-in-sync (I1)",
 			Edits: []mutants.Edit{

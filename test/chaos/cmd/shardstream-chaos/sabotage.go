@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ func (o options) sabotage(ctx context.Context, cfg run.Config) (failed bool, err
 		}
 		cfg.Clocks = cfg.Program
 		cfg.Queues, cfg.Leases = o.queues || s.NeedsQueue(), o.leases || s.NeedsLeases()
+		cfg.Acknowledge = cmp.Or(s.NeedsAcknowledge(), o.acknowledge)
 		cfg.Dir, cfg.Healing = filepath.Join(o.dir, s.Name), 40*time.Second
 		line, caught, err := o.catch(ctx, cfg, s)
 		if err != nil {
@@ -73,7 +75,7 @@ func (o options) catch(ctx context.Context, cfg run.Config, s saboteur.Saboteur)
 			checks = append(checks, "the cluster does not heal")
 		}
 		check := strings.Join(checks, ", ")
-		return fmt.Sprintf("| %s | %s | %s, seed %d | %s | %s | %d |", s.Name, s.Rule, n.Name, r.Seed, check, time.Since(started).Round(time.Second), i+1), true, nil
+		return fmt.Sprintf("| %s | %s | %s, seed %d, %s | %s | %s | %d |", s.Name, s.Rule, n.Name, r.Seed, r.Settings, check, time.Since(started).Round(time.Second), i+1), true, nil
 	}
 	return fmt.Sprintf("| %s | %s | NOT DETECTED | | %s | |", s.Name, s.Rule, time.Since(started).Round(time.Second)), false, nil
 }

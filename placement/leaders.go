@@ -12,6 +12,7 @@ type Shard struct {
 	ID       stream.ShardID
 	Factor   int       // how many replicas the shard should have
 	Replicas []Replica // in the order of Assign: the first is the preferred leader
+	Closed   bool      // the shard takes no more records; only FollowLoad reads it
 }
 
 type Replica struct {
@@ -40,10 +41,7 @@ type Move struct {
 // The choice does not depend on the current leaders, so a second call after the moves returns
 // nothing.
 func PreferredLeaders(shards []Shard) []Move {
-	byID := func(x, y Shard) int { return compareIDs(x.ID, y.ID) }
-	if !slices.IsSortedFunc(shards, byID) {
-		shards = slices.SortedFunc(slices.Values(shards), byID)
-	}
+	shards = sortedByID(shards)
 	a := assigner{picks: make([][]int, 0, len(shards)), leaders: make([]int, 0, len(shards))}
 	at := make(map[stream.NodeID]int) // position of each node in a.brokers
 	a.brokers = ableBrokers(shards, at)
@@ -92,6 +90,15 @@ func ableBrokers(shards []Shard, at map[stream.NodeID]int) []Broker {
 		at[node] = i
 	}
 	return brokers
+}
+
+// sortedByID returns the shards in the order of their ids. It does not change its argument.
+func sortedByID(shards []Shard) []Shard {
+	byID := func(x, y Shard) int { return compareIDs(x.ID, y.ID) }
+	if slices.IsSortedFunc(shards, byID) {
+		return shards
+	}
+	return slices.SortedFunc(slices.Values(shards), byID)
 }
 
 func compareIDs(x, y stream.ShardID) int {

@@ -1,0 +1,79 @@
+// Package load measures how busy this broker is, and how much room its machine and its cgroups leave it.
+// The controller decides from that whether one broker can lead the shards of a group.
+package load
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"runtime"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"shardstream/internal/wait"
+	"shardstream/placement"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Meter measures the load once a second. The zero value is ready for use.
+type Meter struct {
+	// Sample replaces the measurement in tests, whose clock is simulated.
+	Sample func() placement.LoadSample
+
+	latest atomic.Pointer[placement.Load]
+}
+
+// Run measures until ctx ends. It does so at each full second of the clock, so that brokers on one machine
+// see the same idle time.
+func (m *Meter) Run(ctx context.Context) {
+	sample := m.Sample
+	if sample == nil {
+		sample = sampler(os.DirFS("/"))
+	}
+	var load placement.Load
+	calmSince := time.Now()
+	for wait.For(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second))) == nil {
+		kept := load.Seconds[max(0, len(load.Seconds)+1-placement.LoadSeconds):]
+		load.Seconds = append(kept[:len(kept):len(kept)], sample()) // a copy, because readers have the old seconds
+		if !load.Light() {
+			calmSince = time.Now()
+		}
+		m.latest.Store(&placement.Load{Seconds: load.Seconds, Calm: time.Since(calmSince)})
+	}
+}
+
+// Report returns the load for a beat. It does not block.
+func (m *Meter) Report() *pb.BrokerLoad {
+	report := &pb.BrokerLoad{}
+	if load := m.latest.Load(); load != nil {
+		report.CalmMs = load.Calm.Milliseconds()
+		for _, s := range load.Seconds {
+			report.Seconds = append(report.Seconds, &pb.LoadSample{UsedCores: s.Used, FreeCores: s.Free, SentBytes: s.Sent})
+		}
+	}
+	return report
+}
+
+// Ratio returns the load of the last second. From 1, the broker is busy.
+func (m *Meter) Ratio() float64 {
+	if load := m.latest.Load(); load != nil {
+		return load.Seconds[len(load.Seconds)-1].Ratio()
+	}
+	return 0
+}
+
+// sampler returns a function that returns the load since its previous call.
+func sampler(root fs.FS) func() placement.LoadSample {
+	read := func() counters {
+		var usage syscall.Rusage
+		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for wrong arguments
+		return readCounters(root, time.Now(), time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), runtime.GOMAXPROCS(0))
+	}
+	last := read()
+	return func() placement.LoadSample {
+		before := last
+		last = read()
+		return last.since(before)
+	}
+}

@@ -1,0 +1,270 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/stream"
+)
+
+// FollowLoad returns the moves that give each gathered group one leader and each spread group even leaders,
+// and the groups for the next call. A group that is not in before begins as its leaders are.
+//
+// Leaderships stay where they are unless a move gathers a group or makes the brokers more even. So a second
+// call after the moves returns none. With HoldSetting and HoldUpdate, the preferred leaders lead instead.
+func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, LeaderGroups) {
+	shards = sortedByID(shards)
+	p := leaderPlan{shards: shards, leaders: make([]stream.NodeID, len(shards)), leads: make(map[stream.NodeID]int)}
+	for i, sh := range shards {
+		p.leaders[i] = startingLeader(sh)
+		p.leads[p.leaders[i]]++
+	}
+	groups := p.groups()
+	for _, g := range groups {
+		state, known := before[g.key]
+		if !known {
+			state = LeaderGroup{Leader: p.leaders[g.shards[0]]}
+			state.Spread = !p.leadsAll(state.Leader, g.shards)
+		}
+		state.Nodes, state.Shards = g.Nodes, len(g.shards)
+		g.LeaderGroup = state.next(c)
+	}
+	var moves []Move
+	if c.Hold == HoldSetting || c.Hold == HoldUpdate {
+		moves = PreferredLeaders(p.rotated(groups))
+	} else {
+		moves = p.follow(groups)
+	}
+	after := make(LeaderGroups, len(groups))
+	for key, g := range before {
+		if g.Shards > 0 {
+			g.Shards, g.emptyAt = 0, c.Now
+		}
+		if c.Now.Sub(g.emptyAt) < firstCalm { // the caller leaves out shards while it changes them
+			after[key] = g.next(c)
+		}
+	}
+	for _, g := range groups {
+		after[g.key] = g.LeaderGroup
+	}
+	return moves, after
+}
+
+// leaderPlan holds the leaders that one call of FollowLoad has chosen so far.
+type leaderPlan struct {
+	shards  []Shard
+	leaders []stream.NodeID       // for each shard
+	leads   map[stream.NodeID]int // how many shards each broker leads
+}
+
+type plannedGroup struct {
+	LeaderGroup
+	key    string
+	shards []int // positions in leaderPlan.shards
+	// alike has the same positions in sets of shards that probably have a similar load: the open shards of
+	// a stream, or its closed ones.
+	alike [][]int
+}
+
+// startingLeader returns a shard's leader, or the first able replica if the leader is not able.
+func startingLeader(sh Shard) (node stream.NodeID) {
+	for _, r := range sh.Replicas {
+		if r.Leader && r.Able {
+			return r.Node
+		}
+		if r.Leader {
+			node = r.Node
+		}
+	}
+	return cmp.Or(firstAble(sh), node)
+}
+
+func firstAble(sh Shard) stream.NodeID {
+	for _, r := range sh.Replicas {
+		if r.Able {
+			return r.Node
+		}
+	}
+	return ""
+}
+
+// groups divides the shards by their brokers, in the order of each group's first shard.
+func (p *leaderPlan) groups() (groups []*plannedGroup) {
+	byKey := make(map[string]*plannedGroup)
+	var nodes []stream.NodeID
+	var key []byte
+	for i, sh := range p.shards {
+		nodes, key = nodes[:0], key[:0]
+		for _, r := range sh.Replicas {
+			nodes = append(nodes, r.Node)
+		}
+		slices.Sort(nodes)
+		for _, n := range nodes {
+			key = append(append(key, n...), 0)
+		}
+		g := byKey[string(key)]
+		if g == nil {
+			g = &plannedGroup{LeaderGroup: LeaderGroup{Nodes: slices.Clone(nodes)}, key: string(key)}
+			byKey[g.key], groups = g, append(groups, g)
+		}
+		g.shards = append(g.shards, i)
+	}
+	for _, g := range groups {
+		slices.SortStableFunc(g.shards, p.compareAlike)
+		first := 0
+		for i := range g.shards {
+			if i+1 == len(g.shards) || p.compareAlike(g.shards[i], g.shards[i+1]) != 0 {
+				g.alike, first = append(g.alike, g.shards[first:i+1]), i+1
+			}
+		}
+	}
+	return groups
+}
+
+// compareAlike orders shards by stream, with the closed ones last.
+func (p *leaderPlan) compareAlike(i, j int) int {
+	x, y := &p.shards[i], &p.shards[j]
+	switch {
+	case x.ID.Stream != y.ID.Stream || x.Closed == y.Closed:
+		return cmp.Compare(x.ID.Stream, y.ID.Stream)
+	case x.Closed:
+		return 1
+	}
+	return -1
+}
+
+// follow gathers and spreads the groups, and returns the moves. The loop ends: each step makes a set of alike
+// shards more even, or leaves these sets as even as they are and makes the brokers more even.
+func (p *leaderPlan) follow(groups []*plannedGroup) (moves []Move) {
+	for _, g := range groups {
+		if !g.Spread {
+			p.gather(g, p.gatherer(g))
+		}
+	}
+	for again := true; again; {
+		again = false
+		for _, g := range groups {
+			if !g.Spread {
+				again = p.handOver(g) || again
+				continue
+			}
+			for _, alike := range g.alike {
+				again = p.spread(g.Nodes, alike) || again
+			}
+		}
+	}
+	for i, sh := range p.shards {
+		if to := p.leaders[i]; to != "" && !slices.ContainsFunc(sh.Replicas, func(r Replica) bool { return r.Leader && r.Node == to }) {
+			moves = append(moves, Move{sh.ID, to})
+		}
+	}
+	return moves
+}
+
+// gatherer returns the broker that leads most of a group's shards. If none has the majority, it
+// returns the first in the order of replicas, on which new shards begin.
+func (p *leaderPlan) gatherer(g *plannedGroup) stream.NodeID {
+	for _, node := range g.Nodes {
+		if 2*p.count(node, g.shards) > len(g.shards) {
+			return node
+		}
+	}
+	return cmp.Or(firstAble(p.shards[g.shards[0]]), p.leaders[g.shards[0]])
+}
+
+func (p *leaderPlan) gather(g *plannedGroup, leader stream.NodeID) {
+	g.Leader = leader
+	for _, i := range g.shards {
+		if p.able(leader, i) {
+			p.move(i, leader)
+		}
+	}
+}
+
+// handOver moves a whole gathered group to another broker if that makes the brokers more even.
+func (p *leaderPlan) handOver(g *plannedGroup) (moved bool) {
+	best, fewest := g.Leader, p.leads[g.Leader]-len(g.shards)
+	for _, r := range p.shards[g.shards[0]].Replicas {
+		if p.leads[r.Node] < fewest && !slices.ContainsFunc(g.shards, func(i int) bool { return !p.able(r.Node, i) }) {
+			best, fewest = r.Node, p.leads[r.Node]
+		}
+	}
+	if best == g.Leader || !p.leadsAll(g.Leader, g.shards) {
+		return false
+	}
+	p.gather(g, best)
+	return true
+}
+
+// spread makes the leaders of alike shards more even, and with second priority the brokers. Even brokers
+// alone would not do: all shards of the one busy stream could stay on one broker.
+func (p *leaderPlan) spread(nodes []stream.NodeID, alike []int) (moved bool) {
+	counts := make([]int, 0, 8)
+	for _, node := range nodes {
+		counts = append(counts, p.count(node, alike))
+	}
+	for _, i := range alike {
+		from := slices.Index(nodes, p.leaders[i])
+		if from < 0 {
+			continue // the shard has no leader
+		}
+		to, count, leads := from, counts[from]-1, p.leads[nodes[from]]-1
+		for n, node := range nodes {
+			if cmp.Or(cmp.Compare(counts[n], count), cmp.Compare(p.leads[node], leads)) < 0 && p.able(node, i) {
+				to, count, leads = n, counts[n], p.leads[node]
+			}
+		}
+		if to != from {
+			counts[from]--
+			counts[to]++
+			p.move(i, nodes[to])
+			moved = true
+		}
+	}
+	return moved
+}
+
+// goldenRatio hashes numbers evenly to 32 bits, even if a group has only every third shard of a stream.
+const goldenRatio = 0x9e3779b9
+
+// rotated returns the shards with other preferred leaders for alike shards that were placed for one leader.
+func (p *leaderPlan) rotated(groups []*plannedGroup) []Shard {
+	shards := slices.Clone(p.shards)
+	for _, g := range groups {
+		for _, alike := range g.alike {
+			differs := func(i int) bool { return shards[i].Replicas[0].Node != shards[alike[0]].Replicas[0].Node }
+			if len(g.Nodes) < 2 || len(alike) < len(g.Nodes) || slices.ContainsFunc(alike, differs) {
+				continue
+			}
+			for _, i := range alike {
+				replicas := shards[i].Replicas
+				first := uint64(shards[i].ID.Number*goldenRatio) * uint64(len(replicas)) >> 32
+				shards[i].Replicas = slices.Concat(replicas[first:], replicas[:first])
+			}
+		}
+	}
+	return shards
+}
+
+func (p *leaderPlan) move(shard int, to stream.NodeID) {
+	p.leads[p.leaders[shard]]--
+	p.leads[to]++
+	p.leaders[shard] = to
+}
+
+func (p *leaderPlan) able(node stream.NodeID, shard int) bool {
+	return slices.ContainsFunc(p.shards[shard].Replicas, func(r Replica) bool { return r.Able && r.Node == node })
+}
+
+func (p *leaderPlan) count(node stream.NodeID, shards []int) (n int) {
+	for _, i := range shards {
+		if p.leaders[i] == node {
+			n++
+		}
+	}
+	return n
+}
+
+func (p *leaderPlan) leadsAll(node stream.NodeID, shards []int) bool {
+	return p.count(node, shards) == len(shards)
+}

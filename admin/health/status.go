@@ -20,6 +20,7 @@ type Status struct {
 	EarlierChunks []string    `json:"archiveNeeds,omitempty"`
 	Streams       int         `json:"streams"`
 	Shards        ShardCounts `json:"shards"`
+	Leaders       *Leaders    `json:"leaders,omitempty"`
 	CatchUp       []CatchUp   `json:"catchingUp"`
 	Findings      []Finding   `json:"findings"`
 }
@@ -64,6 +65,7 @@ func StatusOf(v *View, h *Report) Status {
 		Streams: len(v.Meta.StreamNames()), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
+	r.Leaders = leadersOf(v, raft.Leader)
 	for _, s := range raft.Servers {
 		if s.Voter {
 			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)

@@ -116,6 +116,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 			fmt.Fprintf(w, "          of earlier clusters, this cluster needs %s\n", cmp.Or(strings.Join(r.EarlierChunks, " and "), "no chunks"))
 		}
 	}
+	if r.Leaders != nil {
+		fmt.Fprintf(w, "leaders:  %s\n", strings.ReplaceAll(r.Leaders.Summary, "; ", ";\n          "))
+	}
 	fmt.Fprintf(w, "shards:   %d in %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
 	table := newTable(w)

@@ -58,6 +58,8 @@ type SessionConfig struct {
 	Health      func() Health
 	// Frame returns the journal's last durable frame. The field may be nil.
 	Frame func() uint64
+	// Load returns how busy this node has been. The field may be nil.
+	Load func() *pb.BrokerLoad
 	// LeaderSuspect is called while nothing listens at the raft leader's address, or the leader
 	// answers no beats.
 	LeaderSuspect func()
@@ -271,6 +273,9 @@ func (s *Session) beat(number uint64) *pb.Beat {
 	}
 	if s.cfg.Frame != nil {
 		beat.JournalFrame = s.cfg.Frame()
+	}
+	if s.cfg.Load != nil {
+		beat.Load = s.cfg.Load()
 	}
 	return beat
 }

@@ -77,13 +77,13 @@ func TestLinuxHasTheIdleTime(t *testing.T) {
 func TestOnlyALastingLoadEndsTheCalm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var used atomic.Int64
-		m := Meter{Sample: func() placement.LoadSample { return placement.LoadSample{Used: float64(used.Load()), Free: 1} }}
+		var m Meter
 		if r := m.Report(); r == nil || r.CalmMs != 0 {
 			t.Errorf("before the start: %v", r)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go m.Run(ctx)
+		go m.Run(ctx, func() placement.LoadSample { return placement.LoadSample{Used: float64(used.Load()), Free: 1} })
 		for _, step := range []struct{ cores, seconds, calm int64 }{{0, 10, 10}, {1, 2, 12}, {0, 1, 13}, {1, 3, 0}, {0, 4, 4}} {
 			used.Store(step.cores)
 			time.Sleep(time.Duration(step.seconds) * time.Second) // in the bubble, this takes no real time

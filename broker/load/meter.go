@@ -4,7 +4,6 @@ package load
 
 import (
 	"context"
-	"io/fs"
 	"os"
 	"runtime"
 	"sync/atomic"
@@ -18,18 +17,17 @@ import (
 
 // Meter measures the load once a second. The zero value is ready for use.
 type Meter struct {
-	// Sample replaces the measurement in tests, whose clock is simulated.
-	Sample func() placement.LoadSample
-
 	latest atomic.Pointer[placement.Load]
 }
 
+// A Sampler returns the load since its previous call.
+type Sampler func() placement.LoadSample
+
 // Run measures until ctx ends. It does so at each full second of the clock, so that brokers on one machine
-// see the same idle time.
-func (m *Meter) Run(ctx context.Context) {
-	sample := m.Sample
+// see the same idle time. Tests with a simulated clock pass their own sample; other callers pass nil.
+func (m *Meter) Run(ctx context.Context, sample Sampler) {
 	if sample == nil {
-		sample = sampler(os.DirFS("/"))
+		sample = systemSampler()
 	}
 	var load placement.Load
 	calmSince := time.Now()
@@ -63,8 +61,8 @@ func (m *Meter) Ratio() float64 {
 	return 0
 }
 
-// sampler returns a function that returns the load since its previous call.
-func sampler(root fs.FS) func() placement.LoadSample {
+func systemSampler() Sampler {
+	root := os.DirFS("/")
 	read := func() counters {
 		var usage syscall.Rusage
 		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for wrong arguments

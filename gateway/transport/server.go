@@ -19,6 +19,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
+	"shardstream/internal/tcp"
 )
 
 // Config configures a Server. operation.Config documents the limits.
@@ -189,7 +190,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		c.Close()
 		return nil, net.ErrClosed
 	}
-	q := &quickConn{Conn: &boundedConn{Conn: c, release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
+	q := &quickConn{Conn: &boundedConn{Conn: tcp.Quiet(c), release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
 	if g != nil {
 		q.peer = g.add(q.Conn)
 		q.Conn = q.peer

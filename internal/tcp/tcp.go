@@ -1,5 +1,6 @@
-// Package tcp closes connections that would only hold resources: those to a dead broker, and those
-// of too many unknown clients. In the playground, it also cuts off and slows down connections.
+// Package tcp keeps the cost of connections low. It closes those to a dead broker and those of too many
+// unknown clients, and makes small reads and writes cheap. In the playground, it also cuts off and slows
+// down connections.
 package tcp
 
 import (
@@ -17,7 +18,7 @@ const (
 	deadAfter = 3 * time.Second
 )
 
-// Dial connects to an address. The kernel closes the connection if the other machine does not
+// Dial returns a Quiet connection to an address. The kernel closes it if the other machine does not
 // answer. If only the other process is paused, the connection stays open, because that machine's
 // kernel answers. Unlike gRPC's pings, this detection does not depend on the server's settings.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -26,5 +27,9 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: int(deadAfter / time.Second)},
 		ControlContext:  limitUnacknowledged,
 	}
-	return d.DialContext(ctx, "tcp", address)
+	conn, err := d.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return Quiet(conn), nil
 }

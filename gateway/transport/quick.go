@@ -453,17 +453,36 @@ var quickStreams = []byte(".SubscribeToShard")
 
 const maxQuickFields = 64
 
-// foreign lists the header fields that send a request to net/http.
-var foreign = map[string]bool{
-	"transfer-encoding": true, "te": true, "trailer": true, "upgrade": true, "expect": true, "http2-settings": true,
-	"content-encoding": true, "proxy-connection": true, "keep-alive": true, "origin": true,
+// isForeign reports whether a header field, in lower case, sends a request to net/http.
+func isForeign(name []byte) bool {
+	switch string(name) {
+	case "transfer-encoding", "te", "trailer", "upgrade", "expect", "http2-settings",
+		"content-encoding", "proxy-connection", "keep-alive", "origin":
+		return true
+	}
+	return false
 }
 
-// single lists the header fields that a plain request must not repeat.
-var single = map[string]bool{
-	"host": true, "content-length": true, "connection": true, "content-type": true, "authorization": true,
-	"x-amz-target": true, "x-amz-date": true, "x-amz-content-sha256": true, "x-amz-security-token": true,
-	"amz-sdk-invocation-id": true, "amz-sdk-request": true,
+// isSingle reports whether a plain request must not repeat a header field, given in lower case.
+func isSingle(name []byte) bool {
+	switch string(name) {
+	case "host", "content-length", "connection", "content-type", "authorization",
+		"x-amz-target", "x-amz-date", "x-amz-content-sha256", "x-amz-security-token",
+		"amz-sdk-invocation-id", "amz-sdk-request":
+		return true
+	}
+	return false
+}
+
+// trimBlanks is like bytes.Trim(b, " \t"), which builds a set of characters in each call.
+func trimBlanks(b []byte) []byte {
+	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
+		b = b[1:]
+	}
+	for n := len(b) - 1; n >= 0 && (b[n] == ' ' || b[n] == '\t'); n-- {
+		b = b[:n]
+	}
+	return b
 }
 
 // parse parses a head and reports whether it is plain. b must begin with
@@ -484,7 +503,7 @@ func (h *quickHead) parse(b []byte) bool {
 			return false
 		}
 		var lower [32]byte
-		name, value := line[:colon], bytes.Trim(line[colon+1:], " \t")
+		name, value := line[:colon], trimBlanks(line[colon+1:])
 		for i, c := range name {
 			switch {
 			case 'A' <= c && c <= 'Z':
@@ -504,7 +523,7 @@ func (h *quickHead) parse(b []byte) bool {
 		}
 		if len(name) <= len(lower) {
 			known := lower[:len(name)]
-			if foreign[string(known)] || single[string(known)] && (len(value) == 0 || h.find(name) != nil) {
+			if isForeign(known) || isSingle(known) && (len(value) == 0 || h.find(name) != nil) {
 				return false
 			}
 			switch string(known) {

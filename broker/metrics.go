@@ -41,6 +41,8 @@ var metrics = []struct {
 	{"shardstream_shards_offline", "Shards of the cluster that need a leader and have none, including closed shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.leaderless) }},
 	{"shardstream_shards_below_min_in_sync", "Shards of the cluster with fewer live in-sync replicas than puts need. Their puts wait.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.belowFloor) }},
 	{"shardstream_shards_under_replicated", "Shards of the cluster with fewer in-sync replicas than wanted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.under) }},
+	{"shardstream_shards_acknowledging_two", "Shards of the cluster whose puts wait for any two of three disks, and not for all in-sync replicas.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.spare) }},
+	{"shardstream_acknowledge_two", "1 if this node runs with --acknowledge two.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.cfg.AcknowledgeTwo)) }},
 	{"shardstream_catch_up_remaining_bytes", "About how many bytes the followers of this node's shards are behind.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Remaining()) }},
 	{"shardstream_raft_term", "Raft's term. It increases with each election of a raft leader.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.raft.Term) }},
 	{"shardstream_raft_leader", "1 on the raft leader.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.raft.Leading)) }},
@@ -78,7 +80,7 @@ func toInt(b bool) int {
 	return 0
 }
 
-type shardCounts struct{ leaderless, belowFloor, under, fenced, epochs int }
+type shardCounts struct{ leaderless, belowFloor, under, spare, fenced, epochs int }
 
 func countShards(state *metadata.State) (f shardCounts) {
 	live := make(map[string]bool)
@@ -94,6 +96,7 @@ func countShards(state *metadata.State) (f shardCounts) {
 				continue
 			}
 			f.belowFloor += toInt(metadata.LiveInSync(shard, live) < int(shard.MinInSync))
+			f.spare += toInt(shard.Spare > 0)
 			f.under += toInt(metadata.IsUnderReplicated(shard, live))
 		}
 	}

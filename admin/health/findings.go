@@ -70,6 +70,7 @@ func Examine(v *View) *Report {
 	x.nodes()
 	x.certificates()
 	x.limits()
+	x.acknowledge()
 	x.shares()
 	x.shards()
 	x.zones()
@@ -319,8 +320,12 @@ func (x *examiner) disk(node string, sync time.Duration) {
 	if len(others) > 0 {
 		comparison = fmt.Sprintf(" (%v on the fastest other broker)", slices.Min(others).Round(10*time.Microsecond))
 	}
+	effect := ", and puts wait for it"
+	if x.v.Nodes[node].Status.AcknowledgeTwo {
+		effect = ""
+	}
 	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/alerts.md",
-		"the disk of broker %s is slow, and puts wait for it: an fsync takes %v%s", node, sync.Round(time.Millisecond), comparison)
+		"the disk of broker %s is slow%s: an fsync takes %v%s", node, effect, sync.Round(time.Millisecond), comparison)
 }
 
 // clockLimit is the offset from the cluster's time at which a broker's clock causes a warning.
@@ -416,6 +421,7 @@ func (g *group) String() string {
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
+	alone := groups{}
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
@@ -439,6 +445,8 @@ func (x *examiner) shards() {
 				continue
 			case isOffline && len(p.electable) == 0:
 				lost.add(strings.Join(p.inSync, ", "), name)
+			case isOffline && shard.Spare > 0:
+				alone.add(x.secondCopy(shard, p.electable), name)
 			case isOffline:
 				offline.add(strings.Join(p.electable, ", "), name)
 			case !x.answers[leader]:
@@ -468,7 +476,7 @@ func (x *examiner) shards() {
 						do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
 					}
 				}
-				if len(p.electable) > 0 { // otherwise there is nothing to copy from
+				if len(p.electable) > 0 && (!isOffline || len(p.electable) > int(shard.Spare)) { // otherwise there is nothing to copy from
 					under.add(do, name)
 				}
 			}
@@ -485,6 +493,11 @@ func (x *examiner) shards() {
 			do = "start broker " + key + ": only its disk has all of its records"
 		}
 		x.find(Critical, do, "%s %s offline, puts and reads of %s fail: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), choose(t.count, "it", "them"), t)
+	}
+	for _, do := range sortedKeys(alone) {
+		t := alone[do]
+		x.find(Critical, do, "%s %s offline, because with --acknowledge two, one copy alone may lack acknowledged records: %s",
+			text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
 	for _, key := range sortedKeys(lost) {
 		t := lost[key]
@@ -591,10 +604,13 @@ func (x *examiner) barred() {
 		}
 	}
 	for _, node := range sortedKeys(barred) {
-		t := barred[node]
+		t, cause := barred[node], "puts had to wait for broker "+node
+		if n := x.v.Nodes[node]; n != nil && n.Status.GetAcknowledgeTwo() {
+			cause = "broker " + node + " fell behind"
+		}
 		x.find(Warning, "look at its disk and its network; it returns earlier if puts need it",
-			"puts had to wait for broker %s: leaders keep %s of it out of the in-sync sets until %s: %s",
-			node, text.Plural(t.count, "replica"), time.Now().Add(until[node]).UTC().Format("15:04:05 UTC"), t)
+			"%s: leaders keep %s of it out of the in-sync sets until %s: %s",
+			cause, text.Plural(t.count, "replica"), time.Now().Add(until[node]).UTC().Format("15:04:05 UTC"), t)
 	}
 }
 

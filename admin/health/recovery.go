@@ -16,8 +16,8 @@ type Loss struct {
 	Shard  string `json:"shard"`
 	Queue  string `json:"queue,omitempty"` // the queue's name, if the stream is a queue's ledger
 	Title  string `json:"-"`               // describes the shard to an operator
-	// Waits names the brokers that are down and may have every record. The shard can't be recovered
-	// until the operator declares them all gone.
+	// Waits names the brokers that are down and may have records that no other copy has. The shard
+	// can't be recovered until the operator declares them all gone.
 	Waits  []string `json:"waitsFor"`
 	Copies []Copy   `json:"copies"` // the best first
 	// Known is the number of committed records that the best copy lacks. Most also counts records
@@ -26,6 +26,9 @@ type Loss struct {
 	Most  uint64 `json:"lostAtMost"`
 	// EndKnown means that the shard's end is known. Only then is Most an upper bound.
 	EndKnown bool `json:"endKnown"`
+	// MayLag means that the shard committed on any two disks, and that too few copies of its in-sync set
+	// are left. All of them may lack the last committed records (I2).
+	MayLag bool `json:"mayLag,omitempty"`
 	// SomeExpired means that the counts may include records that have expired.
 	SomeExpired bool `json:"someExpired,omitempty"`
 	// Unrestored names the broker that lacks this shard of its share of a restore. The backup has the records.
@@ -49,7 +52,7 @@ type Copy struct {
 	Last      string   `json:"lastArrival,omitempty"`
 	Damaged   []uint64 `json:"damaged,omitempty"` // pairs of start and end
 	Lacks     uint64   `json:"lacks"`             // missing records, up to the highest known end
-	// WasInSync means that the copy had every committed record when the cluster lost its majority.
+	// WasInSync means that the copy was in the in-sync set when the cluster lost its majority.
 	WasInSync bool `json:"wasInSync,omitempty"`
 
 	// Shared is the offset up to which this copy agrees with the copy that has the newest epoch.
@@ -90,7 +93,9 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 			Copies: append([]Copy{}, copies[s]...), Refounded: metadata.AwaitsCopy(s), shard: s, Queue: v.Meta.Stream(s.StreamId).Queue.GetName(), Title: v.shardTitle(s),
 		}
 		for _, r := range s.Replicas {
-			if slices.Contains(s.InSync, r.Id) && r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !slices.Contains(gone, r.NodeId) {
+			// With a spare, a sound member can run while its shard is offline.
+			runs := s.Spare > 0 && slices.ContainsFunc(l.Copies, func(c Copy) bool { return c.Replica == r.Id })
+			if slices.Contains(s.InSync, r.Id) && r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !runs && !slices.Contains(gone, r.NodeId) {
 				l.Waits = append(l.Waits, r.NodeId)
 			}
 		}
@@ -124,8 +129,11 @@ func AllCopiesKnown(v *View, gone []string) bool {
 	return known
 }
 
-// Complete reports whether the best copy was in sync and lacks nothing that another copy has.
-func (l *Loss) Complete() bool { return l.Recoverable() && l.Copies[0].WasInSync && l.Most == 0 }
+// WasInSync reports whether the best copy was in sync and lacks nothing that another copy has.
+func (l *Loss) WasInSync() bool { return l.Recoverable() && l.Copies[0].WasInSync && l.Most == 0 }
+
+// Complete reports whether the best copy has every committed record, as far as the metadata knows.
+func (l *Loss) Complete() bool { return l.WasInSync() && !l.MayLag }
 
 // Recoverable reports whether the shard can continue with its best copy.
 func (l *Loss) Recoverable() bool { return len(l.Waits) == 0 && len(l.Copies) > 0 }
@@ -138,15 +146,15 @@ func (l *Loss) ReadOnly() bool {
 
 // compare computes how many records each copy lacks, and sorts the best copy first.
 //
-// The copy with the newest epoch has the shard's true history, as far as that copy goes. A copy with
-// an older epoch may end in uncommitted records, so it counts only up to the offset where the two
-// copies diverge.
+// The copy with the newest epoch has the shard's true history, as far as that copy goes, unless a
+// sound member contradicts it. Another copy may end in uncommitted records, so it counts only up to
+// the offset where the two copies diverge.
 func (l *Loss) compare() {
 	if len(l.Copies) == 0 { // count as for an empty copy
 		l.Copies = []Copy{{}}
 		defer func() { l.Copies = l.Copies[:0] }()
 	}
-	newest := slices.MaxFunc(l.Copies, func(x, y Copy) int {
+	newest := slices.MaxFunc(slices.DeleteFunc(slices.Clone(l.Copies), l.contradicted), func(x, y Copy) int {
 		return cmp.Or(cmp.Compare(x.LastEpoch, y.LastEpoch), cmp.Compare(x.End, y.End))
 	})
 	for i := range l.Copies {
@@ -157,7 +165,8 @@ func (l *Loss) compare() {
 		l.end = max(committed, l.highest(func(c *Copy) uint64 { return c.End }))
 		committed = max(committed, l.highest(func(c *Copy) uint64 { return min(c.HW, c.Shared) }))
 	}
-	l.EndKnown = final || slices.ContainsFunc(l.Copies, l.showsEnd)
+	l.EndKnown = final || l.showEnd(l.shard.InSync)
+	l.MayLag = l.shard.Spare > 0 && !l.EndKnown && !l.showEnd(l.shard.LastInSync)
 	start := metadata.ArchivedEnd(l.shard) // archived records are not lost
 	if !l.shard.GetArchive().GetUnsure() { // otherwise the chosen copy's start decides which chunks count
 		start = max(start, newest.Start)
@@ -190,11 +199,26 @@ func recordedEnd(s *pb.Shard) (end uint64, final bool) {
 	return r.GetStart(), restored && (s.State == pb.ShardState_SHARD_STATE_SEALING || len(s.InSync) < int(s.MinInSync))
 }
 
-// showsEnd reports whether no committed record is after the end of a copy. That holds for a damaged
-// in-sync copy (I2), unless the damage hides its end.
-func (l *Loss) showsEnd(c Copy) bool {
-	return slices.Contains(l.shard.InSync, c.Replica) && c.State == ReplicaState(pb.ReplicaState_REPLICA_STATE_SUSPECT) &&
-		!slices.ContainsFunc(c.damage, func(d *pb.Damage) bool { return d.End > c.End })
+// showEnd reports whether no committed record is after the longest copy of an in-sync set. That takes
+// one copy more than the shard's spare (I2). A damaged copy counts, unless the damage hides its end.
+func (l *Loss) showEnd(set []uint64) bool {
+	n := uint32(0)
+	for _, c := range l.Copies {
+		hidden := slices.ContainsFunc(c.damage, func(d *pb.Damage) bool { return d.End > c.End })
+		if slices.Contains(set, c.Replica) && (c.State != "" || c.WasInSync) && !hidden { // a LOST replica has no State
+			n++
+		}
+	}
+	return n > l.shard.Spare
+}
+
+// contradicted reports whether a copy outside the in-sync set differs from a sound member at some
+// offset. A member never has another record at a committed offset, so nothing from there on is committed.
+func (l *Loss) contradicted(c Copy) bool {
+	return !slices.Contains(l.shard.InSync, c.Replica) && slices.ContainsFunc(l.Copies, func(m Copy) bool {
+		sound := slices.Contains(l.shard.InSync, m.Replica) && m.State == ReplicaState(pb.ReplicaState_REPLICA_STATE_CREATED)
+		return sound && max(c.sharedWith(&m), c.Start, m.Start) < min(c.End, m.End)
+	})
 }
 
 // qualify notes where the records that the best copy lacks may be: in a backup, or expired.

@@ -20,7 +20,7 @@ type Kind string
 const (
 	Doubt       Kind = "doubt"       // the broker's metadata may be outdated
 	Majority    Kind = "majority"    // the metadata would lose its majority
-	OnlyCopy    Kind = "only-copy"   // no other disk is known to have all acknowledged records
+	OnlyCopy    Kind = "only-copy"   // the other disks are not known to have all acknowledged records
 	Unavailable Kind = "unavailable" // no running broker could lead the shard
 	Writes      Kind = "writes"      // too few in-sync replicas would run to acknowledge a put
 )
@@ -130,7 +130,7 @@ func (v *Verdict) checkShards(f Facts, others int) {
 				r.Examples = append(r.Examples, s.Name+"/"+stream.ShardName(shard.Number))
 			}
 			for _, other := range shard.Replicas {
-				if other.NodeId != f.Node && (!complete(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
+				if other.NodeId != f.Node && (!sound(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
 					r.waitFor(other.NodeId)
 				}
 			}
@@ -151,7 +151,7 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 	mine, copies, running := false, 0, 0
 	for _, r := range shard.Replicas {
 		switch {
-		case !complete(shard, r):
+		case !sound(shard, r):
 		case r.NodeId == f.Node:
 			mine = true
 		default:
@@ -161,20 +161,21 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 			}
 		}
 	}
+	whole := int(shard.Spare) + 1 // so many members together have all acknowledged records (I2)
 	switch {
 	case !mine:
-	case copies == 0:
-		return OnlyCopy, 1
-	case running == 0:
-		return Unavailable, 1
+	case copies < whole:
+		return OnlyCopy, whole
+	case running < whole:
+		return Unavailable, whole
 	case running < int(shard.MinInSync):
 		return Writes, int(shard.MinInSync)
 	}
 	return "", 0
 }
 
-// complete reports whether a replica has all acknowledged records of its shard.
-func complete(shard *pb.Shard, r *pb.Replica) bool {
+// sound reports whether a replica is an undamaged member of its shard's in-sync set.
+func sound(shard *pb.Shard, r *pb.Replica) bool {
 	return r.State == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(shard.InSync, r.Id)
 }
 

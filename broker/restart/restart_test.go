@@ -52,7 +52,7 @@ func (w *world) apply(c *pb.Command) (result *pb.CommandResult) {
 
 func (w *world) start(node, disk string) *world {
 	w.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
-		Broker: &pb.Broker{NodeId: node, DiskId: disk, FeatureLevel: metadata.FeatureRecovery}, LastIncarnation: w.state.Broker(node).GetIncarnation(),
+		Broker: &pb.Broker{NodeId: node, DiskId: disk, FeatureLevel: metadata.FeatureLevel}, LastIncarnation: w.state.Broker(node).GetIncarnation(),
 	}}})
 	return w
 }
@@ -69,6 +69,15 @@ func (w *world) stop(node string) *world {
 
 func (w *world) maintain(node string) *world {
 	w.apply(&pb.Command{Op: &pb.Command_EnterMaintenance{EnterMaintenance: &pb.EnterMaintenance{NodeId: node}}})
+	return w
+}
+
+// spare lets the shard commit on any two disks.
+func (w *world) spare() *world {
+	s := w.state.Shard(1, 0)
+	w.apply(&pb.Command{Op: &pb.Command_AlterInSync{AlterInSync: &pb.AlterInSync{
+		NodeId: metadata.LeaderNode(s), Incarnation: 1, Changes: []*pb.InSyncChange{{StreamId: 1, Epoch: s.Epoch, Version: s.Version, InSync: s.InSync, Spare: 1}},
+	}}})
 	return w
 }
 
@@ -112,6 +121,9 @@ func TestCheck(t *testing.T) {
 		{"one broker", newWorld(t, "a", "a", "a").facts("a"), "", "majority only-copy"},
 		{"two brokers", newWorld(t, "ab", "a", "ab").facts("a"), "", "majority writes"},
 		{"two brokers, and the other is down", newWorld(t, "ab", "a", "ab").fence("b").facts("a"), "unavailable:b", "majority"},
+		{"a spare", three().spare().facts("a"), "", ""},
+		{"a spare, and another is down", five().spare().fence("b").facts("a"), "unavailable:b", ""},
+		{"a spare, and another has a new disk", five().spare().start("b", "new").facts("a"), "only-copy:b", ""},
 		{"a third broker has just joined", newWorld(t, "abc", "a", "ab").facts("a"), "majority writes", ""},
 	} {
 		v := Check(c.facts)

@@ -81,6 +81,23 @@ func TestRecoverWarnsOfMissingRecords(t *testing.T) {
 	}
 }
 
+func TestRecoverWarnsOfALoneSurvivor(t *testing.T) {
+	v := healthtest.LoneSurvivor()
+	expect := func(want string, gone ...string) {
+		t.Helper()
+		var out strings.Builder
+		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, gone)}}))
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("want %q in:\n%s", want, out.String())
+		}
+	}
+	expect("the newest records may be only on broker node-1 or on broker node-2, which is down")
+	expect("lacks 0\n  "+mayLag, "node-1", "node-2")
+	s := v.Meta.Stream(1).Shards[0]
+	s.LastInSync, s.InSync, s.Replicas = s.InSync, []uint64{9}, nil
+	expect("have only one copy that was in sync.\n"+mayLag, "node-1", "node-2")
+}
+
 func TestRecoverExplainsAShardWithoutCopies(t *testing.T) {
 	v := healthtest.MissingShare()
 	v.Nodes["node-1"].Status.Replicas = nil

@@ -39,9 +39,9 @@ func (recoverCmd) Help() string {
 records. Then it gives them up: readers skip the lost range, and the shard is served again.
 
 In a cluster, brokers repair damage from each other's copies. Only a shard whose in-sync copies are all lost or damaged
-needs recover. It shows what each remaining copy has and lacks, and asks you to type how many records may be lost. Then
-the shard continues with the copy that lacks the fewest. The other brokers copy that one, and keep what they had below
-trash/ in their data directories.
+needs recover, or with --acknowledge two, a shard with only one sound copy. It shows what each remaining copy has and
+lacks, and asks you to type how many records may be lost. Then the shard continues with the copy that lacks the fewest.
+The other brokers copy that one, and keep what they had below trash/ in their data directories.
 
 If the metadata has lost its majority, as when two of three disks are lost, recover first shows what each disk has. Once
 you confirm, the surviving brokers form a new majority. Then start the other brokers with empty data directories.
@@ -280,7 +280,7 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			return fmt.Errorf("%s: %w (recovered before it: %d of %d)", name, err, len(report.Recovered), len(ready))
 		}
 		report.Recovered = append(report.Recovered, name)
-		if !c.JSON && !l.Complete() {
+		if !c.JSON && !l.WasInSync() {
 			fmt.Fprintf(e.stdout, "%s continues with the copy of broker %s, from offset %d\n", name, l.Copies[0].Node, l.Copies[0].Shared)
 		}
 	}
@@ -293,6 +293,8 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 	return c.printJSON(e.stdout, report)
 }
 
+const mayLag = "With --acknowledge two, one in-sync copy alone may lack the last acknowledged records, usually those of less than a second."
+
 func printLosses(w io.Writer, report *clusterRecovery) error {
 	if len(report.Shards) == 0 {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
@@ -303,7 +305,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
 		return err
 	}
-	complete, newest := 0, ""
+	complete, alone, newest := 0, 0, ""
 	var unrestored []string
 	for _, l := range report.Shards {
 		if len(l.Copies) > 0 {
@@ -313,8 +315,15 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 			complete++
 			continue
 		}
+		if l.WasInSync() {
+			alone++
+			continue
+		}
 		fmt.Fprintf(w, "%s is offline", l.Title)
 		switch {
+		case len(l.Waits) > 0 && l.MayLag:
+			fmt.Fprintf(w, " and can't be recovered yet: the newest records may be only on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
+				strings.Join(l.Waits, " or on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Waits) > 0:
 			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
 				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
@@ -339,6 +348,9 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if err := table.Flush(); err != nil {
 			return err
 		}
+		if l.MayLag && l.Recoverable() {
+			fmt.Fprintln(w, "  "+mayLag)
+		}
 		if l.SomeExpired {
 			fmt.Fprintln(w, "  Some of these records may have expired already.")
 		}
@@ -356,6 +368,9 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 	}
 	if complete > 0 {
 		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n", text.Count(complete), text.Plural(len(report.Shards), "shard"))
+	}
+	if alone > 0 {
+		fmt.Fprintf(w, "%s of %s have only one copy that was in sync.\n%s\n", text.Count(alone), text.Plural(len(report.Shards), "shard"), mayLag)
 	}
 	if report.Shards[0].Refounded {
 		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", dash(newest))

@@ -233,6 +233,7 @@ func TestStreamListAndDescribe(t *testing.T) {
 	last := v.Meta.Stream(1).Shards[2]
 	last.Leader = 0
 	last.Range = &pb.HashRange{EndHi: 1}
+	last.Spare = 1
 	first := v.Meta.Stream(1).Shards[0]
 	first.InSync = first.InSync[:2]
 	v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{
@@ -249,7 +250,7 @@ func TestStreamListAndDescribe(t *testing.T) {
 		t.Errorf("status %d, stderr %q:\n%s", code, errs, out)
 	}
 	code, out, errs = runCLI(t, "", "stream", "describe", "orders", broker)
-	for _, want := range []string{"stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1"} {
+	for _, want := range []string{"stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1", "node-3 (any two)"} {
 		if code != exitOK || errs != "" || !strings.Contains(out, want) {
 			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
 		}
@@ -266,7 +267,7 @@ func TestStreamListAndDescribe(t *testing.T) {
 	if report.Name != "orders" || s.Leader != "node-1" || *s.HW != 17 || !slices.Equal(s.InSync, []string{"node-1", "node-2"}) || s.Replicas[2].Remaining != 3<<20 || *s.Replicas[1].DurableEnd != 17 {
 		t.Errorf("%+v", report)
 	}
-	if s := report.ShardList[2]; s.Leader != "" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {
+	if s := report.ShardList[2]; s.Leader != "" || s.Acknowledge != "two" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {
 		t.Errorf("%+v", s)
 	}
 	code, _, errs = runCLI(t, "", "stream", "describe", "none", broker)

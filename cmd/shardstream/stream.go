@@ -191,7 +191,9 @@ type shardRow struct {
 	Epoch     uint32       `json:"epoch"`
 	InSync    []string     `json:"inSync"`
 	Replicas  []replicaRow `json:"replicas"`
-	Archived  []uint64     `json:"archived,omitempty"` // the first offset in the archive, and the offset after the last
+	// Acknowledge is "two" while a put needs any two of the in-sync replicas, and otherwise "all".
+	Acknowledge string   `json:"acknowledge"`
+	Archived    []uint64 `json:"archived,omitempty"` // the first offset in the archive, and the offset after the last
 	// These fields are absent if the leader did not answer.
 	Start *uint64 `json:"start,omitempty"`
 	HW    *uint64 `json:"highWatermark,omitempty"`
@@ -251,6 +253,7 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 			HashRange: [2]string{keys.Start.String(), keys.End.String()},
 			Shard:     stream.ShardName(shard.Number), State: strings.ToLower(strings.TrimPrefix(shard.State.String(), "SHARD_STATE_")), Factor: shard.ReplicationFactor,
 			MinInSync: shard.MinInSync, Leader: metadata.LeaderNode(shard), Offline: metadata.IsOffline(shard), Epoch: shard.Epoch, InSync: []string{}, Parents: []string{}, Replicas: []replicaRow{},
+			Acknowledge: health.Acknowledge(shard.Spare > 0),
 		}
 		for _, p := range shard.Parents {
 			r.Parents = append(r.Parents, stream.ShardName(p))
@@ -329,7 +332,7 @@ func printShards(w io.Writer, rows []shardRow) error {
 			}
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\t%s", r.Shard, r.State, dash(leader), r.Epoch,
-			dash(strings.Join(r.InSync, ",")), dash(strings.Join(others, ", ")), known(r.Start), known(r.HW), known(r.End))
+			inSyncText(r.InSync, r.Acknowledge), dash(strings.Join(others, ", ")), known(r.Start), known(r.HW), known(r.End))
 		if r.Archived != nil {
 			fmt.Fprintf(table, "\t%d-%d", r.Archived[0], r.Archived[1]-1)
 		} else if archives {
@@ -338,6 +341,13 @@ func printShards(w io.Writer, rows []shardRow) error {
 		fmt.Fprintln(table)
 	}
 	return table.Flush()
+}
+
+func inSyncText(nodes []string, acknowledge string) string {
+	if acknowledge == "two" {
+		return strings.Join(nodes, ",") + " (any two)"
+	}
+	return dash(strings.Join(nodes, ","))
 }
 
 // known returns a value as text, or "-" for nil.

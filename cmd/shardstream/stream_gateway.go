@@ -159,7 +159,7 @@ func addNodes(rows []listedShardRow, o sdk.StreamOverview) {
 	}
 	for _, s := range o.Shards {
 		if r := byName[stream.ShardName(s.Number)]; r != nil {
-			r.Offline, r.Leader, r.InSync = &s.Offline, s.Leader, s.InSync
+			r.Offline, r.Leader, r.InSync, r.Acknowledge = &s.Offline, s.Leader, s.InSync, s.Acknowledge
 		}
 	}
 }

@@ -118,9 +118,10 @@ type listedShardRow struct {
 	HashRange [2]string `json:"hashRange"`
 	Parents   []string  `json:"parents"`
 	// These fields need the console's API. The nodes also need an unrestricted key.
-	Offline *bool    `json:"offline,omitempty"`
-	Leader  string   `json:"leader,omitempty"`
-	InSync  []string `json:"inSync,omitempty"`
+	Offline     *bool    `json:"offline,omitempty"`
+	Leader      string   `json:"leader,omitempty"`
+	InSync      []string `json:"inSync,omitempty"`
+	Acknowledge string   `json:"acknowledge,omitempty"`
 
 	share string // of all hash keys
 }
@@ -158,7 +159,7 @@ func printListedShards(w io.Writer, rows []listedShardRow) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t", r.Shard, r.State)
 		if withNodes {
-			fmt.Fprintf(w, "%s\t%s\t", dash(r.Leader), dash(strings.Join(r.InSync, ",")))
+			fmt.Fprintf(w, "%s\t%s\t", dash(r.Leader), inSyncText(r.InSync, r.Acknowledge))
 		}
 		fmt.Fprintf(w, "%s\t%s\n", r.share, dash(strings.Join(r.Parents, ",")))
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
@@ -58,6 +59,8 @@ type mapShard struct {
 	Leader    string   `json:"leader,omitempty"`
 	InSync    []string `json:"inSync,omitempty"`
 	OutOfSync []string `json:"outOfSync,omitempty"`
+	// Acknowledge is "two" while a put needs any two of InSync, and otherwise "all".
+	Acknowledge string `json:"acknowledge,omitempty"`
 }
 
 func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
@@ -220,7 +223,7 @@ func mapShards(v *metadata.Stream, withNodes bool) []mapShard {
 }
 
 func (shard *mapShard) setNodes(s *pb.Shard) {
-	shard.Leader = metadata.LeaderNode(s)
+	shard.Leader, shard.Acknowledge = metadata.LeaderNode(s), health.Acknowledge(s.Spare > 0)
 	for _, replica := range s.Replicas {
 		if slices.Contains(s.InSync, replica.Id) {
 			shard.InSync = append(shard.InSync, replica.NodeId)

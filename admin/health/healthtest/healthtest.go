@@ -70,6 +70,18 @@ func LostShard() *health.View {
 	return v
 }
 
+// LoneSurvivor returns a cluster whose only shard is offline. It commits on any two disks, and only
+// node-3 runs, with 80 records.
+func LoneSurvivor() *health.View {
+	v := ThreeNodes(1)
+	s := v.Meta.Stream(1).Shards[0]
+	s.Leader, s.Spare = 0, 1
+	Silence(v, 1, 2)
+	v.Meta.Brokers[0].State, v.Meta.Brokers[1].State = pb.BrokerState_BROKER_STATE_FENCED, pb.BrokerState_BROKER_STATE_FENCED
+	v.Nodes["node-3"].Status.Replicas = []*pb.ReplicaStatus{{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, LastEpoch: 3, HighWatermark: 60, DurableEnd: 80}}
+	return v
+}
+
 // MissingShare returns a restored cluster whose node-3 has joined without the 50 restored records of
 // shard 0.
 func MissingShare() *health.View {

@@ -58,10 +58,11 @@ type StreamOverview struct {
 	CreatedMs                            int64
 	Tags                                 map[string]string // nil if the key may not list them
 	Shards                               []struct {
-		Number  uint32
-		Offline bool
-		Leader  string
-		InSync  []string
+		Number      uint32
+		Offline     bool
+		Leader      string
+		InSync      []string
+		Acknowledge string // empty from an older gateway
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/health"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -17,6 +18,8 @@ type Placement struct {
 	Leader    string   `json:"leader"`
 	InSync    []string `json:"inSync"`
 	OutOfSync []string `json:"outOfSync"`
+	// Acknowledge is "two" while a put needs any two of InSync, and otherwise "all".
+	Acknowledge string `json:"acknowledge"`
 }
 
 // The conditions of a shard, the worst first.
@@ -57,7 +60,7 @@ func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
 		s := c.view.Meta.Stream(shard.StreamId)
 		p := Placement{
 			Stream: s.Name, Shard: shard.Number, Condition: conditionNames[conditionOf(shard, live)],
-			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{},
+			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{}, Acknowledge: health.Acknowledge(shard.Spare > 0),
 		}
 		if s.LeaseStore {
 			p.Ledger = "lease store"

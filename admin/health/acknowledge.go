@@ -1,0 +1,63 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Acknowledge returns a value of --acknowledge.
+func Acknowledge(two bool) string {
+	if two {
+		return "two"
+	}
+	return "all"
+}
+
+// acknowledge returns the node's --acknowledge, or "" if the node has not reported its status.
+func (n *Node) acknowledge() string {
+	if n.Status == nil {
+		return ""
+	}
+	return Acknowledge(n.Status.AcknowledgeTwo)
+}
+
+// acknowledge reports why --acknowledge two does not apply to all shards. The findings are only notes,
+// because no record is at risk, and because the rolling restart that ends them waits for a healthy cluster.
+func (x *examiner) acknowledge() {
+	nodes, brokers := make(map[string][]string), 0
+	for _, b := range x.v.Meta.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_GONE {
+			setting := x.v.Nodes[b.NodeId].acknowledge()
+			nodes[setting], brokers = append(nodes[setting], b.NodeId), brokers+1
+		}
+	}
+	switch older := metadata.Lacking(x.v.Meta.Brokers, metadata.FeatureCopies); {
+	case len(nodes["two"]) == 0:
+	case older != nil:
+		x.find(Note, "finish the upgrade; until then, puts wait for all in-sync replicas", "--acknowledge two waits for the update of broker %s", older.NodeId)
+	case brokers < 3:
+		x.find(Note, "add brokers; until then, puts wait for all in-sync replicas", "--acknowledge two has no effect with fewer than three brokers")
+	case len(nodes["all"]) > 0:
+		x.find(Note, "start all brokers with the same --acknowledge; until then, each shard follows the setting of its leader",
+			"--acknowledge is two on %s, and all on %s", strings.Join(nodes["two"], ", "), strings.Join(nodes["all"], ", "))
+	}
+}
+
+// secondCopy returns the remedy for an offline shard whose next leader must compare its log with
+// another member's (I2). sound names the nodes of the undamaged members.
+func (x *examiner) secondCopy(shard *pb.Shard, sound []string) string {
+	down := slices.DeleteFunc(slices.Clone(sound), func(node string) bool { return x.live[node] })
+	switch missing := int(shard.Spare) + 1 - (len(sound) - len(down)); {
+	case missing <= 0:
+		return "wait some seconds: a leader is being elected"
+	case missing > len(down):
+		return "only " + someOf(len(sound), sound) + " has a sound copy; see what it has, and continue with it: " + RecoverCommand(nil)
+	case len(down) == len(sound):
+		return "start " + someOf(missing, down)
+	default:
+		return "start " + someOf(missing, down) + "; only if the disks are lost for good, continue with the copy that is left: " + RecoverCommand(down)
+	}
+}

@@ -41,6 +41,7 @@ type bubbleCluster struct {
 	replaceAfter       time.Duration
 	catchUpRate        int64
 	diskReserve        int64
+	acknowledgeTwo     bool // the setting of the processes that start from now on
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
 }
@@ -83,6 +84,7 @@ func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options 
 		if os.Getenv("SHARDSTREAM_BUBBLE_LOG") != "" {
 			c.logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		}
+		c.acknowledgeTwo = os.Getenv("SHARDSTREAM_ACKNOWLEDGE") == "two"
 		for _, o := range options {
 			o(c)
 		}
@@ -151,6 +153,7 @@ func (n *bubbleNode) config() Config {
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },
 	}
+	cfg.AcknowledgeTwo = c.acknowledgeTwo
 	if c.archive != nil {
 		cfg.Archive = c.archive(n.name)
 	}

@@ -75,18 +75,24 @@ func (b *Broker) stillNeeded(state *metadata.State) bool {
 	return needed(state, b.identity.NodeID)
 }
 
-// needed reports whether the node leads a shard, or whether a shard would have too few in-sync
-// replicas without the node while another live replica can still catch up.
+// needed reports whether the node leads a shard, or is a member that a shard can't do without yet.
 func needed(state *metadata.State, node stream.NodeID) bool {
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
 			mine := metadata.ReplicaOn(shard, node)
-			if mine != nil && (shard.Leader == mine.Id || slices.Contains(shard.InSync, mine.Id) && len(shard.InSync) <= int(shard.MinInSync) && couldJoin(state, shard)) {
+			if mine != nil && (shard.Leader == mine.Id || slices.Contains(shard.InSync, mine.Id) && willRelease(state, shard)) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// willRelease reports whether a stopping member must wait until the shard's leader removes it. With a
+// spare, the other members may lack records that this member has. At min-in-sync, another replica must
+// catch up first.
+func willRelease(state *metadata.State, shard *pb.Shard) bool {
+	return shard.Spare > 0 && shard.Leader != 0 || !metadata.AboveMinInSync(shard) && couldJoin(state, shard)
 }
 
 // couldJoin reports whether a live node has a replica that is not in sync.

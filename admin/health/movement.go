@@ -9,10 +9,12 @@ import (
 
 	"shardstream/internal/text"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
-// Movement is what a drain or a rebalance still has to do.
+// Movement is what a drain, a rebalance or the move to groups still has to do.
 type Movement struct {
 	Done     bool     `json:"done"`
 	Replicas int      `json:"replicasLeft"`
@@ -133,6 +135,58 @@ func Rebalance(v *View) Movement {
 		m.Blocked = append(m.Blocked, fmt.Sprintf("%s %s offline: see shardstream cluster status", text.Plural(offline, "shard"), choose(offline, "is", "are")))
 	}
 	return m
+}
+
+// Regroup estimates what must be copied until all shards that take records are in groups. A shard may go
+// to a farther group than the nearest one, so the figures are the least.
+func Regroup(v *View) Movement {
+	m := Movement{Seconds: -1, Blocked: []string{}}
+	groups, leaders := metadata.Groups(v.Meta.Cluster), v.Leaders()
+	for s := range v.Meta.All {
+		for _, shard := range s.Shards {
+			if len(groups) < 2 || !metadata.Regroups(s.Stream, shard) || metadata.InGroup(shard, groups) {
+				continue
+			}
+			lacking := placement.GroupSize
+			for _, g := range groups {
+				lacking = min(lacking, len(slices.DeleteFunc(slices.Clone(g), func(node stream.NodeID) bool { return metadata.ReplicaOn(shard, node) != nil })))
+			}
+			m.Replicas += lacking
+			m.Bytes += uint64(lacking) * leaders[shard.Leader].GetBytes()
+			for _, r := range shard.Replicas {
+				if lacking == 0 && !slices.Contains(shard.InSync, r.Id) && v.Meta.Broker(r.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE {
+					m.Replicas++
+					m.UnderWay++
+					m.Bytes += remaining(leaders[shard.Leader], r)
+				}
+			}
+		}
+	}
+	m.Done = m.Replicas == 0
+	if node := v.Meta.Cluster.GetGrouping().GetHaltedBy(); node != "" {
+		m.Blocked = append(m.Blocked, fmt.Sprintf("the disk of broker %s became full: make room, and run shardstream cluster rebalance", node))
+	}
+	return m
+}
+
+// regrouping reports the move to groups, unless a rebalance includes that move.
+func (x *examiner) regrouping() {
+	if x.v.Meta.Cluster.GetRebalancingSinceMs() != 0 {
+		return
+	}
+	m := Regroup(x.v)
+	do := "nothing: they move a few at a time, once all brokers have been up for some minutes; shardstream cluster rebalance starts at once"
+	for _, b := range x.v.Meta.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_GONE && (b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance) {
+			do = fmt.Sprintf("they wait until broker %s is back in service, or removed", b.NodeId)
+		}
+	}
+	if len(m.Blocked) > 0 {
+		do = ""
+	}
+	if !m.Done {
+		x.find(Note, do, "shards are moving to the groups of brokers, which makes puts cheaper: %s", m)
+	}
 }
 
 func (m Movement) String() string {

@@ -4,6 +4,9 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"os/exec"
+	"slices"
 	"time"
 
 	"shardstream/internal/bench"
@@ -12,6 +15,11 @@ import (
 
 // smallJournal keeps many brokers from filling the disk with their spare journal files.
 const smallJournal = "--journal-budget=67108864"
+
+const (
+	rowPerRecord  = "the brokers' processor less their idle use, µs per record"
+	rowRebalanced = "the same after a rebalance onto all groups"
+)
 
 var brokersDimension = dimension{
 	name: "brokers", // main sets the sizes
@@ -24,20 +32,60 @@ var brokersDimension = dimension{
 		if err := s.createStream(ctx, 240); err != nil {
 			return err
 		}
-		l := bench.Load{Connections: 4, Rate: 2500, Duration: time.Second}
-		if _, _, err := s.put(ctx, "", l, 500); err != nil { // opens the connections between the brokers
-			return err
-		}
-		l.Duration = seconds(2)
-		r, c, err := s.put(ctx, "puts", l, 500)
+		puts, err := s.steadyPuts(ctx, "puts")
 		if err != nil {
 			return err
 		}
-		s.note("puts: the brokers' processor, µs per record", (c.processor-c.gateway)*1e6/float64(r.Records))
-		s.note("puts: the gateway's processor, µs per record", c.gateway*1e6/float64(r.Records))
-		s.note("puts: p50, ms", r.Latency.P50)
-		return s.idle(ctx, seconds(1))
+		s.note(rowPerRecord, puts.brokers-puts.idle)
+		s.note("the brokers' idle use in that time, µs per record", puts.idle)
+		s.note("the gateway's processor, µs per record", puts.gateway)
+		s.note("p50, ms", puts.p50)
+		if err := s.idle(ctx, seconds(1)); err != nil {
+			return err
+		}
+		if err := s.rebalance(ctx); err != nil {
+			return err
+		}
+		if puts, err = s.steadyPuts(ctx, "rebalanced"); err != nil {
+			return err
+		}
+		s.note(rowRebalanced, puts.brokers-puts.idle)
+		return nil
 	},
+}
+
+// putCosts has processor times in µs per record, and a latency in ms.
+type putCosts struct{ brokers, idle, gateway, p50 float64 }
+
+// steadyPuts measures puts at a fixed rate, and then the same brokers without puts. Their idle use does not
+// depend on the puts, so at this low rate it would hide what a record costs.
+func (s *system) steadyPuts(ctx context.Context, name string) (putCosts, error) {
+	l := bench.Load{Connections: 4, Rate: 2500, Duration: 2 * time.Second}
+	if _, _, err := s.put(ctx, "", l, 500); err != nil { // opens the connections between the brokers
+		return putCosts{}, err
+	}
+	l.Duration = seconds(6)
+	began := time.Now()
+	r, busy, err := s.put(ctx, name, l, 500)
+	if err != nil {
+		return putCosts{}, err
+	}
+	took := time.Since(began)
+	idle, err := s.costOf(ctx, "", took, func() error { return wait.For(ctx, took) })
+	perRecord := 1e6 / float64(r.Records)
+	return putCosts{(busy.processor - busy.gateway) * perRecord, (idle.processor - idle.gateway) * perRecord, busy.gateway * perRecord, r.Latency.P50}, err
+}
+
+// rebalance moves the stream's shards to all brokers.
+func (s *system) rebalance(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	first := s.servers[0]
+	address := first.args[slices.Index(first.args, "--grpc-listen")+1]
+	if out, err := exec.CommandContext(ctx, first.program, "cluster", "rebalance", "--wait", "--broker", address).CombinedOutput(); err != nil {
+		return fmt.Errorf("cluster rebalance: %w: %s", err, out)
+	}
+	return nil
 }
 
 // The sizes of startDimension.

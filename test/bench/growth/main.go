@@ -30,7 +30,7 @@ var (
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
-	most     = flag.Int("brokers", 12, "the largest number of brokers, at least 8; 24 can starve each other on two cores")
+	most     = flag.Int("brokers", 24, "the number of brokers to compare with three, at least 4")
 	profiles = flag.String("profiles", "", "a directory for the servers' CPU profiles, from an extra round at the largest size")
 )
 
@@ -49,7 +49,7 @@ type dimension struct {
 
 func main() {
 	flag.Parse()
-	brokersDimension.sizes = []int{3, *most / 2, *most}
+	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension,
 		storedDimension, ageDimension, brokersDimension, startDimension,
@@ -62,7 +62,7 @@ func main() {
 		names = strings.Split(*only, ",")
 	}
 	dimensions = slices.DeleteFunc(dimensions, func(d dimension) bool { return !slices.Contains(names, d.name) })
-	if len(dimensions) != len(names) || *rounds < 1 || *most < 8 || flag.NArg() > 0 {
+	if len(dimensions) != len(names) || *rounds < 1 || *most < 4 || flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}

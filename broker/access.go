@@ -16,6 +16,7 @@ import (
 
 	"shardstream/broker/controller"
 	"shardstream/internal/mtls"
+	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -115,7 +116,7 @@ type serverTLS struct {
 }
 
 func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.AuthInfo, err error) {
-	conn := s.id.Server(socket, mtls.Roles...)
+	conn := s.id.Server(tcp.Quiet(socket), mtls.Roles...)
 	var cert *x509.Certificate
 	if c, ok := conn.(*mtls.Conn); ok {
 		cert, err = c.Peer()

@@ -80,7 +80,7 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 		}
 		if member && l.inSync.spare > 0 {
 			// The metadata can't remove a member that is down, because it does not know what the others have.
-			needed := !c.matched || r.view.Sealing
+			needed := !c.matched || r.view.Sealing || l.next.members != nil && l.next.spare == 0
 			o.stalled = o.stalled && needed || o.down || awake-c.goalAt >= lagLimit
 			o.end, _ = r.durableEnd(c.replica)
 		}

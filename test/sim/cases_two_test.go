@@ -139,12 +139,25 @@ func TestTwoLeaderSurvivesItsFollowers(t *testing.T) {
 	w.watch(time.Second / 2)
 	w.commit(fence(b))
 	w.commit(fence(c))
-	sh := w.only()
-	w.commit(&pb.Command{Op: &pb.Command_AddReplicas{AddReplicas: &pb.AddReplicas{Places: []*pb.ReplicaPlace{{
-		StreamId: sh.StreamId, Shard: sh.Number, Version: sh.Version, NodeId: string(w.nodes[3].id),
-	}}}}})
+	w.addReplicaOn(w.only(), w.nodes[3])
 	if w.watch(2 * time.Second); !w.acknowledges(leader) {
 		t.Errorf("the leader and a new replica take no put: %v", w.only())
+	}
+}
+
+// TestTwoOutsiderIsNoWitness_I2 lets a new leader hear only from a replica outside the in-sync set.
+func TestTwoOutsiderIsNoWitness_I2(t *testing.T) {
+	defer report(t)
+	w, old, next, holder := newWorldWithSpare(4)
+	outsider := w.nodes[3]
+	w.breakLink(old, outsider)
+	w.addReplicaOn(w.only(), outsider)
+	w.watch(time.Second)
+	w.commitWithout(old, next)
+	w.breakLink(next, holder)
+	w.appoint(next)
+	if w.watch(time.Second); next.only().Leading() {
+		t.Error("the new leader serves without the committed record")
 	}
 }
 
@@ -173,8 +186,7 @@ func TestTwoDamagedMemberDoesNotCommit_I1(t *testing.T) {
 	slow.disk.hangs = w.step + 1000
 	w.acknowledges(leader)
 	w.markSuspect(damaged)
-	w.exchange()
-	if w.acknowledges(leader) {
+	if w.watch(3 * time.Second); w.acknowledges(leader) {
 		t.Error("a put is acknowledged by one sound disk")
 	}
 }
@@ -222,7 +234,7 @@ func TestTwoLedgerIsTrimmedOnceAllHaveItsCompaction(t *testing.T) {
 func TestTwoChangeOfTheSetting(t *testing.T) {
 	defer report(t)
 	w, leader, slow, _ := newWorldWithSpare(3)
-	slow.disk.hangs = w.step + 20
+	slow.disk.hangs = w.step + 12
 	w.acknowledges(leader)
 	leader.two = false
 	if w.exchange(); w.acknowledges(leader) || w.only().Spare != 1 {

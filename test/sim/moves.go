@@ -50,7 +50,7 @@ func (w *world) moves() []move {
 		{2, w.sealParents},
 	}
 	if w.Two {
-		moves = append(moves, move{1, w.changeSetting}, move{1, w.addExtraReplica}, move{3, w.rush})
+		moves = append(moves, move{1, w.changeSetting}, move{1, func() { w.addReplicaOn(w.anyShard(), w.anyNode()) }}, move{3, w.rush})
 	}
 	return moves
 }
@@ -452,14 +452,6 @@ func (w *world) changeSetting() {
 	}
 }
 
-// addExtraReplica gives a random shard one more replica than it needs, as a move between brokers does.
-func (w *world) addExtraReplica() {
-	sh, n := w.anyShard(), w.anyNode()
-	w.commit(&pb.Command{Op: &pb.Command_AddReplicas{AddReplicas: &pb.AddReplicas{Places: []*pb.ReplicaPlace{{
-		StreamId: sh.StreamId, Shard: sh.Number, Version: sh.Version, NodeId: string(n.id),
-	}}}}})
-}
-
 // rush makes many moves in which nothing fails, but one node may stand still. It often ends with an election.
 // Other moves rarely let two disks commit records that the third lacks, or give a leader a short epoch.
 func (w *world) rush() {
@@ -531,10 +523,15 @@ func (w *world) addReplica(sh *pb.Shard) bool {
 	if len(free) == 0 || have >= int(sh.ReplicationFactor) {
 		return false
 	}
-	w.commit(&pb.Command{Op: &pb.Command_AddReplicas{AddReplicas: &pb.AddReplicas{Places: []*pb.ReplicaPlace{{
-		StreamId: sh.StreamId, Shard: sh.Number, Version: sh.Version, NodeId: free[w.rng.IntN(len(free))],
-	}}}}})
+	w.addReplicaOn(sh, w.nodeOf(stream.NodeID(free[w.rng.IntN(len(free))])))
 	return true
+}
+
+// addReplicaOn adds a replica, even if the shard has enough, as a move between brokers does.
+func (w *world) addReplicaOn(sh *pb.Shard, n *node) {
+	w.commit(&pb.Command{Op: &pb.Command_AddReplicas{AddReplicas: &pb.AddReplicas{Places: []*pb.ReplicaPlace{{
+		StreamId: sh.StreamId, Shard: sh.Number, Version: sh.Version, NodeId: string(n.id),
+	}}}}})
 }
 
 // reshard begins a random split or merge. If shift is 1, each child gets three

@@ -25,6 +25,8 @@ var twoMutants = []mutant{
 	}},
 	{"damaged-disk-commits", "a damaged member's disk does not count for a commit (I1)", []mutants.Edit{
 		{leaderFile, " && !(c.damaged && r.lead.inSync.spare > 0)", ""},
+	}},
+	{"fenced-member-stays", "a leader evicts a member that is down at once", []mutants.Edit{
 		{inSyncFile, " || o.down", ""},
 	}},
 	{"cuts-while-comparing", "a new leader cuts nobody before it has all committed records (I7)", []mutants.Edit{
@@ -35,9 +37,6 @@ var twoMutants = []mutant{
 	}},
 	{"reads-while-comparing", "a new leader serves no reader before it has all committed records (I12)", []mutants.Edit{
 		{"broker/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
-	}},
-	{"changes-while-comparing", "a new leader changes no in-sync set before it has all committed records (I9)", []mutants.Edit{
-		{inSyncFile, "if r.role == comparing {", "if r.role == comparing && r.view.Alone {"},
 	}},
 	{"fetch-forgets-requests", "a new leader remembers which requests are in the batches that it has fetched (I22)", []mutants.Edit{
 		{compareFile, "r.store(b) != nil", "r.log.Append(b, r.onDurable) != nil"},

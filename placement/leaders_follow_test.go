@@ -215,11 +215,14 @@ func TestTheCalmBeginsWhenAHoldEnds(t *testing.T) {
 	c.follow()
 	c.calm(time.Hour)
 	c.Hold = ""
-	if moves := c.follow(); len(moves) > 0 {
-		t.Fatalf("the end of the rebalance moves %v", moves)
-	}
-	if got := c.gathersAfter(t); got != firstCalm {
-		t.Errorf("the group gathers after %v", got)
+	for _, step := range []struct {
+		after time.Duration
+		want  string
+	}{{0, "bca"}, {firstCalm - time.Second, "bca"}, {time.Second, "aaa"}} {
+		c.Now = c.Now.Add(step.after)
+		if c.follow(); c.leaders() != step.want {
+			t.Errorf("after %v more, the leaders are %s, want %s", step.after, c.leaders(), step.want)
+		}
 	}
 }
 

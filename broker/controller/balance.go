@@ -8,10 +8,9 @@ import (
 	"shardstream/stream"
 )
 
-// balance moves leaderships to the preferred leaders of shards that need no other change. Each move
-// gives the shard a new epoch, which delays its puts for a moment. So, except during a rebalance,
-// balance runs at most every balanceEvery, and only moves leaderships to brokers that have been up
-// for some time.
+// balance moves leaderships of shards that need no other change. Each move gives the shard a new
+// epoch, which delays its puts for a moment. So, except during a rebalance, balance runs seldom (see
+// balanceEvery), and only moves leaderships to brokers that have been up for some time.
 func (p *planner) balance() {
 	if !p.view.balance {
 		return
@@ -31,9 +30,15 @@ func (p *planner) balance() {
 				Able: p.healthy(shard, r) && !p.unfit(r.NodeId) && (leads || p.view.eligible[r.NodeId] || p.rebalancing()),
 			})
 		}
-		shards = append(shards, placement.Shard{ID: idOf(shard), Factor: int(shard.ReplicationFactor), Replicas: replicas[first:]})
+		shards = append(shards, placement.Shard{
+			ID: idOf(shard), Factor: int(shard.ReplicationFactor), Replicas: replicas[first:], Closed: shard.State == pb.ShardState_SHARD_STATE_CLOSED,
+		})
 	}
-	for _, move := range placement.PreferredLeaders(shards) {
+	leaders := placement.PreferredLeaders
+	if p.view.leaders != nil {
+		leaders = p.view.leaders
+	}
+	for _, move := range leaders(shards) {
 		shard := p.state.Shard(uint64(move.Shard.Stream), move.Shard.Number)
 		for _, r := range shard.Replicas {
 			if r.NodeId == string(move.To) && p.healthy(shard, r) {

@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
+	"shardstream/placement"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -25,7 +26,7 @@ const (
 	// idle is the time until the next plan if no change is due.
 	idle = time.Hour
 	// balanceEvery is the shortest time between two rounds of leadership balancing, except during a
-	// rebalance.
+	// rebalance and when a group must spread or gather.
 	balanceEvery = 5 * time.Second
 	// planPause is the length of the pause after a plan, as a multiple of the time that the plan
 	// took. So each kind of plan uses at most a twentieth of one core.
@@ -82,6 +83,8 @@ type controller struct {
 	frames         frameKeeper
 	healthChanged  bool // a broker's health has changed since the last plan
 	voters         voterKeeper
+	loads          map[string]*pb.BrokerLoad // of each node's last beat; nil if its release is older
+	groups         placement.LeaderGroups    // of the last plan that could balance; nil before the first
 
 	votersLock chan struct{}          // capacity 1: held while a voter changes or a broker is removed
 	votersWait atomic.Pointer[string] // why the next change of the voters waits; "" or nil if none waits
@@ -92,6 +95,8 @@ type controller struct {
 	full        schedule
 	changing    changing      // used by the goroutine of the urgent plan while it runs
 	balancedAt  time.Time     // when a plan last balanced leaderships
+	lookedAt    time.Time     // when lookAtLoads last looked
+	leadersDue  bool          // a group must spread or gather, so the next full plan may balance
 	voting      chan struct{} // closed when the running change of the voters ends; nil if none runs
 	scaling     chan struct{} // closed when the running scale goroutine ends; nil if none runs
 	nextScale   time.Time
@@ -158,7 +163,7 @@ func newController(ctl *link.Control, servers raftServers, cfg Config, previousL
 	return &controller{
 		control: ctl, servers: servers, cfg: cfg, term: ctl.Meta.Status().Term, previousLeader: previousLeader,
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
-		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64),
+		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64), loads: make(map[string]*pb.BrokerLoad),
 		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
 	}
 }
@@ -184,6 +189,7 @@ func (c *controller) run(ctx context.Context) {
 		state, changed := c.control.Meta.Watch()
 		now := time.Now()
 		c.judge(ctx, now, state)
+		c.lookAtLoads(now, state)
 		c.plan(ctx, now, state)
 		c.keepVoters(ctx, now, state)
 		c.noteFrames(ctx, now, state)
@@ -287,6 +293,7 @@ func (c *controller) updateBrokersLocked(now time.Time, state *metadata.State) {
 	// Fenced brokers can keep raft alive. The clock of the only unfenced broker must not decide alone.
 	c.clocksExpected = max(len(counted), c.countVoters())
 	c.clocks.keep(counted)
+	maps.DeleteFunc(c.loads, func(node string, _ *pb.BrokerLoad) bool { return !counted[node] })
 }
 
 // proposeDecision proposes to fence or to readmit a broker. If that fails, the detector
@@ -328,6 +335,7 @@ func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.St
 	// While an urgent plan is carried out, a full plan would repeat its commands.
 	if c.urgent.planning == nil && c.full.due(now, state) {
 		view, waiting := c.view(now, state)
+		view.leaders, c.leadersDue = c.followLoad(now, state), false
 		c.full.begin(c, func() planOutcome {
 			began := time.Now()
 			p := fullPlan(state, view)
@@ -347,7 +355,7 @@ func (c *controller) view(now time.Time, state *metadata.State) (view planView, 
 		nowMs: c.control.Clock.ClusterMs(), replaceAfter: c.cfg.ReplaceAfter, holds: c.cfg.Holds,
 		inRaft:   c.inRaft(),
 		eligible: make(map[string]bool), health: make(map[string]link.Health), away: make(map[string]time.Duration),
-		balance: now.Sub(c.balancedAt) >= balanceEvery || state.Cluster().GetRebalancingSinceMs() != 0,
+		balance: now.Sub(c.balancedAt) >= balanceEvery || c.leadersDue || state.Cluster().GetRebalancingSinceMs() != 0,
 	}
 	view.startedMs = view.nowMs - now.Sub(c.cfg.started).Milliseconds()
 	c.mu.Lock()

@@ -63,6 +63,7 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 		return nil, stream.Errorf(stream.Unavailable, op, "node %s is not part of this cluster", s.node)
 	}
 	c.clocks.set(s.node, b.ClockMs, monotonic)
+	c.loads[s.node] = b.Load
 	c.frames.update(s.node, s.incarnation, b.JournalFrame)
 	offset, ok := c.clocks.median(c.clocksExpected, c.control.Clock.ClusterMs()-monotonic)
 	c.healthChanged = c.healthChanged || changed

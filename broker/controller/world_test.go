@@ -207,6 +207,7 @@ type controlNode struct {
 	running sync.WaitGroup
 
 	health     atomic.Pointer[link.Health]
+	load       atomic.Pointer[pb.BrokerLoad] // nil, as in an older release, unless a test sets it
 	frozen     atomic.Bool
 	mute       atomic.Bool // the node drops its answers to beats
 	suspects   atomic.Bool // the node has reported that the raft leader seems dead
@@ -312,6 +313,7 @@ func (w *controlWorld) start(name string) *controlNode {
 	n.session = link.NewSession(link.SessionConfig{
 		Control: n.control, Incarnation: result.Incarnation,
 		Health:        func() link.Health { n.waitThawed(); return *n.health.Load() },
+		Load:          n.load.Load,
 		LeaderSuspect: func() { n.suspects.Store(true) },
 		Superseded:    func(err error) { n.superseded.Store(&err) },
 		Logger:        slog.New(slog.DiscardHandler),

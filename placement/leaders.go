@@ -11,7 +11,7 @@ import (
 type Shard struct {
 	ID       stream.ShardID
 	Factor   int       // how many replicas the shard should have
-	Replicas []Replica // in the order of Assign: the first is the preferred leader
+	Replicas []Replica // in the order of the Placer: the first is the preferred leader
 	Closed   bool      // the shard takes no more records; only FollowLoad reads it
 }
 

@@ -333,6 +333,7 @@ func (s *Service) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.Prom
 // is cancelled.
 func (s *Service) Lead(ctx context.Context, cfg Config) {
 	cfg.started = time.Now()
+	s.loads.spreadLeaders.Store(cfg.SpreadLeaders)
 	previousLeader := ""
 	for ctx.Err() == nil {
 		changed := s.Control.Meta.LeaderChanged()

@@ -100,7 +100,7 @@ func (m machines) replaceDisks(t *testing.T, nodes ...*broker) {
 // writers put.
 func TestOneBrokerForEachDisk(t *testing.T) {
 	t.Parallel()
-	m := startMachines(t, "--replace-after", "5s")
+	m := startMachines(t, "--replace-after", "5s", "--leaders", "spread")
 	l := m.createWithLoad(t, 8, 2)
 	l.writable(t, "before")
 	m.wantSpread(t, "at the start")

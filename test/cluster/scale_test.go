@@ -62,7 +62,7 @@ func (c *cluster) awaitEven(t *testing.T, nodes ...string) {
 // record may be lost. Replicas and leaderships must be even after the rebalance and at the end.
 func TestScaleOutAndIn(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, patientGateway...)
+	c := startClusterOf(t, 3, []string{"--leaders", "spread"}, patientGateway...)
 	n := 6
 	if long() {
 		n = 40

@@ -52,8 +52,9 @@ type NodeStatus struct {
 	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
 
 	Maintenance bool    `json:"maintenance,omitempty"`
-	FsyncMs     float64 `json:"fsyncMs,omitempty"` // median of the recent syncs
-	Archive     string  `json:"archive,omitempty"` // its --archive
+	FsyncMs     float64 `json:"fsyncMs,omitempty"`     // median of the recent syncs
+	Archive     string  `json:"archive,omitempty"`     // its --archive
+	Acknowledge string  `json:"acknowledge,omitempty"` // its --acknowledge
 }
 
 // StatusOf combines a view and its diagnosis.
@@ -87,7 +88,7 @@ func StatusOf(v *View, h *Report) Status {
 			Leads: leads[b.NodeId], Replicas: replicas[b.NodeId], InSync: inSync[b.NodeId],
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
 			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(), Maintenance: b.Maintenance,
-			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000, Archive: n.Status.GetArchive().GetLocation(),
+			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000, Archive: n.Status.GetArchive().GetLocation(), Acknowledge: n.acknowledge(),
 		})
 	}
 	return r

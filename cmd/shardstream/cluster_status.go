@@ -110,6 +110,7 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	}
 	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n", dash(r.Raft.Leader), r.Raft.Term, dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
 	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
+	fmt.Fprintf(w, "puts:     %s\n", acknowledgeSummary(r.Nodes))
 	if r.Archive != "" {
 		fmt.Fprintf(w, "archive:  %s\n", r.Archive)
 		if v.Meta.Cluster.GetOriginId() != "" {
@@ -144,6 +145,17 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		endRow(dash(n.Archive))
 	}
 	return table.Flush()
+}
+
+// acknowledgeSummary returns the values of --acknowledge of the nodes that answer.
+func acknowledgeSummary(nodes []health.NodeStatus) string {
+	var modes []string
+	for _, mode := range [][2]string{{"all", "all in-sync replicas"}, {"two", "any two of three disks"}} {
+		if slices.ContainsFunc(nodes, func(n health.NodeStatus) bool { return n.Acknowledge == mode[0] }) {
+			modes = append(modes, fmt.Sprintf("wait for %s (--acknowledge %s)", mode[1], mode[0]))
+		}
+	}
+	return dash(strings.Join(modes, ", or "))
 }
 
 // tlsSummary returns the TLS modes of the nodes that answer, and their first expiry.

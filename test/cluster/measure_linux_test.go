@@ -73,7 +73,7 @@ func (g *gaps) take(t *testing.T) (longest []time.Duration) {
 }
 
 // TestMeasureFailover kills or pauses a leader of shards SHARDSTREAM_ROUNDS times, for each value of
-// --acknowledge. In at least a third of the rounds, the victim is also the raft leader. The test prints
+// --acknowledge. In about four rounds of five, the victim is also the raft leader. The test prints
 // the longest gap of puts in each round, and then the table for docs/performance.md.
 func TestMeasureFailover(t *testing.T) {
 	table := "| `--acknowledge` | the leader is | times | of them the raft leader | median, s | worst, s | aim, s |\n" +
@@ -107,41 +107,52 @@ func failovers(t *testing.T, signal syscall.Signal) (found []time.Duration, ofRa
 	c := startMeasured(t)
 	l := c.createWithLoad(t, shards, 0)
 	g := watchGaps(l)
-	// A paused broker restarts too. Otherwise it would report its pauses as scheduling lag, which
-	// extends the timeouts of the next rounds.
-	restart := func(b *broker) {
-		b.End()
-		b.startAndWait(t)
-	}
-	for round := 1; round <= proctest.Count(t, "SHARDSTREAM_ROUNDS", 100); {
-		before := c.awaitHealthy(t)
-		raft := c.named(before.Raft.Leader)
-		leads := make(map[*broker]int)
-		for _, n := range before.Nodes {
-			leads[c.named(n.Node)] = n.Leads
-		}
-		victim := slices.MaxFunc(c.nodes, func(a, b *broker) int { return cmp.Compare(leads[a], leads[b]) })
-		if 3*ofRaft < round {
-			if victim = raft; leads[raft] == 0 {
-				restart(raft) // the election may bring both roles together
-				continue
-			}
-		}
+	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 100) {
+		// A failover of both roles takes longer, so most rounds have it.
+		victim, leads, raft := c.arrangeLeader(t, round%5 != 4)
 		g.take(t)
 		at := time.Now()
 		victim.Signal(t, signal)
 		early := g.take(t) // puts may still succeed until the signal takes effect
 		longest := max(slices.Max(early), slices.Max(g.take(t)))
 		t.Logf("round %d at %s: %s, with %d leaderships, raft leader: %v, %s",
-			round, at.Format("15:04:05.000"), victim.name, leads[victim], victim == raft, longest.Round(time.Millisecond))
-		if found = append(found, longest); victim == raft {
+			round+1, at.Format("15:04:05.000"), victim.name, leads, raft, longest.Round(time.Millisecond))
+		if found = append(found, longest); raft {
 			ofRaft++
 		}
-		restart(victim)
-		round++
+		// A paused broker restarts too. Otherwise it would report its pauses as scheduling lag, which
+		// extends the timeouts of the next rounds.
+		victim.End()
+		victim.startAndWait(t)
 	}
 	c.verify(t, l)
 	return found, ofRaft
+}
+
+// arrangeLeader returns a broker of the healthy cluster that leads shards, how many it leads, and whether
+// it is the raft leader. It first tries a few times to move the roles until that is as wanted.
+func (c *cluster) arrangeLeader(t *testing.T, wantRaft bool) (b *broker, leads int, raft bool) {
+	for attempt := 0; ; attempt++ {
+		s := c.awaitHealthy(t)
+		leads = 0
+		for _, n := range s.Nodes {
+			wanted := (n.Node == s.Raft.Leader) == wantRaft
+			if n.Leads > 0 && (leads == 0 || wanted) {
+				b, leads, raft = c.named(n.Node), n.Leads, n.Node == s.Raft.Leader
+			}
+		}
+		switch {
+		case raft == wantRaft || attempt == 4:
+			return b, leads, raft
+		case wantRaft && attempt%2 == 0:
+			other := c.named(s.Raft.Leader)
+			other.Kill(t)
+			other.startAndWait(t)
+		default: // moves only the shards' leaderships
+			c.repeat(t, "maintenance", "enter", b.name, "--wait", "--interval", "50ms")
+			c.repeat(t, "maintenance", "leave", b.name)
+		}
+	}
 }
 
 // TestMeasureBusy runs 16 busy processes beside a cluster under load for SHARDSTREAM_SECONDS. It

@@ -76,6 +76,7 @@ func Examine(v *View) *Report {
 	x.zones()
 	x.barred()
 	x.progress()
+	x.regrouping()
 	x.channels()
 	x.archives()
 	x.backups()

@@ -22,6 +22,7 @@ import (
 	"shardstream/broker/founding"
 	"shardstream/broker/leases"
 	"shardstream/broker/link"
+	"shardstream/broker/load"
 	"shardstream/broker/member"
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
@@ -69,6 +70,7 @@ type Broker struct {
 	session  *link.Session
 	comparer *comparer
 
+	load     load.Meter // runs only on a node with peers
 	watchdog *watchdog
 	stopping atomic.Bool   // set when the hand-over begins; beats report it
 	ready    chan struct{} // closed when the node serves
@@ -285,6 +287,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 				return link.Health{Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Stopping: b.stopping.Load()}
 			},
 			Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
+			Load:          b.load.Report,
 			LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
 		})
 		cfg.Answered = b.session.SinceAnswered
@@ -302,7 +305,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.cluster.syncs = b.syncs
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
-		b.cluster.votersWait = b.controller.VotersWait
+		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
 		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }
 	}
 	return nil
@@ -316,6 +319,7 @@ func (b *Broker) serve(running context.Context) {
 		trusted, distrust = context.WithCancel(running)
 		b.running.Go(func() { b.comparer.run(running, distrust) })
 		b.running.Go(func() { b.session.Run(trusted) })
+		b.running.Go(func() { b.load.Run(running, b.cfg.load) })
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {

@@ -22,6 +22,7 @@ import (
 	"shardstream/broker/member/memnet"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -42,6 +43,7 @@ type bubbleCluster struct {
 	catchUpRate        int64
 	diskReserve        int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
+	leadersByLoad      bool // otherwise the leaders are spread, so that a fault of any node meets leaders and followers
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
 }
@@ -52,6 +54,7 @@ type bubbleNode struct {
 	name       string
 	machine    string // IP
 	dir        string
+	usedCores  atomic.Int64 // of the machine's two
 	clockAhead atomic.Int64 // how far the machine's clock is ahead, in ns
 	outside    atomic.Bool  // the node has not joined the cluster, or was removed from it
 
@@ -149,6 +152,10 @@ func (n *bubbleNode) config() Config {
 		GRPCListener: c.net.listen(n.machine, 7070), RaftListener: c.net.listen(n.machine, 7071), GossipBind: n.machine + ":7072",
 		Join: seeds, BootstrapExpect: len(c.nodes) - c.spares,
 		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, CatchUpRate: c.catchUpRate,
+		SpreadLeaders: !c.leadersByLoad,
+		load: func() placement.LoadSample {
+			return placement.LoadSample{Used: float64(n.usedCores.Load()), Free: float64(2 - n.usedCores.Load())}
+		},
 		dial:   c.net.dialer(n.machine),
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },

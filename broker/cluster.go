@@ -57,6 +57,7 @@ type clusterService struct {
 	// votersWait returns why a change of raft's voters has to wait, empty if none does. It
 	// is nil on a lone node.
 	votersWait func() string
+	leaders    func() *pb.LeadersStatus // nil on a lone node
 	lags       lag.Exporter
 	comparer   *comparer // nil on a lone node
 
@@ -315,6 +316,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	}
 	if s.members != nil {
 		response.Members = s.members()
+	}
+	if s.leaders != nil {
+		response.LeadersStatus = s.leaders()
 	}
 	if req.Lag {
 		response.Lag = s.lags.Totals()

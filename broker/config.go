@@ -14,6 +14,7 @@ import (
 	"shardstream/admin/support"
 	"shardstream/broker/archive"
 	"shardstream/broker/link"
+	"shardstream/broker/load"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/mtls"
@@ -107,6 +108,7 @@ type Config struct {
 	dial      link.Dialer          // connects gRPC and raft to other brokers
 	gossip    func(*member.Config) // changes the configuration of gossip
 	recordsFS vfs.FS               // the record log's file system
+	load      load.Sampler         // measures how busy the node is
 	wall      func() int64         // returns the wall clock in Unix ms
 }
 

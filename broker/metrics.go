@@ -12,10 +12,11 @@ import (
 )
 
 type scrape struct {
-	b      *Broker
-	log    recordlog.Stats
-	shards shardCounts
-	raft   raftfsm.Status
+	b       *Broker
+	log     recordlog.Stats
+	shards  shardCounts
+	raft    raftfsm.Status
+	leaders *pb.LeadersStatus // nil unless this node is the raft leader
 }
 
 var metrics = []struct {
@@ -38,6 +39,11 @@ var metrics = []struct {
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
+	{"shardstream_load_ratio", "This node's load in the last second. From 1 it is busy, and shares its leaderships with brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
+	{"shardstream_groups_gathered", "On the raft leader: groups of brokers in which one broker leads all shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.leaders.GetGathered()) }},
+	{"shardstream_groups_spread", "On the raft leader: groups of brokers in which all brokers lead.", prometheus.GaugeValue, func(s scrape) float64 {
+		return float64(s.leaders.GetBusy() + s.leaders.GetCalming() + s.leaders.GetLarge())
+	}},
 	{"shardstream_shards_offline", "Shards of the cluster that need a leader and have none, including closed shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.leaderless) }},
 	{"shardstream_shards_below_min_in_sync", "Shards of the cluster with fewer live in-sync replicas than puts need. Their puts wait.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.belowFloor) }},
 	{"shardstream_shards_under_replicated", "Shards of the cluster with fewer in-sync replicas than wanted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.under) }},
@@ -64,7 +70,7 @@ type collector struct{ b *Broker }
 func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	s := scrape{c.b, c.b.records.Stats(), countShards(c.b.meta.State()), c.b.meta.Status()}
+	s := scrape{c.b, c.b.records.Stats(), countShards(c.b.meta.State()), c.b.meta.Status(), c.b.controller.Leaders()}
 	for _, m := range metrics {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.name, m.help, nil, nil), m.kind, m.value(s))
 	}

@@ -129,9 +129,9 @@ type rebalanceCmd struct {
 }
 
 func (rebalanceCmd) Help() string {
-	return `Spreads replicas and leaderships evenly over zones, and then over brokers. Leaderships also spread by themselves after
-a while. Replicas only move by this command, because that copies data. The copying has a limited rate, and an old copy
-is dropped when the new one is in sync.
+	return `Spreads replicas and leaderships evenly over zones, and then over brokers. Afterwards, leaderships follow the load
+again, unless the brokers run with --leaders spread. Replicas only move by this command, because that copies data. The
+copying has a limited rate, and an old copy is dropped when the new one is in sync.
 
 Examples:
   shardstream cluster rebalance --wait

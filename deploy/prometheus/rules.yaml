@@ -137,9 +137,11 @@ groups:
           runbook_url: docs/alerts.md#shardstreammetadatadiffers
 
       - alert: ShardstreamLeadsNothing
+        # In a gathered group, all brokers but one lead nothing by design.
         expr: >-
           shardstream_shards_leading == 0
           and on (job) sum by (job) (shardstream_shards_leading) >= 2 * count by (job) (shardstream_shards_leading)
+          unless on (job) shardstream_groups_gathered > 0
         for: 15m
         labels: {severity: ticket}
         annotations:

@@ -212,6 +212,26 @@ func TestLostBrokerDisturbsOnlyItsGroup(t *testing.T) {
 	})
 }
 
+func TestRepairEndsInGroups(t *testing.T) {
+	inBothModes(t, "a b c d e f g h i", func(t *testing.T, w *planWorld) {
+		w.create("s", 90)
+		w.settle()
+		w.fence("a")
+		w.calm()
+		w.checkSets("[b c g] [b c h] [b c i] [d e f] [g h i]")
+	})
+}
+
+// TestSpareLeavesEvictionsToTheLeader checks that the controller repeats no command that can change nothing.
+func TestSpareLeavesEvictionsToTheLeader(t *testing.T) {
+	w := newPlanWorld(t, "a", "b", "c")
+	w.two = true
+	w.create("s", 1)
+	w.settle()
+	w.fence("c")
+	w.checkNoCommands("while a fenced broker is in sync")
+}
+
 func TestShortAbsencesKeepTheGroups(t *testing.T) {
 	inBothModes(t, "a b c d e f", func(t *testing.T, w *planWorld) {
 		w.create("s", 20)

@@ -43,6 +43,10 @@ func verdicts(tables map[string]*table) string {
 	if all := shards.values(rowRefused, 10_000); len(all) > 0 {
 		refused = slices.Max(all)
 	}
+	brokers := tables["brokers"].ratio("processor", rowPerRecord, *most, 3, 1.5)
+	if brokers.value <= 0 { // the idle use has varied by more than the puts cost
+		brokers.value = math.NaN()
+	}
 	return "| work | figure | aim | |\n| --- | --- | --- | --- |\n" +
 		verdict("puts over 10,000 active shards, beside 100",
 			shards.ratio("MB/s", rowMB, 10_000, 100, 0.7), shards.ratio("p99", rowP99, 10_000, 100, 3),
@@ -59,7 +63,7 @@ func verdicts(tables map[string]*table) string {
 			streams.ratio("CreateStream among streams", rowCreate, 10_000, 100, 2), streams.ratio("a tag among streams", rowTag, 10_000, 100, 2),
 			queues.ratio("CreateStream among queues", rowCreate, 1000, 100, 2), queues.ratio("a tag among queues", rowTag, 1000, 100, 2)) +
 		verdict("1,000 idle channels", atMost("a gateway", median(tables["channels"].values(rowIdleGateway, 1000)), " % of a core", 1)) +
-		verdict(fmt.Sprintf("a record with %d brokers, beside 3", *most), tables["brokers"].ratio("processor", rowPerRecord, *most, 3, 1.5)) +
+		verdict(fmt.Sprintf("a record with %d brokers, beside 3", *most), brokers) +
 		verdict("puts in a new broker's first ten seconds, beside a warm broker", tables["start"].ratio("p99", rowP99, newBroker, warmBroker, 2))
 }
 

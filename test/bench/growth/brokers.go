@@ -17,13 +17,14 @@ import (
 const smallJournal = "--journal-budget=67108864"
 
 const (
-	rowPerRecord  = "the brokers' processor less their idle use, µs per record"
-	rowRebalanced = "the same after a rebalance onto all groups"
+	rowPerRecord = "the brokers' processor less their idle use, µs per record"
+	rowSyncs     = "syncs per PutRecords"
 )
 
 var brokersDimension = dimension{
 	name: "brokers", // main sets the sizes
 	caption: "Brokers, with a gateway, 240 shards, and PutRecords of 500 at 2,500 records a second. " +
+		"A rebalance spreads the stream over all groups, and its leaders over all brokers. " +
 		"All share this machine, so the sizes end at -brokers, far below a hundred times the first, and latencies include waits for a core.",
 	measure: func(ctx context.Context, s *system, brokers int) error {
 		if err := s.startCluster(ctx, brokers, smallJournal); err != nil {
@@ -36,9 +37,10 @@ var brokersDimension = dimension{
 		if err != nil {
 			return err
 		}
-		s.note(rowPerRecord, puts.brokers-puts.idle)
+		s.note(rowPerRecord, puts.net)
 		s.note("the brokers' idle use in that time, µs per record", puts.idle)
 		s.note("the gateway's processor, µs per record", puts.gateway)
+		s.note(rowSyncs, puts.syncs)
 		s.note("p50, ms", puts.p50)
 		if err := s.idle(ctx, seconds(1)); err != nil {
 			return err
@@ -49,31 +51,64 @@ var brokersDimension = dimension{
 		if puts, err = s.steadyPuts(ctx, "rebalanced"); err != nil {
 			return err
 		}
-		s.note(rowRebalanced, puts.brokers-puts.idle)
+		s.note("after a rebalance: "+rowPerRecord, puts.net)
+		s.note("after a rebalance: "+rowSyncs, puts.syncs)
 		return nil
 	},
 }
 
-// putCosts has processor times in µs per record, and a latency in ms.
-type putCosts struct{ brokers, idle, gateway, p50 float64 }
+// putCosts has the medians of processor times in µs per record, and of a latency in ms.
+type putCosts struct {
+	net, idle    float64 // of the brokers; net is without idle
+	gateway, p50 float64
+	syncs        float64 // of all journals, for each PutRecords
+}
 
-// steadyPuts measures puts at a fixed rate, and then the same brokers without puts. Their idle use does not
-// depend on the puts, so at this low rate it would hide what a record costs.
+// steadyPuts measures puts at a fixed rate. At this rate, the idle use of many brokers is larger than the
+// cost of the puts. So seconds with and without puts take turns, and their difference counts.
 func (s *system) steadyPuts(ctx context.Context, name string) (putCosts, error) {
-	l := bench.Load{Connections: 4, Rate: 2500, Duration: 2 * time.Second}
-	if _, _, err := s.put(ctx, "", l, 500); err != nil { // opens the connections between the brokers
+	const batch = 500
+	l := bench.Load{Connections: 4, Rate: 2500, Duration: 3 * time.Second}
+	if _, _, err := s.put(ctx, "", l, batch); err != nil { // opens the connections between the brokers
 		return putCosts{}, err
 	}
-	l.Duration = seconds(6)
-	began := time.Now()
-	r, busy, err := s.put(ctx, name, l, 500)
+	before, err := s.journalSyncs(ctx)
 	if err != nil {
 		return putCosts{}, err
 	}
-	took := time.Since(began)
-	idle, err := s.costOf(ctx, "", took, func() error { return wait.For(ctx, took) })
-	perRecord := 1e6 / float64(r.Records)
-	return putCosts{(busy.processor - busy.gateway) * perRecord, (idle.processor - idle.gateway) * perRecord, busy.gateway * perRecord, r.Latency.P50}, err
+	l.Duration = time.Second
+	var net, idle, gateway, p50 []float64
+	records := 0.0
+	for range seconds(9) / time.Second {
+		began := time.Now()
+		r, busy, err := s.put(ctx, name, l, batch)
+		if err != nil {
+			return putCosts{}, err
+		}
+		took := time.Since(began)
+		rest, err := s.costOf(ctx, "", took, func() error { return wait.For(ctx, took) })
+		if err != nil {
+			return putCosts{}, err
+		}
+		perRecord := 1e6 / float64(r.Records)
+		resting := (rest.processor - rest.gateway) * perRecord
+		net, idle = append(net, (busy.processor-busy.gateway)*perRecord-resting), append(idle, resting)
+		gateway, p50 = append(gateway, busy.gateway*perRecord), append(p50, r.Latency.P50)
+		records += float64(r.Records)
+	}
+	after, err := s.journalSyncs(ctx)
+	return putCosts{median(net), median(idle), median(gateway), median(p50), (after - before) * batch / records}, err
+}
+
+func (s *system) journalSyncs(ctx context.Context) (sum float64, err error) {
+	for _, broker := range s.servers[:len(s.servers)-1] {
+		n, err := broker.metric(ctx, "shardstream_journal_syncs_total")
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
 }
 
 // rebalance moves the stream's shards to all brokers.

@@ -61,12 +61,26 @@ func (c *cluster) awaitReplicated(t *testing.T) {
 	})
 }
 
+// awaitTwo waits until all shards of the test's stream commit on any two disks.
+func (c *cluster) awaitTwo(t *testing.T) {
+	t.Helper()
+	proctest.Eventually(t, func() error {
+		for _, shard := range c.describe(t, stream) {
+			if shard.Acknowledge != "two" {
+				return fmt.Errorf("%s acknowledges %q", shard.Shard, shard.Acknowledge)
+			}
+		}
+		return nil
+	})
+}
+
 // TestAcknowledgeTwo pauses a follower, puts records without it, and kills the leader. The two other
 // brokers must then have all records.
 func TestAcknowledgeTwo(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--acknowledge", "two"}, patientGateway...)
 	l := c.createWithLoad(t, shards, 0)
+	c.awaitTwo(t)
 	l.writable(t, "before")
 	leader, follower := c.victim(t, 0, true), c.victim(t, 0, false)
 	follower.Signal(t, syscall.SIGSTOP)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -250,7 +251,8 @@ func (d *disaster) recover(founder string, args ...string) {
 		d.t.Fatal(err)
 	}
 	// On a starved machine, the survivor may not have learnt that it had just left an in-sync set.
-	if !strings.Contains(out, "was not in sync") && !strings.Contains(out, "old copy") && os.Getenv("SHARDSTREAM_ROUNDS") != "" {
+	announced := regexp.MustCompile("was not in sync|old copy|may lack the last acknowledged records").MatchString(out)
+	if !announced && os.Getenv("SHARDSTREAM_ROUNDS") != "" {
 		d.promised = nil // the command has announced no loss
 	}
 }

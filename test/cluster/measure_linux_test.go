@@ -85,8 +85,7 @@ func TestMeasureFailover(t *testing.T) {
 			aim    time.Duration
 		}{{"killed", syscall.SIGKILL, 700 * time.Millisecond}, {"silent", syscall.SIGSTOP, 1500 * time.Millisecond}} {
 			t.Run(mode+"/"+f.name, func(t *testing.T) {
-				t.Setenv("SHARDSTREAM_ACKNOWLEDGE", mode) // not a flag, because SHARDSTREAM_PROGRAM may be a release without it
-				found, ofRaft := failovers(t, f.signal)
+				found, ofRaft := failovers(t, mode, f.signal)
 				slices.Sort(found)
 				worst, verdict := slices.Max(found), "met"
 				if worst >= f.aim {
@@ -103,13 +102,17 @@ func TestMeasureFailover(t *testing.T) {
 }
 
 // failovers returns the longest gap of puts in each round, and how often the victim was the raft leader.
-func failovers(t *testing.T, signal syscall.Signal) (found []time.Duration, ofRaft int) {
+func failovers(t *testing.T, mode string, signal syscall.Signal) (found []time.Duration, ofRaft int) {
+	t.Setenv("SHARDSTREAM_ACKNOWLEDGE", mode) // not a flag, because SHARDSTREAM_PROGRAM may be a release without it
 	c := startMeasured(t)
 	l := c.createWithLoad(t, shards, 0)
 	g := watchGaps(l)
 	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 100) {
 		// A failover of both roles takes longer, so most rounds have it.
 		victim, leads, raft := c.arrangeLeader(t, round%5 != 4)
+		if mode == "two" {
+			c.awaitTwo(t)
+		}
 		g.take(t)
 		at := time.Now()
 		victim.Signal(t, signal)

@@ -18,6 +18,7 @@ import (
 // placement has the nodes of a shard's replicas.
 type placement struct {
 	Shard, Leader string
+	Acknowledge   string
 	Epoch         int
 	HighWatermark *uint64 // nil if the leader does not answer
 	InSync        []string

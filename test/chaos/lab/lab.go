@@ -324,23 +324,41 @@ func (l *Lab) Status(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// Leaders returns the leader's node for each shard of a stream.
-func (l *Lab) Leaders(ctx context.Context, stream string) (map[string]string, error) {
+// shard has the fields of `stream describe --json` that tests use.
+type shard struct{ Shard, Leader, Acknowledge string }
+
+func (l *Lab) describe(ctx context.Context, stream string) ([]shard, error) {
 	out, err := l.Run(ctx, "stream", "describe", stream, "--json", "--broker", l.brokers())
 	if err != nil {
 		return nil, err
 	}
-	var description struct {
-		ShardList []struct{ Shard, State, Leader string }
-	}
-	if err := json.Unmarshal([]byte(out), &description); err != nil {
+	var description struct{ ShardList []shard }
+	err = json.Unmarshal([]byte(out), &description)
+	return description.ShardList, err
+}
+
+// Leaders returns the leader's node for each shard of a stream.
+func (l *Lab) Leaders(ctx context.Context, stream string) (map[string]string, error) {
+	shards, err := l.describe(ctx, stream)
+	if err != nil {
 		return nil, err
 	}
 	leaders := make(map[string]string)
-	for _, s := range description.ShardList {
+	for _, s := range shards {
 		leaders[s.Shard] = s.Leader
 	}
 	return leaders, nil
+}
+
+// AwaitTwo waits until a shard of the stream commits on any two disks.
+func (l *Lab) AwaitTwo(ctx context.Context, stream string) error {
+	return poll(ctx, func(ctx context.Context) error {
+		shards, err := l.describe(ctx, stream)
+		if err == nil && !slices.ContainsFunc(shards, func(s shard) bool { return s.Acknowledge == "two" }) {
+			return errors.New("--acknowledge two has no effect")
+		}
+		return err
+	})
 }
 
 // Healthy waits until `cluster status` finds nothing wrong.

@@ -173,6 +173,11 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	if err != nil {
 		return nil, err
 	}
+	if acknowledge == "two" && n.Needs != Previous { // a program ignores variables that it does not know
+		if err := l.AwaitTwo(starting, stream); err != nil {
+			return nil, err
+		}
+	}
 	reshards := rand.New(rand.NewPCG(seed, 2))
 	w.Reshard = func(ctx context.Context) error { return clients.Reshard(ctx, reshards, 2, 3*int(cfg.Shards)) }
 	w.Pause = func(on bool) {

@@ -82,7 +82,8 @@ func TestAcknowledgeTwo(t *testing.T) {
 	l := c.createWithLoad(t, shards, 0)
 	c.awaitTwo(t)
 	l.writable(t, "before")
-	leader, follower := c.victim(t, 0, true), c.victim(t, 0, false)
+	leader := c.leader(t, 0)
+	follower := c.nodes[(slices.Index(c.nodes, leader)+1)%len(c.nodes)]
 	follower.Signal(t, syscall.SIGSTOP)
 	l.writable(t, "without a follower")
 	leader.Kill(t)

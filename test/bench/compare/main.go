@@ -38,7 +38,7 @@ var (
 	loadKeys     = flag.String("loads", "1,16,500", "the loads of the tables cluster and node: 1 or 16 connections, or batches of 500")
 	only         = flag.String("only", "", "the systems to measure instead of each table's usual ones: "+
 		"all, two, all-spread, two-spread, built-in, before, jetstream, node, node-before, ferrokinesis, kinesalite")
-	rounds    = flag.Int("rounds", 3, "measurements of each figure, except with the stalling disk; the tables show their median")
+	rounds    = flag.Int("rounds", 3, "measurements of each figure, of which the tables show the median; the burst has half as many, and the stall one")
 	duration  = flag.Duration("duration", 3*time.Second, "time for each load of the tables cluster, node and drain")
 	journal   = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
 	stallRate = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
@@ -63,6 +63,7 @@ func comparisons() []comparison {
 	builtIn := cluster("built-in", "`all`, `--gateway-listen`", *program, builtInGateways, "--acknowledge", "all")
 	earlier := cluster("before", "before", *before, separateGateway)
 	node, earlierNode := oneNode("node", "one node", *program), oneNode("node-before", "one node, before", *before)
+	burstRounds := (*rounds + 1) / 2
 	var jetStreams []system
 	for _, streams := range slices.Compact([]int{1, *shards}) { // one stream needs fewer syncs
 		jetStreams = append(jetStreams, jetStream(streams))
@@ -86,8 +87,9 @@ func comparisons() []comparison {
 				"The disks are FUSE file systems. A latency begins when its put is due.", text.Count(*stallRate), stallLength, stallPeriod),
 		},
 		{
-			name: "burst", rounds: *rounds, measure: burst, usual: []system{all, allSpread, two, twoSpread}, others: []system{earlier},
-			caption: "An idle cluster gets batches of 500 on 4 connections, as fast as it takes them.",
+			name: "burst", rounds: burstRounds, measure: burst,
+			usual: []system{all, allSpread, two, twoSpread}, others: []system{earlier},
+			caption: "An idle cluster gets batches of 500 on 4 connections, as fast as it takes them, in " + text.Plural(burstRounds, "round") + ".",
 		},
 		{
 			name: "drain", rounds: *rounds, measure: drain, usual: []system{all, node}, others: []system{two, allSpread, earlier, earlierNode},

@@ -32,6 +32,13 @@ func raiseMinInSync(sh *pb.Shard) {
 // shard's leader replaces it, or knows that the others have all records.
 func AboveMinInSync(sh *pb.Shard) bool { return certainCopies(sh) > int(sh.GetMinInSync()) }
 
+// MaySpare reports whether a shard's leader may ask for a spare. A shard that takes no more records gains
+// nothing from one, and without it, any member can serve the shard alone. With a replication factor of 2, a
+// spare would keep the third replica of a move from being dropped.
+func (s *State) MaySpare(sh *pb.Shard) bool {
+	return sh.GetReplicationFactor() >= 3 && !hasEnd(sh) && s.AllHave(FeatureCopies)
+}
+
 // certainCopies returns how many members of the in-sync set have each committed record at least.
 func certainCopies(sh *pb.Shard) int { return len(sh.GetInSync()) - int(sh.GetSpare()) }
 

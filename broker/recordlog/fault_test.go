@@ -1016,3 +1016,19 @@ func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
 		}
 	}
 }
+
+func TestAppendToReserve(t *testing.T) {
+	fs := vfs.NewMem()
+	fs.SetCapacity(48 << 20)
+	cfg := small(fs)
+	cfg.DiskReserve = 64 << 20
+	r := create(t, open(t, cfg), key(1))
+	waitFor(t, r.log.DiskFull)
+	b := batch(r.key.Shard, 1, 0, 1, 1, 100)
+	if err := r.Append(b, nil); !errors.Is(err, stream.DiskFull) {
+		t.Fatalf("Append below the disk reserve: %v", err)
+	}
+	if err := r.AppendToReserve(b, func(error) {}); err != nil {
+		t.Fatalf("AppendToReserve below the disk reserve: %v", err)
+	}
+}

@@ -149,6 +149,15 @@ func (r *Replica) UseReserve() { r.usesReserve.Store(true) }
 // adoption is pending), DiskFull, Throttled (too many bytes wait for the disk),
 // Unavailable (closed), NotFound (dropped), Internal (the disk failed).
 func (r *Replica) Append(b stream.Batch, done func(error)) error {
+	return r.append(b, r.usesReserve.Load(), done)
+}
+
+// AppendToReserve is like Append, but may use half of the disk reserve. The caller must bound the batches' size.
+func (r *Replica) AppendToReserve(b stream.Batch, done func(error)) error {
+	return r.append(b, true, done)
+}
+
+func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) error {
 	const op = "recordlog.Append"
 	l := r.log
 	checked, err := stream.CheckBatch(b)
@@ -159,7 +168,7 @@ func (r *Replica) Append(b stream.Batch, done func(error)) error {
 		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s", b.Shard(), len(checked), len(b), r.key)
 	}
 	if l.DiskFull() {
-		if !r.usesReserve.Load() || l.lacks(l.cfg.DiskReserve/2) {
+		if !useReserve || l.lacks(l.cfg.DiskReserve/2) {
 			return stream.Errorf(stream.DiskFull, op, "free space is below the disk reserve")
 		}
 		l.inReserve.Store(true)

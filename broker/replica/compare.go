@@ -19,6 +19,9 @@ const fetchBytes = 1 << 20
 // adopted this epoch leave the previous leader too few disks for another commit.
 func (r *Replica) compare() {
 	l, own := r.lead, r.summary()
+	if l.restarting {
+		return
+	}
 	witnesses := 0
 	var source *cursor
 	for _, c := range l.cursors {
@@ -42,17 +45,28 @@ func (r *Replica) compare() {
 	if source == nil {
 		return
 	}
-	if start := source.theirs.start; start > own.end { // the records in between have expired
-		r.repeats.cut(0)
-		if r.log.Restart(start, r.onDurable) != nil {
-			return // the log is closed or has failed
-		}
-		r.hw = start
-		r.compare()
+	if source.theirs.start > own.end {
+		r.skipTo(source.theirs.start)
 		return
 	}
 	source.sendFetch = true
 	r.env.PushReady(source.node, Tail, r)
+}
+
+// skipTo empties the log of a leader that ends before a member's start. The comparison waits until that is
+// durable, because the log reports the new durable end at once.
+func (r *Replica) skipTo(start stream.Offset) {
+	l := r.lead
+	l.restarting, r.hw = true, start
+	r.repeats.cut(0)
+	_ = r.log.Restart(start, func(err error) { // after an error, the log is closed or the process ends
+		r.mu.Lock()
+		defer r.unlock()
+		if err == nil && r.lead == l {
+			l.restarting = false
+			r.compare()
+		}
+	})
 }
 
 // HandleFetched appends the batches that a member has sent. If the log refuses them, Tick shakes hands again.
@@ -64,10 +78,12 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 		!continues(r.summary(), *c.theirs) { // batches of another member may have come first
 		return
 	}
+	c.doublings = 0
 	before := r.log.End()
 	for _, raw := range m.Batches {
-		if b := stream.Batch(raw); len(b) >= stream.BatchHeaderSize && b.Base() == r.log.End() && r.store(b) != nil {
-			break
+		// A leader that can't finish comparing deletes no expired records, so a full disk must not stop it.
+		if b := stream.Batch(raw); len(b) >= stream.BatchHeaderSize && b.Base() == r.log.End() && r.log.AppendToReserve(b, r.onDurable) == nil {
+			r.noteRequest(b)
 		}
 	}
 	if r.log.End() > before {
@@ -76,32 +92,28 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 	}
 }
 
-// HandleFetch makes the next FillAnswer send batches to a leader that has not asked for a cut yet.
+// HandleFetch reads batches for a leader that has not asked for a cut yet. It may wait for the disk, without the lock.
 func (r *Replica) HandleFetch(from stream.NodeID, m *pb.Fetch) {
 	r.mu.Lock()
 	defer r.unlock()
-	if r.attached(from, stream.Epoch(m.Epoch), m.Session) && !r.up.cutting && !r.up.reconciled {
-		r.up.fetching, r.up.fetchFrom = true, stream.Offset(m.From)
-		r.env.AnswerReady(from, r)
+	uncut := func() bool {
+		return r.attached(from, stream.Epoch(m.Epoch), m.Session) && !r.up.cutting && !r.up.reconciled
 	}
-}
-
-// fillFetched answers a Fetch. It releases the lock, because the batches may be on the disk only.
-func (r *Replica) fillFetched(f *pb.AnswerFrame) {
-	r.up.fetching = false
-	from, end := r.up.fetchFrom, r.log.End()
-	m := &pb.Fetched{
-		StreamId: uint64(r.key.Shard.Stream), Shard: r.key.Shard.Number, Epoch: uint32(r.epoch), Replica: uint64(r.key.Replica),
-		Incarnation: r.incarnation, Session: r.up.session,
-	}
-	r.mu.Unlock()
-	batches, err := r.log.Read(from, end, fetchBytes)
-	r.mu.Lock()
-	if err != nil || r.role != following || r.up.session != m.Session { // another leader may have changed the log
+	if !uncut() {
 		return
 	}
-	for _, b := range batches {
-		m.Batches = append(m.Batches, b)
+	end := r.log.End()
+	r.mu.Unlock()
+	batches, err := r.log.Read(stream.Offset(m.From), end, fetchBytes)
+	r.mu.Lock()
+	if err != nil || !uncut() { // another leader may have changed the log
+		return
 	}
-	f.Fetched = append(f.Fetched, m)
+	r.up.fetched = &pb.Fetched{
+		StreamId: m.StreamId, Shard: m.Shard, Epoch: m.Epoch, Replica: uint64(r.key.Replica), Incarnation: r.incarnation, Session: m.Session,
+	}
+	for _, b := range batches {
+		r.up.fetched.Batches = append(r.up.fetched.Batches, b)
+	}
+	r.env.AnswerReady(from, r)
 }

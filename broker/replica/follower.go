@@ -19,8 +19,7 @@ type upstream struct {
 	reconciled bool          // the cut is durable, so the follower accepts batches
 	ackDue     bool          // the next FillAnswer acknowledges the durable end, even if it is the same as before
 	acked      stream.Offset // the durable end that was acknowledged last
-	fetching   bool          // the next FillAnswer sends the batches from fetchFrom on
-	fetchFrom  stream.Offset
+	fetched    *pb.Fetched   // the next FillAnswer sends it
 
 	nacks []nackTo // for any node, not only the leader's
 }
@@ -180,20 +179,20 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 		r.refuse(from, r.epoch, m.Session, stream.Corrupt, "the record before the batch is of another epoch")
 		return
 	default:
-		if err := r.store(b); err != nil { // still apply the log's start, which frees space on a full disk
+		if err := r.log.Append(b, r.onDurable); err != nil { // Append verifies the checksum (I14)
 			r.refuse(from, r.epoch, m.Session, stream.KindOf(err), err.Error())
+			break // still apply the log's start, which frees space on a full disk
 		}
+		r.noteRequest(b)
 	}
 	r.learnMark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 }
 
-// store appends a batch of another replica to the log, which verifies the checksum (I14).
-func (r *Replica) store(b stream.Batch) error {
-	err := r.log.Append(b, r.onDurable)
-	if err == nil && b.Arrival() >= r.env.Recent() {
+// noteRequest remembers the request of a batch from another replica, if a client may still repeat it (I22).
+func (r *Replica) noteRequest(b stream.Batch) {
+	if b.Arrival() >= r.env.Recent() {
 		r.repeats.add(b, r.env.Elapsed())
 	}
-	return err
 }
 
 // HandleMark learns the leader's high watermark and log start.
@@ -217,7 +216,7 @@ func (r *Replica) learnMark(hw, start stream.Offset) {
 	}
 }
 
-// FillAnswer adds the replica's answers for a node to a frame. For a Fetch, it may wait for the disk.
+// FillAnswer adds the replica's answers for a node to a frame.
 func (r *Replica) FillAnswer(to stream.NodeID, f *pb.AnswerFrame) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -241,10 +240,10 @@ func (r *Replica) FillAnswer(to stream.NodeID, f *pb.AnswerFrame) {
 		f.Replies = append(f.Replies, r.handReply())
 		return
 	}
+	if r.up.fetched != nil {
+		f.Fetched, r.up.fetched = append(f.Fetched, r.up.fetched), nil
+	}
 	if !r.up.reconciled {
-		if r.up.fetching && !r.up.cutting {
-			r.fillFetched(f)
-		}
 		return
 	}
 	// Not End: the disk may lack the last batches (I2).

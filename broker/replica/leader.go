@@ -46,6 +46,7 @@ const (
 // leadership is the state of a leader in one epoch.
 type leadership struct {
 	stranded   bool          // in the last view
+	restarting bool          // see skipTo
 	epochStart stream.Offset // the log's end at the election, or after the comparison
 	version    uint64        // the shard's version that inSync is from
 	inSync     quorum

@@ -28,6 +28,8 @@ type Log interface {
 	// Append stores a stamped batch that begins at End. The bytes belong to the log from then
 	// on.
 	Append(b stream.Batch, done func(error)) error
+	// AppendToReserve is like Append, but also succeeds on a disk that has only its reserve left.
+	AppendToReserve(b stream.Batch, done func(error)) error
 	// Adopt makes the epoch durable (I6).
 	Adopt(epoch stream.Epoch, done func(error)) error
 	// CutAsync drops all records from an offset on. End returns that offset at once.

@@ -391,6 +391,8 @@ func (l *memoryLog) Append(b stream.Batch, done func(error)) error {
 	return l.write(func(c *content) { c.batches = append(c.batches, b) }, done)
 }
 
+func (l *memoryLog) AppendToReserve(b stream.Batch, done func(error)) error { return l.Append(b, done) }
+
 func (l *memoryLog) Adopt(epoch stream.Epoch, done func(error)) error {
 	return l.write(func(c *content) { c.epoch = epoch }, done)
 }

@@ -286,8 +286,7 @@ func superseded(state *metadata.State, shard *pb.Shard, onDisk []stream.ReplicaK
 }
 
 // ViewOf returns a shard's metadata for its replica. A replica whose disk is lost is not a
-// member, but it can still be in the in-sync set. A shard that takes no more records gains nothing from
-// a spare, and without one, any member can serve it alone.
+// member, but it can still be in the in-sync set.
 func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica.View {
 	v := replica.View{
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
@@ -297,7 +296,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		Sealing: shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed,
 		InSync:  make([]stream.ReplicaID, len(shard.InSync)), Members: make([]replica.Member, 0, len(shard.Replicas)),
 		Spare: int(shard.Spare), Alone: shard.Spare > 0 && !state.CanElect(shard),
-		MaySpare: acknowledgeTwo && !shard.Sealed && shard.State != pb.ShardState_SHARD_STATE_CLOSED && state.AllHave(metadata.FeatureCopies),
+		MaySpare: acknowledgeTwo && state.MaySpare(shard),
 	}
 	if metadata.Stranded(shard) {
 		v.Stranded, v.Open, v.MinInSync = true, false, len(shard.InSync)

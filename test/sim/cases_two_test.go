@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -209,6 +210,50 @@ func TestTwoLaggardBehindTheStart_I17(t *testing.T) {
 		if w.watch(time.Second); !w.acknowledges(leader) || laggard.only().Status().Start != end {
 			t.Errorf("leads %v: the laggard has not caught up: %+v", leads, laggard.only().Status())
 		}
+	}
+}
+
+// TestTwoSkipMustBeDurable_I2 stops the disk of a new leader that skips expired records. The shard must keep its
+// spare until that disk has the skip.
+func TestTwoSkipMustBeDurable_I2(t *testing.T) {
+	defer report(t)
+	w, old, laggard, _ := newWorldWithSpare(3)
+	w.commitWithout(old, laggard)
+	end := old.only().Status().End
+	old.only().TrimBefore(w.nowMs()+1, end)
+	w.low[old.only().Key().Shard] = end
+	w.exchange()
+	w.commit(fence(old))
+	for w.exchange(); laggard.only().Status().Start < end; {
+		w.exchange()
+	}
+	laggard.disk.hangs = w.step + 1000
+	if w.watch(time.Second); w.only().Spare != 1 {
+		t.Errorf("the shard relies on a skip that is on no disk: %v", w.only())
+	}
+}
+
+// TestTwoFullLeaderFetches checks that a full disk does not keep a new leader from serving readers.
+func TestTwoFullLeaderFetches(t *testing.T) {
+	defer report(t)
+	w, old, next, _ := newWorldWithSpare(3)
+	w.commitWithout(old, next)
+	next.disk.full = true
+	w.commit(fence(old))
+	if w.watch(time.Second); next.only().Status().HighWatermark == 0 {
+		t.Errorf("the new leader does not show the record: %+v", next.only().Status())
+	}
+}
+
+// TestTwoFactorTwoHasNoSpare checks that the old replica of a move can be dropped.
+func TestTwoFactorTwoHasNoSpare(t *testing.T) {
+	defer report(t)
+	w, _, _, _ := newWorldWithSpare(3)
+	w.commit(&pb.Command{Op: &pb.Command_SetFactors{SetFactors: &pb.SetFactors{Changes: []*pb.FactorChange{
+		{StreamId: w.streamID, Version: w.only().Version, ReplicationFactor: 2},
+	}}}})
+	if w.watch(time.Second); !metadata.AboveMinInSync(w.only()) {
+		t.Errorf("no member can be dropped: %v", w.only())
 	}
 }
 

@@ -107,12 +107,17 @@ func (l *log) push(apply func(*content), done func(error)) {
 }
 
 func (l *log) Append(b stream.Batch, done func(error)) error {
+	if l.disk.full {
+		return stream.Errorf(stream.DiskFull, "sim.Append", "the disk is full")
+	}
+	return l.AppendToReserve(b, done)
+}
+
+func (l *log) AppendToReserve(b stream.Batch, done func(error)) error {
 	checked, err := stream.CheckBatch(b)
 	switch {
 	case err != nil:
 		return err
-	case l.disk.full:
-		return stream.Errorf(stream.DiskFull, "sim.Append", "the disk is full")
 	case b.Base() != l.mem.end():
 		return stream.Errorf(stream.Gap, "sim.Append", "begins at %d, the log ends at %d", b.Base(), l.mem.end())
 	case b.Arrival() < l.LastArrival():

@@ -39,7 +39,7 @@ var twoMutants = []mutant{
 		{"broker/replica/read.go", "if r.role != leading {\n\t\treturn 0, false, stream", "if r.lead == nil {\n\t\treturn 0, false, stream"},
 	}},
 	{"fetch-forgets-requests", "a new leader remembers which requests are in the batches that it has fetched (I22)", []mutants.Edit{
-		{compareFile, "r.store(b) != nil", "r.log.Append(b, r.onDurable) != nil"},
+		{compareFile, "\t\t\tr.noteRequest(b)\n", ""},
 	}},
 	{"commit-before-all-have-cut", "no commit happens before each member has cut its log in the epoch (I2)", []mutants.Edit{
 		{leaderFile, "(c == nil || !c.matched)", "c == nil"},
@@ -66,7 +66,16 @@ var twoMutants = []mutant{
 		{cursorFile, "complete := r.lead.inSync.spare == 0 && ", "complete := "},
 	}},
 	{"leader-never-restarts", "a new leader that lags behind a member's start begins again (I17)", []mutants.Edit{
-		{compareFile, "start > own.end {", "start > own.end && false {"},
+		{compareFile, "if source.theirs.start > own.end {", "if false {"},
+	}},
+	{"skip-counts-at-once", "a new leader that begins again waits for its disk (I2)", []mutants.Edit{
+		{compareFile, "\t\tr.skipTo(source.theirs.start)\n", "\t\tr.skipTo(source.theirs.start)\n\t\tl.restarting = false\n\t\tr.compare()\n"},
+	}},
+	{"full-leader-cannot-fetch", "a new leader's fetch may use the disk reserve", []mutants.Edit{
+		{compareFile, "r.log.AppendToReserve(", "r.log.Append("},
+	}},
+	{"spare-with-factor-two", "a shard with a replication factor of 2 has no spare", []mutants.Edit{
+		{"metadata/insync.go", "sh.GetReplicationFactor() >= 3 && ", ""},
 	}},
 	{"trim-before-all-have-the-compaction", "a ledger is trimmed only when all members have its compaction", []mutants.Edit{
 		{"broker/replica/read.go", "l.inSync.spare > 0 && end < l.trimAt", "false && end < l.trimAt"},

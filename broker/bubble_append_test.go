@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -61,29 +62,33 @@ func TestBubbleRepeatOnAFullDisk_I22(t *testing.T) {
 // Their leader must still acknowledge the records for another shard in the same call.
 func TestBubbleAppendBesideAStalledShard(t *testing.T) {
 	inBubbleCluster(t, 5, func(c *bubbleCluster) {
-		c.ensureStream("s", 10)
+		for i := range 5 { // so that each group of brokers has shards
+			c.ensureStream(fmt.Sprint("s", i), 3)
+		}
 		c.awaitHealthy()
-		for _, name := range []string{"n2", "n3"} {
-			c.node(name).kill()
-			c.await(name+" leads no shard", func() bool { return len(leads(c.state(), 1, name)) == 0 })
-		}
-		time.Sleep(time.Second)
-		live := map[string]bool{"n1": true, "n4": true, "n5": true}
-		var shards []*pb.Shard
-		var want []stream.Kind
-		for _, number := range leads(c.state(), 1, "n4") {
-			s, kind := c.state().Shard(1, number), stream.Kind(0)
-			if metadata.LiveInSync(s, live) < int(s.MinInSync) {
-				kind = stream.Timeout
+		shards := allShards(c.state())
+		for _, stalled := range shards {
+			leader := metadata.LeaderNode(stalled)
+			apart := func(r *pb.Replica) bool { return metadata.ReplicaOn(stalled, stream.NodeID(r.NodeId)) == nil }
+			i := slices.IndexFunc(shards, func(s *pb.Shard) bool {
+				return metadata.LeaderNode(s) == leader && slices.ContainsFunc(s.Replicas, apart)
+			})
+			if i < 0 {
+				continue
 			}
-			shards, want = append(shards, s), append(want, kind)
+			for _, r := range stalled.Replicas {
+				if r.NodeId != leader {
+					c.node(r.NodeId).kill()
+					c.await(r.NodeId+" is fenced", func() bool { return c.state().Broker(r.NodeId).State == pb.BrokerState_BROKER_STATE_FENCED })
+				}
+			}
+			time.Sleep(time.Second)
+			if got, want := c.node(leader).appendTo(1, stalled, shards[i]), []stream.Kind{stream.Timeout, 0}; !slices.Equal(got, want) {
+				c.t.Errorf("%v, want %v", got, want)
+			}
+			return
 		}
-		if slices.Min(want) == slices.Max(want) {
-			t.Fatal("n4 must lead a stalled and a healthy shard")
-		}
-		if got := c.node("n4").appendTo(1, shards...); !slices.Equal(got, want) {
-			t.Errorf("%v, want %v", got, want)
-		}
+		c.t.Fatal("no node leads shards of two groups")
 	})
 }
 

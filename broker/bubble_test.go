@@ -315,12 +315,14 @@ func TestBubbleReplacement(t *testing.T) {
 func TestBubbleShortOutageIsNoAbsence(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
 		c.ensureStream("s", 4)
-		late := c.nodes[3]
+		late := c.node(allShards(c.state())[0].Replicas[2].NodeId)
 		late.kill()
 		time.Sleep(time.Second)
 		c.downFor(11 * time.Minute)
-		for _, n := range c.nodes[:3] {
-			n.restart()
+		for _, n := range c.nodes {
+			if n != late {
+				n.restart()
+			}
 		}
 		time.Sleep(15 * time.Second)
 		if !holdsReplicas(c.state(), late.name) {

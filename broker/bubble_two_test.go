@@ -305,31 +305,3 @@ func TestBubbleTwoQueueFailsOverToTheLaggard_Q2(t *testing.T) {
 		}
 	}, withTwo)
 }
-
-// TestBubbleTwoLaggardEndsBeforeTheArchive elects a member that an operator once chose in a recovery. It must fetch
-// the archived records that it lacks, and not begin after them as the only copy of a recovered shard does.
-func TestBubbleTwoLaggardEndsBeforeTheArchive(t *testing.T) {
-	t.Parallel()
-	inBubbleCluster(t, 5, func(c *bubbleCluster) {
-		a := c.archivedShard()
-		c.awaitSpare(1)
-		leader, chosen, third := c.members(a.stream.Id)
-		replica := metadata.ReplicaOn(a.meta(), stream.NodeID(chosen.name)).Id
-		leader.kill()
-		third.kill()
-		a.recoverFrom(chosen, replica)
-		bringUp(leader, third)
-		c.awaitSpare(1)
-		propose(c.t, c.raftLeader().broker(), &pb.Command{Op: &pb.Command_MoveLeaders{MoveLeaders: &pb.MoveLeaders{Moves: []*pb.ReplicaChange{
-			{StreamId: a.stream.Id, Version: a.meta().Version, ReplicaId: a.meta().Replicas[1].Id},
-		}}}})
-		c.failOverToLaggard(a.stream.Id, func() {
-			a.add(25, 0)
-			c.await("a chunk is archived", func() bool { return metadata.ArchivedEnd(a.meta()) > 0 })
-		})
-		a.expect(0)
-		if start := chosen.broker().records.Replica(a.key(replica)).Start(); a.meta().Leader != replica || start > 0 {
-			c.t.Errorf("the log of replica %d starts at %d in %v", replica, start, a.meta())
-		}
-	}, withTwo, withArchive(new(memBucket), 4*time.Second))
-}

@@ -68,6 +68,7 @@ func TestBubbleLeasesSurviveCompactionAndFailover_L1_L2(t *testing.T) {
 			leaseAt(c.t, brokers, putLease(i, 1))
 			leaseAt(c.t, brokers, putLease(-1, 30_000))
 		}
+		time.Sleep(100 * time.Millisecond) // with a spare, the trim waits for the late member
 		if log, err := brokers[old].host.Leader(stream.ShardID{Stream: 1}); err != nil || log.Status().Start == 0 {
 			t.Errorf("the ledger is not trimmed: %v", err)
 		}

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 
-	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
@@ -223,7 +222,7 @@ func mapShards(v *metadata.Stream, withNodes bool) []mapShard {
 }
 
 func (shard *mapShard) setNodes(s *pb.Shard) {
-	shard.Leader, shard.Acknowledge = metadata.LeaderNode(s), health.Acknowledge(s.Spare > 0)
+	shard.Leader, shard.Acknowledge = metadata.LeaderNode(s), overview.Acknowledge(s)
 	for _, replica := range s.Replicas {
 		if slices.Contains(s.InSync, replica.Id) {
 			shard.InSync = append(shard.InSync, replica.NodeId)

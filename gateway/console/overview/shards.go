@@ -60,7 +60,7 @@ func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
 		s := c.view.Meta.Stream(shard.StreamId)
 		p := Placement{
 			Stream: s.Name, Shard: shard.Number, Condition: conditionNames[conditionOf(shard, live)],
-			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{}, Acknowledge: health.Acknowledge(shard.Spare > 0),
+			Leader: metadata.LeaderNode(shard), InSync: []string{}, OutOfSync: []string{}, Acknowledge: Acknowledge(shard),
 		}
 		if s.LeaseStore {
 			p.Ledger = "lease store"
@@ -80,6 +80,9 @@ func (c *Cluster) Placements(shards []*pb.Shard) []Placement {
 	}
 	return list
 }
+
+// Acknowledge returns the value of --acknowledge that is in force for a shard.
+func Acknowledge(shard *pb.Shard) string { return health.Acknowledge(shard.Spare > 0) }
 
 func (c *Cluster) liveNodes() map[string]bool {
 	live := make(map[string]bool)

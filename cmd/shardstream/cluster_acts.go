@@ -130,7 +130,7 @@ type rebalanceCmd struct {
 
 func (rebalanceCmd) Help() string {
 	return `Spreads replicas and leaderships evenly over zones, and then over brokers. Afterwards, leaderships follow the load
-again, unless the brokers run with --leaders spread. Replicas only move by this command, because that copies data. The
+again, unless the brokers run with --leaders spread. Without this command, replicas move only to join a group. The
 copying has a limited rate, and an old copy is dropped when the new one is in sync.
 
 Examples:

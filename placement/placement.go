@@ -27,9 +27,9 @@ const (
 	// shardsPerGroup is how many shards a stream must have for each of its groups.
 	shardsPerGroup = 8
 	// A stream may use freeBrokers, or one broker for each shardsPerBroker of its shards. At their nominal
-	// rate, that many shards need a fifth of the puts that a broker can lead.
-	freeBrokers     = 12
-	shardsPerBroker = 20
+	// rate, that many shards need two fifths of the puts that a broker can lead.
+	freeBrokers     = 8
+	shardsPerBroker = 40
 )
 
 // A Placer chooses the groups of new shards.

@@ -77,7 +77,7 @@ func distinct(placed [][]stream.NodeID) int {
 
 func TestStreamGetsTheGroupsThatItNeeds(t *testing.T) {
 	brokers := numbered(24, 3)
-	for shards, want := range map[int]int{1: 1, 8: 1, 9: 2, 32: 4, 240: 4, 300: 5, 480: 8, 10_000: 8} {
+	for shards, want := range map[int]int{1: 1, 8: 1, 9: 2, 32: 2, 240: 2, 360: 3, 960: 8, 10_000: 8} {
 		if got := distinct(NewPlacer(Groups(nil, brokers), brokers).Place(shards, nil)); got != want {
 			t.Errorf("%d shards have %d groups or orders, not %d", shards, got, want)
 		}

@@ -196,7 +196,9 @@ func TestClosedAndDeletedShardsStayWhereTheyAre(t *testing.T) {
 // takes exactly its place.
 func TestLostBrokerDisturbsOnlyItsGroup(t *testing.T) {
 	inBothModes(t, "a1 b2 c3 d1 e2 f3 g1 h2 i3", func(t *testing.T, w *planWorld) {
-		w.create("s", 90)
+		for i := range 15 {
+			w.create(fmt.Sprint("s", i), 6)
+		}
 		w.settle()
 		w.fence("a1")
 		if n := w.copies(w.calm); n != 30 || w.on("d1") != 45 {
@@ -214,7 +216,9 @@ func TestLostBrokerDisturbsOnlyItsGroup(t *testing.T) {
 
 func TestRepairEndsInGroups(t *testing.T) {
 	inBothModes(t, "a b c d e f g h i", func(t *testing.T, w *planWorld) {
-		w.create("s", 90)
+		for i := range 15 {
+			w.create(fmt.Sprint("s", i), 6)
+		}
 		w.settle()
 		w.fence("a")
 		w.calm()

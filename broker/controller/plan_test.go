@@ -145,7 +145,7 @@ func (w *planWorld) keepSpare(shard *pb.Shard) {
 		}
 	}
 	spare := uint32(0)
-	if len(members) >= 3 {
+	if len(members) >= 3 && w.state.MaySpare(shard) {
 		spare = 1
 	}
 	if leader := w.state.Broker(metadata.LeaderNode(shard)); spare != shard.Spare || len(members) != len(shard.InSync) {

@@ -3,6 +3,7 @@ package shards
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -296,6 +297,20 @@ func TestLastCopiesAreKept_I16(t *testing.T) {
 		}
 		if gone := superseded(h.meta.State(), shard, []stream.ReplicaKey{unlisted}, damaged); (len(gone) > 0) != c.gone {
 			t.Errorf("%+v: deletes %v", c, gone)
+		}
+	}
+}
+
+// TestOnlyACopyWithoutSpareSkipsToTheArchive checks a recovered leader whose log ends before the archive
+// does. With a spare, it is only behind, and must keep its log for the comparison.
+func TestOnlyACopyWithoutSpareSkipsToTheArchive(t *testing.T) {
+	h := loneHost(t)
+	for spare, want := range []stream.Offset{7, 0} {
+		id := h.createStream(t, &pb.CreateStream{Name: fmt.Sprint("s", spare), ShardCount: 1})
+		key := h.shard(stream.ShardID{Stream: stream.StreamID(id)}).Key()
+		must(t, h.alignWithArchive(hosting{key: key, recovered: &pb.Shard{Spare: uint32(spare), Archive: &pb.ShardArchive{Start: 7}}}))
+		if start := h.records.Replica(key).Start(); start != want {
+			t.Errorf("with a spare of %d, the log begins at %d, want %d", spare, start, want)
 		}
 	}
 }

@@ -284,7 +284,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		b.session = link.NewSession(link.SessionConfig{
 			Control: b.control, Incarnation: incarnation,
 			Health: func() link.Health {
-				return link.Health{Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Stopping: b.stopping.Load()}
+				return link.Health{Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load()}
 			},
 			Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
 			Load:          b.load.Report,

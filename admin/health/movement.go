@@ -175,7 +175,7 @@ func (x *examiner) regrouping() {
 		return
 	}
 	m := Regroup(x.v)
-	do := "nothing: they move a few at a time, once all brokers have been up for some minutes; shardstream cluster rebalance starts at once"
+	do := "nothing: they move a few at a time, once all brokers have been up for some minutes and have a fifth of their disks free; shardstream cluster rebalance starts at once"
 	for _, b := range x.v.Meta.Brokers {
 		if b.State != pb.BrokerState_BROKER_STATE_GONE && (b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance) {
 			do = fmt.Sprintf("they wait until broker %s is back in service, or removed", b.NodeId)

@@ -117,8 +117,8 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 		switch {
 		case !slices.Contains(home, stream.NodeID(r.NodeId)) || !p.stays(r):
 			leaving = append(leaving, r)
-		case p.healthy(shard, r):
-		case p.full(r.NodeId):
+		case p.healthy(shard, r) && !(isAdded(shard, r) && p.full(r.NodeId)):
+		case p.full(r.NodeId) && !(isAdded(shard, r) && p.rebalancing()): // a rebalance waits for room
 			if !p.rebalancing() && !p.halted() && p.state.AllHave(metadata.FeatureCopies) {
 				p.storeGroups(r.NodeId)
 			}
@@ -128,7 +128,8 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 		}
 	}
 	switch {
-	case waits:
+	case waits: // but a drain does not wait for more replicas than the shard needs
+		return !slices.ContainsFunc(leaving, func(r *pb.Replica) bool { return !p.stays(r) }) || p.healthyReplicas(shard) < int(shard.ReplicationFactor)
 	case !slices.Contains(home, stream.NodeID(metadata.LeaderNode(shard))): // the next plan drops the replicas
 		to := p.successor(shard, func(node string) bool { return p.unfit(node) || !slices.Contains(home, stream.NodeID(node)) })
 		if to == 0 {

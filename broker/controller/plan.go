@@ -513,8 +513,8 @@ func (p *planner) stayingReplicas(shard *pb.Shard) int {
 }
 
 // dropSurplus drops a replica if the shard has enough others, and reports whether it did. It prefers a
-// replica that will not return, then a lagging replica, then the most crowded zone, then the broker with
-// the most replicas. If it chooses the leader, it only moves the leadership. If the shard has a hole, so
+// replica that will not return, then a lagging replica, then a full disk, then the most crowded zone, then
+// the broker with the most replicas. If it chooses the leader, it only moves the leadership. If the shard has a hole, so
 // that new replicas can't catch up, it only drops replicas that will not return.
 func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	present, hole := 0, p.state.HasHole(shard)
@@ -539,8 +539,10 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 			return 0
 		case !p.healthy(shard, r):
 			return 1
+		case p.full(r.NodeId):
+			return 2
 		}
-		return 2
+		return 3
 	}
 	leads := map[uint64]int{shard.Leader: 1}
 	var worst *pb.Replica
@@ -560,7 +562,7 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	switch {
 	case worst == nil, p.healthy(shard, worst) && present == factor, hole && p.stays(worst):
 		return false
-	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst) && (!p.full(worst.NodeId) || isNewest(shard, worst)):
+	case p.rebalancing() && p.stays(worst) && !p.healthy(shard, worst) && (!p.full(worst.NodeId) || isAdded(shard, worst)):
 		return false // a rebalance has added this replica as a replacement
 	}
 	if worst.Id == shard.Leader { // the next plan drops the replica
@@ -575,9 +577,24 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	return true
 }
 
-// isNewest reports whether r is the shard's most recently added replica.
-func isNewest(shard *pb.Shard, r *pb.Replica) bool {
-	return !slices.ContainsFunc(shard.Replicas, func(other *pb.Replica) bool { return other.Id > r.Id })
+// isAdded reports whether the shard has as many replicas as it needs that are older than r.
+func isAdded(shard *pb.Shard, r *pb.Replica) bool {
+	older := 0
+	for _, other := range shard.Replicas {
+		if other.Id < r.Id {
+			older++
+		}
+	}
+	return older >= int(shard.ReplicationFactor)
+}
+
+func (p *planner) healthyReplicas(shard *pb.Shard) (n int) {
+	for _, r := range shard.Replicas {
+		if p.healthy(shard, r) {
+			n++
+		}
+	}
+	return n
 }
 
 // healthy reports whether a replica is undamaged and in sync, and its broker is live.

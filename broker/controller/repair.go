@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"shardstream/broker/link"
 	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
@@ -45,7 +44,7 @@ func (p *planner) addReplica(shard *pb.Shard, node stream.NodeID) {
 func (p *planner) targets() (brokers []placement.Broker, underway map[stream.NodeID]int) {
 	underway = make(map[stream.NodeID]int)
 	for _, b := range p.state.Brokers() {
-		if node := stream.NodeID(b.NodeId); b.State == pb.BrokerState_BROKER_STATE_LIVE && p.view.health[b.NodeId] == (link.Health{}) && !p.givenUp[b.NodeId] {
+		if node, h := stream.NodeID(b.NodeId), p.view.health[b.NodeId]; b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && !h.Full && !h.Stopping && !p.givenUp[b.NodeId] {
 			brokers = append(brokers, placement.Broker{Node: node, Zone: b.Zone, Replicas: p.replicas[b.NodeId]})
 			underway[node] = p.catchingUp[b.NodeId]
 		}

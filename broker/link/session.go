@@ -47,6 +47,7 @@ const ReadLease = 400 * time.Millisecond
 type Health struct {
 	Stalled  bool // the disk hangs
 	Full     bool // the disk is almost full
+	Crowded  bool // the disk has too little room for replicas that nobody has asked for
 	Stopping bool // an operator has asked the node to stop
 }
 
@@ -269,7 +270,7 @@ func (s *Session) beat(number uint64) *pb.Beat {
 	beat := &pb.Beat{
 		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
 		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
-		DiskStalled: h.Stalled, DiskFull: h.Full, Stopping: h.Stopping,
+		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping,
 	}
 	if s.cfg.Frame != nil {
 		beat.JournalFrame = s.cfg.Frame()

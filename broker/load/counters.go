@@ -2,6 +2,7 @@ package load
 
 import (
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -47,7 +48,7 @@ func (c counters) since(before counters) placement.LoadSample {
 			free = append(free, q.cores-cores(q.used-old.used))
 		}
 	}
-	if len(c.idle) > 0 {
+	if slices.ContainsFunc(slices.Collect(maps.Values(c.idle)), func(d time.Duration) bool { return d > 0 }) { // a sandbox may show only zeros
 		var idle time.Duration
 		for core, d := range c.idle {
 			if old, ok := before.idle[core]; ok {

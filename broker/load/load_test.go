@@ -33,6 +33,7 @@ func TestSample(t *testing.T) {
 	}{
 		{"no files", nil, "3.50 0"},
 		{"idle and waiting cores", files{"proc/stat": stat}, "1.30 0"},
+		{"a sandbox that counts nothing", files{"proc/stat": same("cpu 0 0 0 0 0 0\ncpu0 0 0 0 0 0 0\n")}, "3.50 0"},
 		{"only some cores", files{"proc/stat": stat, "proc/self/status": same("Cpus_allowed:\t3\nCpus_allowed_list:\t0-1,7\n")}, "0.30 0"},
 		{"version 2 without a quota", files{"proc/self/cgroup": same("0::/a\n"), "sys/fs/cgroup/a/cpu.max": same("max 100000\n")}, "3.50 0"},
 		{"version 2, a quota that others share", files{

@@ -1032,3 +1032,22 @@ func TestAppendToReserve(t *testing.T) {
 		t.Fatalf("AppendToReserve below the disk reserve: %v", err)
 	}
 }
+
+func TestCrowded(t *testing.T) {
+	fs := vfs.NewMem()
+	l := open(t, small(fs))
+	r := create(t, l, key(1))
+	for range 40 {
+		add(t, r, 1, 10_000)
+	}
+	l.Measure()
+	fs.SetCapacity(fs.Used() + 8<<20)
+	waitFor(t, func() bool { return !l.Crowded() })
+	waitFor(t, func() bool {
+		fs.SetCapacity(fs.Used() + 50_000)
+		return l.Crowded()
+	})
+	if l.DiskFull() {
+		t.Error("the disk is full, and not only crowded")
+	}
+}

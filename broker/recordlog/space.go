@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"path"
 	"slices"
 	"sync/atomic"
@@ -30,6 +31,7 @@ type space struct {
 
 	free      atomic.Int64 // free bytes on the fullest disk at the last check
 	full      atomic.Bool  // a write found a disk full; checkSpace clears the flag
+	stored    atomic.Int64 // bytes of all replicas at the last Measure
 	inReserve atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
 }
 
@@ -37,6 +39,21 @@ type space struct {
 func (l *Log) DiskFull() bool { return l.lacks(l.cfg.DiskReserve) }
 
 func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < bytes }
+
+// Crowded reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
+func (l *Log) Crowded() bool { return l.lacks(l.cfg.DiskReserve + l.stored.Load()/4) }
+
+// Measure adds up the sizes of all replicas, for Crowded.
+func (l *Log) Measure() {
+	l.mu.RLock()
+	all := slices.Collect(maps.Values(l.replicas))
+	l.mu.RUnlock()
+	var total int64
+	for _, r := range all {
+		total += r.Bytes()
+	}
+	l.stored.Store(total)
+}
 
 // Disks returns the file systems that the disk reserve protects, the fullest first.
 func (l *Log) Disks() []Disk {

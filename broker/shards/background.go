@@ -19,10 +19,11 @@ const (
 	trimSlack = 10 * time.Minute
 )
 
-// expire removes expired records of the shards that this node leads, until ctx ends.
+// expire removes expired records of the shards that this node leads, and measures what is left, until ctx ends.
 func (h *Host) expire(ctx context.Context) {
 	for wait.For(ctx, trimEvery) == nil {
 		h.each(func(s *hosted) { h.trim(s, h.cutoff(s)) })
+		h.records.Measure()
 	}
 }
 

@@ -1731,6 +1731,7 @@ type Beat struct {
 	DiskFull      bool                   `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	JournalFrame  uint64                 `protobuf:"varint,10,opt,name=journal_frame,json=journalFrame,proto3" json:"journal_frame,omitempty"` // last durable frame of the journal
 	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
+	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"`    // too little room for moves that no operator has asked for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1840,6 +1841,13 @@ func (x *Beat) GetLoad() *BrokerLoad {
 		return x.Load
 	}
 	return nil
+}
+
+func (x *Beat) GetDiskCrowded() bool {
+	if x != nil {
+		return x.DiskCrowded
+	}
+	return false
 }
 
 // BrokerLoad is how busy a broker has been. The broker keeps this history, so that a new raft leader has it at once.
@@ -2532,7 +2540,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xdb\x02\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xfe\x02\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2546,7 +2554,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\tdisk_full\x18\t \x01(\bR\bdiskFull\x12#\n" +
 	"\rjournal_frame\x18\n" +
 	" \x01(\x04R\fjournalFrame\x12.\n" +
-	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\"[\n" +
+	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\x12!\n" +
+	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +

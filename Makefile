@@ -374,7 +374,7 @@ bench-compare: build $(GROWTH_RELEASE) ## Measure puts, a stalling disk and a bu
 	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
-bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (15 minutes, 6 GB).
+bench-growth: build $(GROWTH_RELEASE) ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (20 minutes, 6 GB).
 	$(GO) build -o bin/growth ./test/bench/growth
 	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
 

@@ -47,7 +47,7 @@ var allMutants = []mutant{
 		{"metadata/apply_broker.go", "\t\td.vacate(d.at(at), b.GetNodeId())\n", "\t\tif gone {\n\t\t\td.vacate(d.at(at), b.GetNodeId())\n\t\t}\n"},
 	}},
 	{"truncate-to-hw", "a follower cuts its log where it differs from the leader's, not at its high watermark (I5)", []mutants.Edit{
-		{cursorFile, "if !ok {\n\t\tr.env.Alarm(r, c.replica, \"an in-sync", "to, restart, ok = stream.Offset(m.HighWatermark), false, true\n\tif !ok {\n\t\tr.env.Alarm(r, c.replica, \"an in-sync"},
+		{cursorFile, "\t\tr.cut(c)\n", "\t\tr.cut(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n"},
 	}},
 	{"truncate-by-offset-only", "a leader compares logs by epoch and offset, not only by offset (I5)", []mutants.Edit{
 		{rulesFile, "if to, common := agreement(leader, follower); common &&", "if to, common := min(leader.end, follower.end), true; common &&"},

@@ -79,8 +79,8 @@ func All() []Saboteur {
 		{mutants.Mutant{
 			Name: "truncate-to-hw", Rule: "a follower's log is cut where its epochs differ from the leader's, not at its high watermark (I5)",
 			Edits: []mutants.Edit{{
-				"broker/replica/cursor.go", "if !ok {\n\t\tr.env.Alarm(r, c.replica, \"an in-sync",
-				"to, restart, ok = stream.Offset(m.HighWatermark), false, true\n\tif !ok {\n\t\tr.env.Alarm(r, c.replica, \"an in-sync",
+				"broker/replica/cursor.go", "\t\tr.cut(c)\n",
+				"\t\tr.cut(c)\n\t\tc.next, c.restart = stream.Offset(m.HighWatermark), false\n",
 			}},
 		}, []string{"mute-then-kill-twice"}},
 		{mutants.Mutant{

@@ -1034,20 +1034,18 @@ func TestAppendToReserve(t *testing.T) {
 }
 
 func TestCrowded(t *testing.T) {
-	fs := vfs.NewMem()
-	l := open(t, small(fs))
+	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
 	for range 40 {
 		add(t, r, 1, 10_000)
 	}
 	l.Measure()
-	fs.SetCapacity(fs.Used() + 8<<20)
-	waitFor(t, func() bool { return !l.Crowded() })
-	waitFor(t, func() bool {
-		fs.SetCapacity(fs.Used() + 50_000)
-		return l.Crowded()
-	})
-	if l.DiskFull() {
-		t.Error("the disk is full, and not only crowded")
+	if err := l.Close(); err != nil { // so that nothing measures the free space any more
+		t.Fatal(err)
+	}
+	for free, want := range map[int64]bool{50_000: true, 200_000: false} {
+		if l.free.Store(free); l.Crowded() != want || l.DiskFull() {
+			t.Errorf("with %d bytes free: crowded %v, full %v", free, l.Crowded(), l.DiskFull())
+		}
 	}
 }

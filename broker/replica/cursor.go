@@ -160,7 +160,7 @@ func (r *Replica) summary() logSummary {
 	return logSummary{start: r.log.Start(), end: r.log.End(), epochs: r.log.EpochTable()}
 }
 
-// cut tells a follower that has replied where to cut its log.
+// cut compares the log in a follower's reply with the leader's, and sends the offset for its cut.
 func (r *Replica) cut(c *cursor) {
 	complete := r.lead.inSync.spare == 0 && slices.Contains(r.lead.commitSet, c.replica)
 	to, restart, ok := reconcile(r.summary(), *c.theirs, complete)

@@ -77,6 +77,35 @@ func TestAckWaitsForCut_I2(t *testing.T) {
 	}
 }
 
+// TestOldCutIsIgnored_I7 replaces a follower's last batch with a committed one, which has the same length
+// for some seeds. The handshake and the cut then arrive again, and must not cut the new batch.
+func TestOldCutIsIgnored_I7(t *testing.T) {
+	defer report(t)
+	for seed := range uint64(8) {
+		w := newWorld(seed, Options{Nodes: 3, Shards: 1})
+		w.wait(time.Second)
+		old, follower, next := w.nodes[0], w.nodes[1], w.nodes[2]
+		w.breakLink(old, next)
+		w.putAt(old, old.only(), func() {})
+		w.wait(2 * healStep)
+		wire := w.wires[[2]int{next.index, follower.index}]
+		wire.copies = true
+		w.appoint(next)
+		w.wait(time.Second)
+		w.putAt(next, next.only(), func() {})
+		if w.wait(time.Second); w.Counts.Acked != 1 {
+			t.Fatalf("%d puts are acknowledged", w.Counts.Acked)
+		}
+		for _, again := range wire.late {
+			again()
+			for _, p := range sortedPushes(follower.answers) {
+				follower.sendAnswer(p)
+			}
+			w.check()
+		}
+	}
+}
+
 // TestJoinWaitsForEpochStart_I9 elects a leader that has a committed record above its high watermark. A
 // replica without that record must not join the in-sync set, although it has reached the high watermark.
 func TestJoinWaitsForEpochStart_I9(t *testing.T) {

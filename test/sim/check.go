@@ -498,6 +498,9 @@ func (w *world) exchange() {
 			for len(wire.frames) > 0 {
 				d := wire.frames[0]
 				wire.frames = slices.Delete(wire.frames, 0, 1)
+				if wire.copies {
+					wire.late = append(wire.late, d)
+				}
 				d()
 			}
 		}

@@ -92,6 +92,7 @@ type at struct {
 type wire struct {
 	up     bool
 	broken bool // settle does not reconnect this wire
+	copies bool // settle also adds each message to late
 	frames []delivery
 	late   []delivery
 	// openedAt and lostAt are the event numbers of the last connect and the last

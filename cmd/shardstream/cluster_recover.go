@@ -333,6 +333,8 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 				"  (default: 10 minutes), or at once if a broker whose disk is lost starts with a new disk. Then run this command again.")
 		case l.EndKnown:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
+		case l.Most == 0:
+			fmt.Fprintln(w, ": the best copy has all records that can be counted; the shard's end is unknown")
 		default:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n", text.Plural(l.Known, "record"), text.Count(l.Most))
 		}

@@ -146,6 +146,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.createChannel(op.CreateChannel)
 	case *pb.Command_ChangeChannel:
 		return d.changeChannel(op.ChangeChannel)
+	case *pb.Command_PutMapping:
+		return d.putMapping(op.PutMapping)
 	}
 	panic(fmt.Sprintf("metadata: command at index %d has no known op", d.index))
 }

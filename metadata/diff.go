@@ -196,6 +196,9 @@ func streamSize(s *pb.Stream) int {
 	for _, c := range s.GetChannels() {
 		size += channelSize(c)
 	}
+	for _, m := range s.GetMappings() {
+		size += mappingSize(m)
+	}
 	return size
 }
 

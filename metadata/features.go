@@ -46,7 +46,7 @@ const (
 	FeatureChannels = 10
 	// FeatureCopies is the feature level at which the metadata keeps track of the cluster's backups and of
 	// the copies of its archive. It also adds scalings to equal ranges, the lease store's time to live, ForgetShards,
-	// a shard's spare, and groups of brokers.
+	// a shard's spare, groups of brokers, and event source mappings.
 	FeatureCopies = 11
 )
 
@@ -103,7 +103,8 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureRecovery
 	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
 		newer, level = true, FeatureChannels
-	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards, *pb.Command_SetGrouping:
+	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards, *pb.Command_SetGrouping,
+		*pb.Command_PutMapping:
 		newer, level = true, FeatureCopies
 	case *pb.Command_AlterInSync:
 		newer, level = slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Spare > 0 || c.Resign }), FeatureCopies

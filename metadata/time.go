@@ -223,5 +223,10 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 			limit(&c.Error.AtMs, to)
 		}
 	}
+	s.Mappings = slices.Clone(s.GetMappings())
+	for i, m := range s.Mappings {
+		s.Mappings[i] = proto.CloneOf(m)
+		limit(&s.Mappings[i].TransitionAfterMs, to)
+	}
 	return changed
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	"shardstream/placement"
@@ -266,6 +268,7 @@ func (p *planner) stream(s *pb.Stream) {
 	}
 	p.consumers(s)
 	p.channels(s)
+	p.mappings(s)
 	if s.Status == pb.StreamStatus_STREAM_STATUS_UPDATING && s.Reshard == nil && p.dueOrSchedule(s.TransitionAfterMs) {
 		p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_EndUpdate{EndUpdate: &pb.EndUpdate{StreamId: s.Id}}})
 	}
@@ -307,6 +310,17 @@ func (p *planner) channels(s *pb.Stream) {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{
 				StreamId: s.Id, ChannelId: c.Id, Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}},
 			}}})
+		}
+	}
+}
+
+// mappings removes a stream's deleted mappings.
+func (p *planner) mappings(s *pb.Stream) {
+	for _, m := range s.Mappings {
+		if metadata.IsDeletingMapping(m) && p.dueOrSchedule(m.TransitionAfterMs) {
+			m = proto.CloneOf(m)
+			m.Version++
+			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: s.Id, Mapping: m}}})
 		}
 	}
 }

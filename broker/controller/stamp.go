@@ -50,6 +50,10 @@ func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.
 		if ch := op.CreateChannel.GetChannel(); ch != nil {
 			ch.TransitionAfterMs = min(ch.TransitionAfterMs, latest)
 		}
+	case *pb.Command_PutMapping:
+		if m := op.PutMapping.GetMapping(); m != nil {
+			m.TransitionAfterMs = min(m.TransitionAfterMs, latest)
+		}
 	case *pb.Command_ChangeChannel:
 		stampChannel(op.ChangeChannel, latest, nowMs+maxClaim.Milliseconds())
 	}

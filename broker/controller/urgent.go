@@ -21,7 +21,7 @@ func urgentPlan(state *metadata.State, view planView, changing []uint64) planned
 }
 
 // changing tracks the ids of the streams that are being created, changed or deleted, or that have a
-// consumer or a channel in such a state.
+// consumer, a channel or a mapping in such a state.
 type changing struct {
 	seen    *metadata.State
 	streams map[uint64]bool
@@ -50,5 +50,6 @@ func (c *changing) follow(state *metadata.State) []uint64 {
 
 func isChanging(s *pb.Stream) bool {
 	return s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || metadata.HoldsName(s) || slices.ContainsFunc(s.Channels, inTransition) ||
+		slices.ContainsFunc(s.Mappings, metadata.IsDeletingMapping) ||
 		slices.ContainsFunc(s.Consumers, func(c *pb.Consumer) bool { return c.Status != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE })
 }

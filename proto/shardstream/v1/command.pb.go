@@ -278,6 +278,7 @@ type Command struct {
 	//	*Command_GiveUpChunks
 	//	*Command_ForgetShards
 	//	*Command_SetGrouping
+	//	*Command_PutMapping
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -811,6 +812,15 @@ func (x *Command) GetSetGrouping() *SetGrouping {
 	return nil
 }
 
+func (x *Command) GetPutMapping() *PutMapping {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutMapping); ok {
+			return x.PutMapping
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1027,6 +1037,10 @@ type Command_SetGrouping struct {
 	SetGrouping *SetGrouping `protobuf:"bytes,62,opt,name=set_grouping,json=setGrouping,proto3,oneof"`
 }
 
+type Command_PutMapping struct {
+	PutMapping *PutMapping `protobuf:"bytes,63,opt,name=put_mapping,json=putMapping,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1132,6 +1146,8 @@ func (*Command_GiveUpChunks) isCommand_Op() {}
 func (*Command_ForgetShards) isCommand_Op() {}
 
 func (*Command_SetGrouping) isCommand_Op() {}
+
+func (*Command_PutMapping) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -6172,7 +6188,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1dshardstream/v1/metadata.proto\"\xf4\x1c\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\"\xb3\x1d\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6240,7 +6256,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\rstamp_archive\x18; \x01(\v2\x1c.shardstream.v1.StampArchiveH\x00R\fstampArchive\x12D\n" +
 	"\x0egive_up_chunks\x18< \x01(\v2\x1c.shardstream.v1.GiveUpChunksH\x00R\fgiveUpChunks\x12C\n" +
 	"\rforget_shards\x18= \x01(\v2\x1c.shardstream.v1.ForgetShardsH\x00R\fforgetShards\x12@\n" +
-	"\fset_grouping\x18> \x01(\v2\x1b.shardstream.v1.SetGroupingH\x00R\vsetGroupingB\x04\n" +
+	"\fset_grouping\x18> \x01(\v2\x1b.shardstream.v1.SetGroupingH\x00R\vsetGrouping\x12=\n" +
+	"\vput_mapping\x18? \x01(\v2\x1a.shardstream.v1.PutMappingH\x00R\n" +
+	"putMappingB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6771,21 +6789,22 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*CreateChannel)(nil),      // 81: shardstream.v1.CreateChannel
 	(*ChangeChannel)(nil),      // 82: shardstream.v1.ChangeChannel
 	(*NoteBackup)(nil),         // 83: shardstream.v1.NoteBackup
-	(*Limits)(nil),             // 84: shardstream.v1.Limits
-	(*Broker)(nil),             // 85: shardstream.v1.Broker
-	(StreamMode)(0),            // 86: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 87: shardstream.v1.Queue
-	(ShardMetric)(0),           // 88: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 89: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 90: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 91: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 92: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 93: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 94: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 95: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 96: shardstream.v1.Stream
-	(*Shard)(nil),              // 97: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 98: shardstream.v1.ClusterInfo
+	(*PutMapping)(nil),         // 84: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 85: shardstream.v1.Limits
+	(*Broker)(nil),             // 86: shardstream.v1.Broker
+	(StreamMode)(0),            // 87: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 88: shardstream.v1.Queue
+	(ShardMetric)(0),           // 89: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 90: shardstream.v1.Quota
+	(*DemandPeak)(nil),         // 91: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 92: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 93: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 94: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 95: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 96: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 97: shardstream.v1.Stream
+	(*Shard)(nil),              // 98: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 99: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6841,65 +6860,66 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	62,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
 	65,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
 	72,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	84,  // 53: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	85,  // 54: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,   // 55: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	86,  // 56: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	78,  // 57: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,   // 58: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	87,  // 59: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,   // 60: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	79,  // 61: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19,  // 62: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 63: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	80,  // 64: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19,  // 65: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 66: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26,  // 67: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25,  // 68: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27,  // 69: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28,  // 70: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29,  // 71: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30,  // 72: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	86,  // 73: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	88,  // 74: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	89,  // 75: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,   // 76: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36,  // 77: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,   // 78: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40,  // 79: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42,  // 80: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44,  // 81: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42,  // 82: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48,  // 83: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50,  // 84: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 85: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,   // 86: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52,  // 87: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54,  // 88: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	90,  // 89: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57,  // 90: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60,  // 91: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	91,  // 92: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	92,  // 93: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	63,  // 94: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	93,  // 95: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	36,  // 96: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	94,  // 97: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	95,  // 98: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	94,  // 99: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 100: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	76,  // 101: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	96,  // 102: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	97,  // 103: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	85,  // 104: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	77,  // 105: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	98,  // 106: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	107, // [107:107] is the sub-list for method output_type
-	107, // [107:107] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	84,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	85,  // 54: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	86,  // 55: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,   // 56: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	87,  // 57: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	78,  // 58: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,   // 59: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	88,  // 60: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,   // 61: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	79,  // 62: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19,  // 63: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 64: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	80,  // 65: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19,  // 66: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 67: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26,  // 68: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25,  // 69: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27,  // 70: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28,  // 71: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29,  // 72: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30,  // 73: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	87,  // 74: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	89,  // 75: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	90,  // 76: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,   // 77: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36,  // 78: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,   // 79: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40,  // 80: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	42,  // 81: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	44,  // 82: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	42,  // 83: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	48,  // 84: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	50,  // 85: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 86: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,   // 87: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	52,  // 88: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	54,  // 89: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	91,  // 90: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	57,  // 91: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	60,  // 92: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	92,  // 93: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	93,  // 94: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	63,  // 95: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	94,  // 96: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	36,  // 97: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	95,  // 98: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	96,  // 99: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	95,  // 100: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 101: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	76,  // 102: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	97,  // 103: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	98,  // 104: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	86,  // 105: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	77,  // 106: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	99,  // 107: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	108, // [108:108] is the sub-list for method output_type
+	108, // [108:108] is the sub-list for method input_type
+	108, // [108:108] is the sub-list for extension type_name
+	108, // [108:108] is the sub-list for extension extendee
+	0,   // [0:108] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6909,6 +6929,7 @@ func file_shardstream_v1_command_proto_init() {
 	}
 	file_shardstream_v1_backup_proto_init()
 	file_shardstream_v1_channel_proto_init()
+	file_shardstream_v1_mapping_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
@@ -6964,6 +6985,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_GiveUpChunks)(nil),
 		(*Command_ForgetShards)(nil),
 		(*Command_SetGrouping)(nil),
+		(*Command_PutMapping)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}

@@ -1565,6 +1565,7 @@ type Stream struct {
 	Deletion         *Deletion  `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
 	Channels         []*Channel `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
 	ForgottenMs      int64      `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
+	Mappings         []*Mapping `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1828,6 +1829,13 @@ func (x *Stream) GetForgottenMs() int64 {
 		return x.ForgottenMs
 	}
 	return 0
+}
+
+func (x *Stream) GetMappings() []*Mapping {
+	if x != nil {
+		return x.Mappings
+	}
+	return nil
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -2822,7 +2830,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\"\xaf\x06\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\"\xaf\x06\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -2913,7 +2921,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xb1\v\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xe6\v\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -2951,7 +2959,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\tprotected\x18  \x01(\bR\tprotected\x124\n" +
 	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x123\n" +
 	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x12!\n" +
-	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x1a7\n" +
+	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x123\n" +
+	"\bmappings\x18$ \x03(\v2\x17.shardstream.v1.MappingR\bmappings\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -3181,6 +3190,7 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*BackupNote)(nil),   // 35: shardstream.v1.BackupNote
 	(*RestoredFrom)(nil), // 36: shardstream.v1.RestoredFrom
 	(*Channel)(nil),      // 37: shardstream.v1.Channel
+	(*Mapping)(nil),      // 38: shardstream.v1.Mapping
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	18, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -3206,21 +3216,22 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	22, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
 	21, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
 	37, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	33, // 23: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 24: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	34, // 25: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 26: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	28, // 27: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 28: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	29, // 29: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	31, // 30: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	13, // 31: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	23, // 32: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	38, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	33, // 24: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	6,  // 25: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	34, // 26: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 27: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	28, // 28: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 29: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	29, // 30: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	31, // 31: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	13, // 32: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	23, // 33: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3230,6 +3241,7 @@ func file_shardstream_v1_metadata_proto_init() {
 	}
 	file_shardstream_v1_backup_proto_init()
 	file_shardstream_v1_channel_proto_init()
+	file_shardstream_v1_mapping_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

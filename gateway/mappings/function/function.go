@@ -1,0 +1,56 @@
+// Package function calls the functions that the operator has named for event source mappings. It follows
+// no redirect, and takes no address from a request (E8).
+package function
+
+import "context"
+
+// Function is one entry of the operator's configuration.
+type Function struct {
+	Name        string
+	Role        string // the ARN of the role that has the function
+	Concurrency int    // how many calls one gateway makes at a time; at least 1
+	// Forwards means that calls need Call.Records instead of Call.Event. Such a function has no windows,
+	// and takes records of any size.
+	Forwards bool
+	// Invoke makes one call. It ends with ctx, or after the function's timeout.
+	Invoke func(ctx context.Context, c Call) Result
+}
+
+// Call is one batch.
+type Call struct {
+	Qualifier string // a version or an alias; may be empty
+	Event     []byte
+	Records   []Record // in the order of their shard
+}
+
+// Record is a record to forward.
+type Record struct {
+	PartitionKey   string // empty if it has none
+	SequenceNumber string
+	Data           []byte
+}
+
+// Outcome says whether a call counts as an attempt, and whether it succeeded.
+type Outcome int
+
+const (
+	// NotReached is no connection, a throttle or a server error. The call does not count as an attempt (E5).
+	NotReached Outcome = iota
+	// Failed is an error, a crash or a timeout of the function.
+	Failed
+	// Answered means that the function has returned Result.Body.
+	Answered
+)
+
+// Result is what became of a call.
+type Result struct {
+	Outcome Outcome
+	Body    []byte
+	// Done is how many of the first records a forwarding function has finished, although the outcome is not Answered.
+	Done int
+	// Problem explains an outcome other than Answered. It is one short line without secrets or addresses.
+	Problem string
+	// Status, Version and FunctionError are for the responseContext of a failure record.
+	Status                 int
+	Version, FunctionError string
+}

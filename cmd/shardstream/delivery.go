@@ -8,14 +8,27 @@ import (
 	"shardstream/internal/reload"
 )
 
-// deliveryFlags name the destinations of channels.
+// functionFlag names the functions of event source mappings that need no role.
+type functionFlag struct {
+	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Repeat the flag for more functions."`
+}
+
+func (f functionFlag) checkFunctions() error {
+	if _, err := new(destination.Set).WithFunctions(f.Function); err != nil {
+		return usagef("--function: %w", err)
+	}
+	return nil
+}
+
+// deliveryFlags name the destinations of channels and mappings.
 type deliveryFlags struct {
+	functionFlag
 	DeliveryEndpoint string `placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
 	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --delivery-endpoint."`
 	IcebergWarehouse string `placeholder:"NAME" help:"Warehouse of --iceberg-catalog (default: the name of a channel's table bucket)."`
-	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog. Changes take effect within seconds."`
+	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog, and with the functions of mappings. Changes take effect within seconds."`
 	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
-	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels. With --no-deliver, other gateways must do it."`
+	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels and mappings. With --no-deliver, other gateways must do it."`
 	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory, and more for tables (${default})."`
 
 	DeliveryVirtualHosts    bool   `help:"Put the bucket's name into the host name of --delivery-endpoint, as Alibaba OSS and Tencent COS need it."`
@@ -43,15 +56,22 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
 		return nil, usagef("--schemas %s: there is no such directory", f.Schemas)
 	}
-	set := &destination.Set{}
+	set, err := &destination.Set{}, f.checkFunctions()
+	if err != nil {
+		return nil, err
+	}
 	switch {
 	case f.DeliveryRoles != "":
 		var file *reload.Files[destination.Set]
 		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) {
-			if file == nil {
-				return destination.Parse(e.ctx, c[0], f.Schemas)
+			if file != nil {
+				return file.Current().Next(e.ctx, c[0])
 			}
-			return file.Current().Next(e.ctx, c[0])
+			first, err := destination.Parse(e.ctx, c[0], f.Schemas)
+			if err != nil {
+				return nil, err
+			}
+			return first.WithFunctions(f.Function)
 		}, f.DeliveryRoles)
 		if err != nil {
 			return nil, usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
@@ -61,7 +81,6 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 		})
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":
-		var err error
 		catalog := destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4}
 		if set, err = destination.ForAllRoles(e.ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
 			return nil, usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
@@ -69,5 +88,6 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 	case ownBuckets != "":
 		set = destination.Directory(ownBuckets)
 	}
-	return func() *destination.Set { return set }, nil
+	set, err = set.WithFunctions(f.Function)
+	return func() *destination.Set { return set }, err
 }

@@ -84,7 +84,7 @@ func serverGroups(own ...helpGroup) []helpGroup {
 		{"Access and TLS", "auth credentials auth-region tls* gossip-key-file insecure cors-origin audit-log"},
 		{"Console and monitoring", "console* http-listen pprof grpc-listen"},
 		{"Streams and queues", "account-id keep-deleted queues-on-provisioned on-demand-*"},
-		{"Channels", "delivery-* deliver* iceberg-* schemas"},
+		{"Channels and mappings", "function delivery-* deliver* iceberg-* schemas"},
 		{"Encryption of streams", "kms-*"},
 		{"Archive", "archive*"},
 		{"Storage and replication", "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},

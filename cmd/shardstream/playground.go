@@ -20,6 +20,7 @@ type playgroundCmd struct {
 	Restart       bool   `help:"Restart a process one second after it ends, as systemd would."`
 	accountFlag
 	acknowledgeFlag
+	functionFlag
 }
 
 func (playgroundCmd) Help() string {
@@ -47,9 +48,12 @@ func (c *playgroundCmd) Run(e *env) error {
 	if err := c.checkAccount(); err != nil {
 		return usageError{err}
 	}
+	if err := c.checkFunctions(); err != nil {
+		return err
+	}
 	cfg := &playground.Config{
 		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart, Account: c.AccountID,
-		Acknowledge: c.Acknowledge, Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
+		Acknowledge: c.Acknowledge, Functions: c.Function, Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
 	}
 	cfg.Console = cfg.Endpoint + console.PagePath
 	if err := cfg.CheckPorts(); err != nil {

@@ -32,6 +32,7 @@ type Config struct {
 	Restart       bool
 	Account       string
 	Acknowledge   string
+	Functions     []string
 
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
@@ -116,7 +117,7 @@ func (c *Config) broker(program string, i int) *child.Process {
 }
 
 func (c *Config) gateway(program string, nodes []string) *child.Process {
-	return &child.Process{
+	p := &child.Process{
 		Name: gatewayName, Dir: filepath.Join(c.Dir, gatewayName), Program: program,
 		Ready: c.Endpoint + "/_shardstream/readyz",
 		Args: []string{
@@ -125,6 +126,10 @@ func (c *Config) gateway(program string, nodes []string) *child.Process {
 			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","), "--playground-buckets", filepath.Join(c.Dir, "buckets"),
 		},
 	}
+	for _, f := range c.Functions {
+		p.Args = append(p.Args, "--function="+strings.ReplaceAll(f, ",", `\,`))
+	}
+	return p
 }
 
 // CheckPorts fails if a broker's port is in use. Otherwise the error would appear only in a child's log.

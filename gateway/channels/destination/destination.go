@@ -1,4 +1,4 @@
-// Package destination holds the servers and credentials that the operator allows channels to use.
+// Package destination holds the servers and credentials that the operator allows channels and mappings to use.
 // A request only chooses among them, and never names an address (D9).
 package destination
 
@@ -16,6 +16,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"shardstream/gateway/mappings/function"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -25,18 +26,20 @@ var ErrRole = errors.New("the gateway does not know the role")
 
 // Set is an immutable set of roles. The zero value has none.
 type Set struct {
-	// Gaps lists what the roles file lacks. A role that lacks a value is not in the set.
+	// Gaps lists what the roles file lacks. A role or a function that lacks a value is not in the set.
 	Gaps []error
 
 	roles   map[string]*Role // by ARN
 	anyRole *Role            // serves all ARNs; nil with a roles file
 	schemas string           // a directory; empty: none
+
+	functions map[string]*function.Function // by name
 }
 
 // Role is one server with its credentials, and optionally a catalog.
 type Role struct {
-	server     bucket.Server
-	buckets    []string // patterns of the allowed names
+	server     bucket.Server // nil if the role has only functions
+	buckets    []string      // patterns of the allowed names
 	checkOwner bool
 	catalog    Catalog
 }

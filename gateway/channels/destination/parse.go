@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"shardstream/gateway/mappings/function"
 	"shardstream/internal/bucket"
-	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
 
@@ -29,7 +29,9 @@ import (
 //	    buckets: [lake, team-a-*]            # also those that hold the files of tables
 //	    check-owner: true                    # send ExpectedBucketOwner; default: only to aws
 //	    catalog: {url: "https://catalog.example.org", token: ..., warehouse: lake}  # default: none
+//	    functions: [{name: charge, url: "http://charge:9100"}]                      # default: none
 //
+// A role with functions needs no endpoint, buckets or keys.
 // For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token. For SigV4
 // with the role's keys, it has sigv4, and optionally sigv4-region. default-warehouse: true replaces warehouse.
 type file struct {
@@ -37,16 +39,17 @@ type file struct {
 }
 
 type entry struct {
-	ARN            string       `yaml:"arn"`
-	Endpoint       string       `yaml:"endpoint"`
-	Region         string       `yaml:"region"`
-	VirtualHosts   bool         `yaml:"virtual-hosts"`
-	AccessKey      string       `yaml:"access-key"`
-	SecretKey      string       `yaml:"secret-key"`
-	AWSCredentials bool         `yaml:"aws-credentials"`
-	Buckets        yaml.Node    `yaml:"buckets"`
-	CheckOwner     yaml.Node    `yaml:"check-owner"`
-	Catalog        catalogEntry `yaml:"catalog"`
+	ARN            string          `yaml:"arn"`
+	Endpoint       string          `yaml:"endpoint"`
+	Region         string          `yaml:"region"`
+	VirtualHosts   bool            `yaml:"virtual-hosts"`
+	AccessKey      string          `yaml:"access-key"`
+	SecretKey      string          `yaml:"secret-key"`
+	AWSCredentials bool            `yaml:"aws-credentials"`
+	Buckets        yaml.Node       `yaml:"buckets"`
+	CheckOwner     yaml.Node       `yaml:"check-owner"`
+	Catalog        catalogEntry    `yaml:"catalog"`
+	Functions      []functionEntry `yaml:"functions"`
 
 	flags string // see bucket.S3Config.Flags
 }
@@ -88,7 +91,12 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 	if err := yamlfile.Decode(text, "roles", &f); err != nil {
 		return nil, err
 	}
-	next := &Set{roles: make(map[string]*Role), schemas: s.schemas}
+	next := &Set{roles: make(map[string]*Role), schemas: s.schemas, functions: make(map[string]*function.Function)}
+	for name, f := range s.functions {
+		if f.Role == "" {
+			next.functions[name] = f
+		}
+	}
 	for i, e := range f.Roles {
 		r, err := e.parse(ctx)
 		switch {
@@ -101,6 +109,9 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 		}
 		if err == nil {
 			next.roles[e.ARN] = r
+			if err := next.addFunctions(ctx, e, fmt.Sprint("role ", i+1)); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		if err = fmt.Errorf("role %d: %w", i+1, err); !errors.As(err, new(gap)) {
@@ -113,9 +124,7 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 
 func (e entry) parse(ctx context.Context) (*Role, error) {
 	for _, address := range []*string{&e.Endpoint, &e.Catalog.URL, &e.Catalog.TokenURL} {
-		if url, err := values.URL(*address); err == nil { // connect reports the others
-			*address = url
-		}
+		*address = plainURL(*address) // connect reports a wrong one
 	}
 	c := e.Catalog
 	r := &Role{checkOwner: e.Endpoint == "aws", catalog: Catalog{
@@ -142,15 +151,21 @@ func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, catalo
 	return &Set{anyRole: r, schemas: schemas}, entry{Endpoint: endpoint, VirtualHosts: virtualHosts, AWSCredentials: true, flags: "--delivery-"}.connect(ctx, r)
 }
 
+const wantKeys = "give either access-key and secret-key, or aws-credentials: true"
+
 // connect checks a role, and gives it the entry's server.
 func (e entry) connect(ctx context.Context, r *Role) (err error) {
-	const (
-		wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
-		wantKeys     = "give either access-key and secret-key, or aws-credentials: true"
-	)
+	const wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
 	dir, isDir := strings.CutPrefix(e.Endpoint, "file:///")
 	needsKeys := !isDir || r.catalog.SigningName != ""
+	onlyFunctions := e.Functions != nil && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
 	switch hasKeys := e.AccessKey != ""; {
+	case onlyFunctions && hasKeys != (e.SecretKey != ""):
+		return gap(wantKeys)
+	case onlyFunctions && hasKeys && e.AWSCredentials:
+		return errors.New(wantKeys)
+	case onlyFunctions:
+		return nil
 	case e.Endpoint == "":
 		return gap(wantEndpoint)
 	case !isDir && e.Endpoint != "aws" && !isServer(e.Endpoint):
@@ -170,7 +185,7 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
 	}
-	store := bucket.S3Config{Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey, VirtualHosts: e.VirtualHosts, Flags: e.flags}
+	store := e.store()
 	if c := &r.catalog; c.SigningName != "" {
 		cfg, err := store.AWS(ctx)
 		if err != nil {
@@ -187,6 +202,10 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 	}
 	r.server, err = bucket.NewS3(ctx, store)
 	return err
+}
+
+func (e entry) store() bucket.S3Config {
+	return bucket.S3Config{Region: e.Region, AccessKey: e.AccessKey, SecretKey: e.SecretKey, VirtualHosts: e.VirtualHosts, Flags: e.flags}
 }
 
 // scopePart matches a service or a region in the scope of a signature.

@@ -1,0 +1,63 @@
+package function
+
+import (
+	"cmp"
+	"errors"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+)
+
+// Config describes a function. Only Name and URL are required.
+type Config struct {
+	Name, Role  string
+	URL         string // or aws
+	Protocol    string
+	Timeout     time.Duration
+	Concurrency int
+	// Region and Keys sign the calls. With nil keys, calls have no signature.
+	Region string
+	Keys   aws.CredentialsProvider
+}
+
+const (
+	defaultConcurrency = 16
+	// A server for Lambda's functions enforces their timeouts itself, and these are at most 15 minutes.
+	lambdaTimeout = 16 * time.Minute
+	otherTimeout  = 30 * time.Second
+)
+
+var functionName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
+
+// New returns a function. It makes no call. Its errors quote no value, because a URL can hold a secret.
+func New(c Config) (*Function, error) {
+	u, err := url.Parse(c.URL)
+	isServer := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil && !strings.ContainsAny(c.URL, "?#")
+	switch {
+	case !functionName.MatchString(c.Name):
+		return nil, errors.New("the name must have 1 to 64 letters, digits, _ or -")
+	case c.URL == "aws" && (c.Protocol == "http" || c.Protocol == "rie"):
+		return nil, errors.New("the URL aws needs the protocol invoke or kinesis")
+	case c.URL == "aws" && c.Keys == nil:
+		return nil, errors.New("the URL aws needs a role with keys, in the file of --delivery-roles")
+	case c.URL != "aws" && !isServer:
+		return nil, errors.New("the URL must be aws, http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH], without a user or a query")
+	case c.Protocol == "rie" && c.Concurrency > 1:
+		return nil, errors.New("the emulator takes one call at a time: remove concurrency")
+	}
+	f := &Function{Name: c.Name, Role: c.Role, Concurrency: cmp.Or(c.Concurrency, defaultConcurrency)}
+	switch c.Protocol {
+	case "", "invoke":
+		f.Invoke = c.invoke().call
+	case "http":
+		f.Invoke = c.http().call
+	case "rie":
+		f.Invoke, f.Concurrency = c.rie().call, 1
+	default:
+		return nil, errors.New("the protocol must be invoke, http, rie or kinesis")
+	}
+	return f, nil
+}

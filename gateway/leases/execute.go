@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
+	"shardstream/internal/checkpoints"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -26,11 +26,25 @@ var (
 	subject = operation.Subject{Name: metadata.LeaseLedger}
 )
 
-// execute runs a request in the store. The first valid CreateTable creates the store's ledger.
-func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesis.Error) {
+// Checkpoints returns the store of event source mappings.
+func Checkpoints(s *operation.Service) checkpoints.Store {
+	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		c := s.OwnCall(ctx, "lambda:Checkpoint")
+		defer c.StopWaiting()
+		response, failure := execute(c, request, "")
+		if failure != nil {
+			return nil, failure
+		}
+		return response, nil
+	}
+}
+
+// execute runs a request in the store. The first valid CreateTable creates the store's ledger. changed
+// is a table that the request changes, or empty if the request may be repeated.
+func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
 	m := c.Mirror.Load()
 	var failure *kinesis.Error
-	if r.Lease.GetUpdateTable().GetTimeToLive() != nil {
+	if request.GetUpdateTable().GetTimeToLive() != nil {
 		if failure = requireLevel(m, metadata.FeatureCopies, "Time to live"); failure != nil {
 			return nil, failure
 		}
@@ -41,7 +55,7 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 		}
 	}
 	if m.StreamByName(metadata.LeaseLedger) == nil {
-		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(r.Lease, 0); len(changes) == 0 {
+		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(request, 0); len(changes) == 0 {
 			return response, nil
 		}
 		if m, failure = createLedger(c, m); failure != nil {
@@ -49,7 +63,7 @@ func execute(c *operation.Call, r *dynamodb.Request) (*pb.LeaseResponse, *kinesi
 		}
 	}
 	ledger := m.StreamByName(metadata.LeaseLedger)
-	return atLeader(c, operation.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, r)
+	return atLeader(c, operation.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, request, changed)
 }
 
 // createLedger returns metadata that has the ledger.
@@ -87,19 +101,19 @@ func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
 // atLeader sends a request to the store's leader. It never repeats a change that may have taken
 // effect (L1). It sends a read instead until the store serves again, because an SDK would otherwise
 // use up its retries during one failover.
-func atLeader(c *operation.Call, ledger operation.Target, r *dynamodb.Request) (*pb.LeaseResponse, *kinesis.Error) {
-	request := r.Lease
+func atLeader(c *operation.Call, ledger operation.Target, asked *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
+	request := asked
 	var response *pb.LeaseResponse
 	err := c.AtLeader(ledger, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		response, err = data.Lease(ctx, request)
 		inDoubt := err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE && !response.NoEffect
-		if inDoubt && r.Changes() {
-			request = &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: r.Tables()[0]}}
+		if inDoubt && changed != "" {
+			request = &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: changed}}
 		}
 		return response.GetError(), response.GetDetail(), err
 	})
 	switch {
-	case request != r.Lease:
+	case request != asked:
 		return nil, unknownOutcome
 	case operation.KindOf(err) == stream.Throttled:
 		return nil, throttled

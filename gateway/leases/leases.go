@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -114,7 +115,11 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 	if r.Lease.Caller = c.Owner; c.Owner == "" && len(r.Tables()) > 0 {
 		r.Lease.Caller = r.Tables()[0]
 	}
-	response, failure := execute(c, r)
+	changed := ""
+	if r.Changes() {
+		changed = r.Tables()[0]
+	}
+	response, failure := execute(c, r.Lease, changed)
 	if failure != nil {
 		return failure
 	}
@@ -141,7 +146,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
 	own := &pb.LeaseResponse{}
 	for _, t := range all {
-		if c.HasLeases(t.Name) {
+		if t.Name != checkpoints.Table && c.HasLeases(t.Name) {
 			own.Tables = append(own.Tables, t)
 		}
 	}

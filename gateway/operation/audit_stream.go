@@ -8,12 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/google/uuid"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/transport"
 	"shardstream/metadata"
 )
 
@@ -72,22 +70,6 @@ func (a *auditStream) awaitStream(ctx context.Context) {
 	})
 }
 
-// call runs an operation without a caller, so it needs no rights and is not audited.
 func (a *auditStream) call(ctx context.Context, op kinesis.Op, in map[string]any) ([]byte, *kinesis.Error) {
-	body, _ := json.Marshal(in) // can't fail for these types
-	header := ownHeader{"Amz-Sdk-Invocation-Id": a.invocation, "Amz-Sdk-Request": fmt.Sprint("attempt=", a.attempt)}
-	c := &Call{
-		Request: &transport.Request{Client: ctx, Started: time.Now(), Header: header, Body: body, ID: uuid.New()},
-		Service: a.Service, Op: op, Format: kinesis.JSON, Deadline: time.Now().Add(a.Config.RequestTimeout),
-	}
-	defer c.StopWaiting()
-	failure := a.served[op](c)
-	return c.Out, failure
+	return a.runOwn(ctx, op, in, ownHeader{"Amz-Sdk-Invocation-Id": a.invocation, "Amz-Sdk-Request": fmt.Sprint("attempt=", a.attempt)})
 }
-
-// ownHeader is the header of a request that the gateway makes itself. Nothing in it is signed.
-type ownHeader map[string]string
-
-func (h ownHeader) Get(name string) string { return h[name] }
-
-func (ownHeader) Append(dst, _ []byte, _ int) ([]byte, bool) { return dst, false }

@@ -23,8 +23,6 @@ const (
 	// shardsPerLook is below the number of arrival times that a broker reads from its disk for one call.
 	shardsPerLook = 500
 
-	readBytes   = 1 << 20
-	readRecords = 10_000
 	// readPatience is how long an attempt waits for a failover.
 	readPatience = 30 * time.Second
 	readPause    = 100 * time.Millisecond
@@ -139,26 +137,20 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 				return
 			}
 			a.steps.Add(1)
-			for _, b := range p.batches {
+			for _, b := range p.Batches {
 				arrival := b.Arrival()
 				for o, record := range b.Records() {
-					if o := uint64(o); o >= next && o < p.end && !yield(delivery.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
+					if o := uint64(o); o >= next && o < p.End && !yield(delivery.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
 						return
 					}
 				}
 			}
-			next = p.end
+			next = p.End
 		}
 	}
 }
 
-// page has all existing records from the wanted offset up to end. Its batches may have others too.
-type page struct {
-	batches []stream.Batch
-	end     uint64
-}
-
-func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (page, error) {
+func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (operation.Page, error) {
 	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
 		p, err := a.read(ctx, r, from, loan)
 		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
@@ -166,57 +158,27 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 			return p, err
 		}
 	}
-	return page{}, context.Cause(ctx)
+	return operation.Page{}, context.Cause(ctx)
 }
 
-func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (page, error) {
+func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (operation.Page, error) {
 	const op = "gateway.rounds"
 	m := a.Metadata.Load()
 	v := m.Stream(a.stream.Id)
 	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
-		return page{}, errLost
+		return operation.Page{}, errLost
 	}
 	sh := v.Shard(r.Shard)
 	end := metadata.RangeEnd(r, sh)
 	if from >= end || sh.State == pb.ShardState_SHARD_STATE_EXPIRED {
-		return page{end: r.End}, nil
+		return operation.Page{End: r.End}, nil
 	}
-	node := metadata.LeaderNode(sh)
-	if node == "" {
-		return page{}, stream.Errorf(stream.Offline, op, "the shard has no leader")
-	}
-	data, err := a.Broker(m, node)
+	p, err := operation.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
 	if err != nil {
-		return page{}, err
+		return operation.Page{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	response, err := data.Read(ctx, &pb.ReadRequest{
-		Shard: &pb.ShardRef{StreamId: v.Id, Shard: r.Shard}, Offset: from, MaxRecords: uint32(min(end-from, readRecords)), MaxBytes: readBytes, ForQueue: true,
-	}, loan.Option())
-	if err != nil {
-		return page{}, err
-	}
-	if response.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return page{}, stream.Errorf(stream.Kind(response.Error), op, "%s", response.Detail)
-	}
-	p := page{end: response.LogStart}
-	for _, raw := range response.Batches {
-		b, err := stream.CheckBatch(raw) // I14
-		if err == nil && uint32(b.Epoch()) > sh.Epoch {
-			// A recovery that this gateway does not know yet may have given the offsets to new records.
-			err = stream.Errorf(stream.Stale, op, "the leader has a newer epoch than this gateway")
-		}
-		if err == nil && b.Encrypted() {
-			b, err = a.Decrypt(ctx, m, v, b)
-		}
-		if err != nil {
-			return page{}, err
-		}
-		p.batches, p.end = append(p.batches, b), uint64(b.End())
-	}
-	if p.end = min(p.end, end); p.end <= from { // a new leader's high watermark can be below the plan's end
-		return page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
+	if p.End = min(p.End, end); p.End <= from { // a new leader's high watermark can be below the plan's end
+		return operation.Page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
 	}
 	return p, nil
 }

@@ -138,6 +138,9 @@ func appendSeconds(dst []byte, t Timestamp) []byte {
 	return dst
 }
 
+// AppendJSONString is appendJSONString for other packages.
+func AppendJSONString(dst, s []byte) []byte { return appendJSONString(dst, s) }
+
 // appendJSONString appends a JSON string. It escapes only the characters that JSON
 // requires to be escaped. Invalid UTF-8 becomes U+FFFD.
 func appendJSONString[T string | []byte](dst []byte, s T) []byte {

@@ -1,0 +1,131 @@
+package pump
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"strconv"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file writes Lambda's events.
+
+const (
+	maxEvent = 6 << 20
+	// envelope is more than an event needs besides its records and its state.
+	envelope = 1 << 10
+	// maxRoleARN is IAM's limit with the longest path.
+	maxRoleARN = 620
+	// recordText is the size of a record in an event, without its key, data, region and ARNs.
+	recordText = 420
+)
+
+// job is what the shards of a mapping share until its settings change.
+type job struct {
+	*worker
+	mapping   *pb.Mapping
+	settings  *pb.MappingSettings
+	filters   Filters
+	finishing context.Context // for calls and checkpoints; ends a grace after the job
+
+	cluster, account     string
+	streamARN, sourceARN string
+	maxRecords           int // the bytes that an event has for records
+	overhead             int // the bytes that each of them needs besides its key and data
+}
+
+func newJob(w *worker, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) (j *job, err error) {
+	s, account := mapping.Settings, m.Cluster.GetAccountId()
+	j = &job{
+		worker: w, mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
+		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
+	}
+	role := maxRoleARN
+	if f := w.Function(s.Function); f != nil {
+		role = len(RoleARN(f.Role, s, account))
+	}
+	j.overhead = recordText + role + len(s.Region) + len(j.sourceARN)
+	if s.TumblingWindowS > 0 {
+		j.maxRecords -= maxState
+	}
+	j.filters, err = ParseFilters(s.Filters)
+	return j, err
+}
+
+// SourceARN returns the ARN of the stream or the consumer that a mapping reads.
+func SourceARN(v *metadata.Stream, s *pb.MappingSettings, account string) string {
+	if s.Consumer != "" {
+		return v.ARN(s.Region, account) + "/consumer/" + s.Consumer
+	}
+	return v.ARN(s.Region, account)
+}
+
+// FunctionARN returns the ARN of a mapping's function, with its qualifier.
+func FunctionARN(s *pb.MappingSettings, account string) string {
+	arn := stream.ARN("lambda", s.Region, account, "function:"+s.Function)
+	if s.Qualifier != "" {
+		arn += ":" + s.Qualifier
+	}
+	return arn
+}
+
+// RoleARN returns a function's role. For a function that the operator has named without one, the role has its name.
+func RoleARN(role string, s *pb.MappingSettings, account string) string {
+	return cmp.Or(role, "arn:aws:iam::"+account+":role/"+s.Function)
+}
+
+func (s *shard) sequence(e entry) stream.SequenceNumber {
+	return stream.RecordSequence(s.number, s.created, stream.Offset(e.offset), e.arrivalMs/1000)
+}
+
+// sizeOf returns at least the bytes that a record needs in an event.
+func (j *job) sizeOf(r stream.Record, scratch *[]byte) int32 {
+	*scratch = kinesis.AppendJSONString((*scratch)[:0], r.PartitionKey)
+	return int32(j.overhead + len(*scratch) + base64.StdEncoding.EncodedLen(len(r.Data)))
+}
+
+func (s *shard) eventSize(b batch) int {
+	size := envelope
+	for _, e := range b.entries {
+		size += int(e.size)
+	}
+	if s.window != nil {
+		size += len(s.window.state)
+	}
+	return size
+}
+
+// event returns the event for a batch, and the entries whose records still exist.
+func (s *shard) event(ctx context.Context, b batch, role string) (event []byte, present []entry, err error) {
+	name := stream.ShardName(s.number)
+	source := kinesis.AppendJSONString(nil, []byte(s.sourceARN))
+	tail := fmt.Appendf(nil, `","eventName":"aws:kinesis:record","invokeIdentityArn":%s,"awsRegion":"%s","eventSourceARN":%s}`,
+		kinesis.AppendJSONString(nil, []byte(RoleARN(role, s.settings, s.account))), s.settings.Region, source)
+	event = append(make([]byte, 0, s.eventSize(b)), `{"Records":[`...)
+	separator := ""
+	present, err = s.load(ctx, b.entries, func(e entry, r stream.Record) {
+		event = append(append(event, separator...), `{"kinesis":{"kinesisSchemaVersion":"1.0","partitionKey":`...)
+		event = append(kinesis.AppendJSONString(event, r.PartitionKey), `,"sequenceNumber":"`...)
+		start := len(event)
+		event = s.sequence(e).Append(event)
+		sequence := event[start:]
+		event = base64.StdEncoding.AppendEncode(append(event, `","data":"`...), r.Data)
+		event = strconv.AppendInt(append(event, `","approximateArrivalTimestamp":`...), e.arrivalMs/1000, 10)
+		event = append(event, '.', byte('0'+e.arrivalMs/100%10), byte('0'+e.arrivalMs/10%10), byte('0'+e.arrivalMs%10))
+		event = append(append(event, `},"eventSource":"aws:kinesis","eventVersion":"1.0","eventID":"`...), name...)
+		event, separator = append(append(append(event, ':'), sequence...), tail...), ","
+	})
+	event = append(event, ']')
+	if w := s.window; w != nil {
+		start := time.UnixMilli(w.startMs).UTC()
+		event = fmt.Appendf(event, `,"window":{"start":"%s","end":"%s"},"state":%s,"shardId":"%s","eventSourceARN":%s,"isFinalInvokeForWindow":%t,"isWindowTerminatedEarly":%t`,
+			start.Format(time.RFC3339), start.Add(time.Duration(s.settings.TumblingWindowS)*time.Second).Format(time.RFC3339), w.state, name, source, b.final, w.early)
+	}
+	return append(event, '}'), present, err
+}

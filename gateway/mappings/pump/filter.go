@@ -1,0 +1,54 @@
+package pump
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/internal/jsonmatch"
+	"shardstream/stream"
+)
+
+// Filters are a mapping's filter criteria. Without any, all records pass.
+type Filters []filter
+
+type filter struct {
+	jsonmatch.Matcher
+	needsData bool
+}
+
+// ParseFilters parses the patterns of filter criteria. It refuses fields that no record has, because such a
+// pattern would drop all records in silence.
+func ParseFilters(patterns []string) (all Filters, err error) {
+	for _, pattern := range patterns {
+		var f filter
+		if f.Matcher, err = jsonmatch.ParsePattern(pattern); err != nil {
+			return nil, err
+		}
+		var fields map[string]json.RawMessage
+		_ = json.Unmarshal([]byte(pattern), &fields) // ParsePattern has checked it
+		for name := range fields {
+			if name != "data" && name != "partitionKey" && name != "$or" {
+				return nil, fmt.Errorf(`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, name)
+			}
+		}
+		f.needsData = fields["data"] != nil
+		all = append(all, f)
+	}
+	return all, nil
+}
+
+// accept reports whether a record matches any filter.
+func (all Filters) accept(r stream.Record, scratch *[]byte) bool {
+	if len(all) == 0 {
+		return true
+	}
+	doc := kinesis.AppendJSONString(append((*scratch)[:0], `{"partitionKey":`...), r.PartitionKey)
+	isJSON := json.Valid(r.Data)
+	if isJSON {
+		doc = append(append(doc, `,"data":`...), r.Data...)
+	}
+	*scratch = append(doc, '}')
+	return slices.ContainsFunc(all, func(f filter) bool { return (isJSON || !f.needsData) && f.Match(*scratch) })
+}

@@ -1,0 +1,157 @@
+package pump
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"shardstream/gateway/mappings/function"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file calls the function with the batches of a lane.
+
+// settle works on a lane's batches in order, until each record has succeeded or is discarded (E1).
+// end is the step's end.
+func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint64) error {
+	for len(batches) > 0 {
+		rest, problem, err := s.attempt(ctx, batches[0])
+		if err != nil {
+			return err
+		}
+		batches = append(rest, batches[1:]...)
+		moved := false
+		s.change(func(*pb.MappingCheckpoint) {
+			first := end
+			if len(batches) > 0 && !batches[0].final {
+				first = batches[0].entries[0].offset
+			}
+			moved, s.unfinished[lane] = first != s.unfinished[lane], first
+		})
+		switch {
+		case problem != "":
+			err = s.report(problem)
+		case moved && len(batches) > 0: // otherwise the step saves
+			err = s.save()
+		}
+		if err != nil {
+			return err
+		}
+		switch {
+		case len(rest) == 0:
+		case rest[0].misses > 0:
+			pause(ctx, rest[0].misses-1, firstMiss, longestMiss)
+		case rest[0].attempts > 0:
+			pause(ctx, rest[0].attempts-1, firstPause, longestPause)
+		}
+	}
+	return nil
+}
+
+// quietMisses is how many calls in a row may miss the function before users see a failure.
+const quietMisses = 5
+
+// attempt does the next thing with a batch. It returns the batches that replace it, and a problem to report.
+func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem string, err error) {
+	f := s.Function(s.settings.Function)
+	if n := tooOld(s.settings, b.entries, s.NowMs()); n > 0 {
+		if n < len(b.entries) {
+			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
+		}
+		return rest, "", s.discard(ctx, batch{entries: b.entries[:n]}, "RecordAgeExceeded", max(1, b.attempts), nil)
+	}
+	if f != nil && !f.Forwards && len(b.entries) == 1 && int(b.entries[0].size) > s.maxRecords {
+		return nil, "", s.discard(ctx, b, "MaximumPayloadSizeExceeded", 1, nil)
+	}
+	answer := function.Result{Problem: "this gateway does not know the function"}
+	if f != nil {
+		if err := s.persist(ctx, "read the shard", func() (err error) { answer, err = s.call(ctx, f, &b); return err }); err != nil {
+			return nil, "", err
+		}
+	}
+	if len(b.entries) == 0 && !b.final { // they have expired
+		return nil, "", nil
+	}
+	r := s.judge(b, &answer)
+	if !r.ok && s.finishing.Err() != nil { // the function is not to blame
+		return nil, "", s.finishing.Err()
+	}
+	s.change(func(c *pb.MappingCheckpoint) {
+		if c.Totals.Handled += uint64(r.done); r.ok {
+			mend(c)
+		}
+	})
+	rest, discard := next(s.settings, b, r)
+	switch {
+	case discard:
+		if err := s.report(answer.Problem); err != nil {
+			return nil, "", err
+		}
+		return nil, "", s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
+	case r.ok, !r.reached && rest[0].misses <= quietMisses:
+		return rest, "", nil
+	}
+	return rest, answer.Problem, nil
+}
+
+// judge reads the answer to a batch, and keeps the window's state. It sets the answer's Problem if the
+// response reports one.
+func (s *shard) judge(b batch, answer *function.Result) result {
+	if answer.Outcome != function.Answered {
+		return result{reached: answer.Outcome == function.Failed, done: answer.Done, ok: !b.final && answer.Done == len(b.entries)}
+	}
+	done, state, err := readResponse(s.settings, answer.Body, len(b.entries), func(sequence string) int {
+		n, _ := stream.ParseSequence(sequence)
+		i, found := slices.BinarySearchFunc(b.entries, n.Counter-1, func(e entry, offset uint64) int { return cmp.Compare(e.offset, offset) })
+		if !found || s.sequence(b.entries[i]).String() != sequence {
+			return -1
+		}
+		return i
+	})
+	if done > 0 && s.window != nil {
+		s.window.state = state
+	}
+	if err == nil && done < len(b.entries) {
+		err = fmt.Errorf("the function has reported the record %s as failed", s.sequence(b.entries[done]))
+	}
+	if err != nil {
+		answer.Problem = err.Error()
+	}
+	return result{reached: true, ok: err == nil, done: done}
+}
+
+// call reads a batch's records, and calls the function with them. It removes the entries whose records
+// have expired meanwhile. A call that has begun may outlast ctx.
+func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (function.Result, error) {
+	slots := s.slotsOf(f)
+	if err := acquire(ctx, slots); err != nil {
+		return function.Result{}, err
+	}
+	defer func() { <-slots }()
+	memory, size := s.events.For(f.Name), s.eventSize(*b)
+	if err := memory.Acquire(ctx, int64(size)); err != nil {
+		return function.Result{}, err
+	}
+	defer memory.Release(int64(size))
+	c := function.Call{Qualifier: s.settings.Qualifier}
+	var present []entry
+	var err error
+	if f.Forwards {
+		present, err = s.load(ctx, b.entries, func(e entry, r stream.Record) {
+			c.Records = append(c.Records, function.Record{PartitionKey: string(r.PartitionKey), SequenceNumber: s.sequence(e).String(), Data: bytes.Clone(r.Data)})
+		})
+	} else {
+		c.Event, present, err = s.event(ctx, *b, f.Role)
+	}
+	if err = cmp.Or(err, ctx.Err()); err != nil {
+		return function.Result{}, err
+	}
+	s.change(func(c *pb.MappingCheckpoint) { c.Totals.Expired += uint64(len(b.entries) - len(present)) })
+	if b.entries = present; len(present) == 0 && !b.final {
+		return function.Result{}, nil
+	}
+	return f.Invoke(s.finishing, c), nil
+}

@@ -1,0 +1,141 @@
+package pump
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file has Lambda's rules for results and retries, as pure functions.
+
+const (
+	// These bound the pause after an attempt that has failed. That makes 8 attempts in the first minute.
+	firstPause, longestPause = 250 * time.Millisecond, 30 * time.Second
+	// These bound the pause after a call that has not reached the function, which is often only busy.
+	firstMiss, longestMiss = 10 * time.Millisecond, 10 * time.Second
+
+	// windowGrace is how long after its end an idle window stays open.
+	windowGrace = 5 * time.Second
+	// longestSettling is the pause between two reads while a new leader does not know its shard's end.
+	longestSettling = 100 * time.Millisecond
+	maxState        = 1 << 20
+)
+
+// batch is what a lane passes to one call.
+type batch struct {
+	entries  []entry
+	final    bool // the last call of a window, which has no entries
+	attempts int  // that have failed
+	misses   int  // calls in a row that have not reached the function
+}
+
+// result is what a call means for its batch.
+type result struct {
+	reached bool
+	ok      bool
+	done    int // how many of the first entries are finished
+}
+
+// next returns the batches that replace b after a call. With discard, b has used up its attempts.
+func next(s *pb.MappingSettings, b batch, r result) (rest []batch, discard bool) {
+	switch {
+	case r.ok:
+		return nil, false
+	case r.done > 0:
+		return []batch{{entries: b.entries[r.done:]}}, false
+	case !r.reached: // E5
+		b.misses++
+		return []batch{b}, false
+	case s.Bisect && len(b.entries) > 1:
+		half := (len(b.entries) + 1) / 2
+		return []batch{{entries: b.entries[:half]}, {entries: b.entries[half:]}}, false
+	case s.MaxRetries >= 0 && b.attempts >= int(s.MaxRetries):
+		return nil, true
+	}
+	b.attempts, b.misses = b.attempts+1, 0
+	return []batch{b}, false
+}
+
+// tooOld returns how many of the first entries have exceeded the age limit.
+func tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) (n int) {
+	for s.MaxAgeS >= 0 && n < len(entries) && entries[n].arrivalMs < nowMs-int64(s.MaxAgeS)*1000 {
+		n++
+	}
+	return n
+}
+
+// readResponse returns how many of the first records a function's response finishes, and the next state
+// of the window. After an error, the whole batch has failed. place returns the position of the record
+// with a sequence number, or -1.
+func readResponse(s *pb.MappingSettings, body []byte, records int, place func(sequence string) int) (done int, state []byte, err error) {
+	body = bytes.TrimSpace(body)
+	var response struct{ BatchItemFailures, State json.RawMessage }
+	switch {
+	case records == 0 || !s.ReportsFailures && s.TumblingWindowS == 0:
+		return records, nil, nil
+	case len(body) > 0 && !json.Valid(body):
+		return 0, nil, errors.New("the function's response is not JSON")
+	}
+	_ = json.Unmarshal(body, &response) // other JSON than an object has no members
+	if s.TumblingWindowS > 0 {
+		if state = response.State; string(state) == "null" { // as Go writes an empty map
+			state = []byte("{}")
+		}
+		if !bytes.HasPrefix(state, []byte("{")) {
+			return 0, nil, errors.New("the function's response lacks the object \"state\", which a tumbling window needs")
+		}
+	}
+	var failures []struct{ ItemIdentifier string }
+	if s.ReportsFailures && response.BatchItemFailures != nil && json.Unmarshal(response.BatchItemFailures, &failures) != nil {
+		return 0, nil, errors.New(`batchItemFailures must be a list such as [{"itemIdentifier":"SEQUENCE_NUMBER"}]`)
+	}
+	done = records
+	for _, f := range failures {
+		if done = min(done, place(f.ItemIdentifier)); done < 0 {
+			return 0, nil, errors.New("an itemIdentifier in batchItemFailures is no sequence number of the batch")
+		}
+	}
+	return done, state, nil
+}
+
+// window is an open tumbling window.
+type window struct {
+	startMs     int64
+	state       []byte
+	first, last entry
+	records     int
+	early       bool // its state is too large
+}
+
+// with returns the window with more entries. If w is nil, it opens one.
+func (w *window) with(entries []entry, startMs int64) *window {
+	if w == nil {
+		w = &window{startMs: startMs, state: []byte("{}"), first: entries[0]}
+	}
+	w.last, w.records = entries[len(entries)-1], w.records+len(entries)
+	return w
+}
+
+// windowOf returns the start of the tumbling window that contains a time, or 0 without windows.
+func (j *job) windowOf(ms int64) int64 {
+	if length := int64(j.settings.TumblingWindowS) * 1000; length > 0 {
+		return ms - ms%length
+	}
+	return 0
+}
+
+// chop divides a lane's entries into batches. An entry that is too large for an event gets its own batch.
+func (j *job) chop(entries []entry) (batches []batch) {
+	for len(entries) > 0 {
+		n, size := 1, int(entries[0].size)
+		for ; n < min(len(entries), int(j.settings.BatchSize)) && size+int(entries[n].size) <= j.maxRecords; n++ {
+			size += int(entries[n].size)
+		}
+		batches, entries = append(batches, batch{entries: slices.Clip(entries[:n])}), entries[n:]
+	}
+	return batches
+}

@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/console"
 	"shardstream/gateway/leases"
+	"shardstream/gateway/mappings"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/sts"
 )
@@ -37,7 +38,7 @@ func (g *Gateway) startCore() *core {
 		cfg.Registerer.MustRegister(reported)
 	}
 	draining, end := context.WithCancel(g.draining)
-	c := &core{service: operation.New(cfg, g.metrics, draining, served, leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
+	c := &core{service: operation.New(cfg, g.metrics, draining, served, mappings.API(g.destinations), leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
 	if !cfg.NoConsole {
 		c.console = console.New(c.service)
 		if cfg.Reset != nil {
@@ -48,6 +49,7 @@ func (g *Gateway) startCore() *core {
 	c.tasks.Go(func() { c.service.FollowTenants(draining) })
 	if cfg.DeliverJobs > 0 {
 		c.tasks.Go(func() { rounds.Run(draining, c.service, g.destinations) })
+		c.tasks.Go(func() { mappings.Run(draining, c.service, g.destinations) })
 	}
 	if cfg.Faults != nil {
 		c.tasks.Go(func() { cfg.Faults.Run(draining) })

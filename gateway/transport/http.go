@@ -95,7 +95,11 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 		s.finish(w, r, Reply{Status: http.StatusOK})
 		return nil
 	}
-	if r.Method != http.MethodPost && !forSite {
+	refused := r.Method != http.MethodPost
+	if IsLambda(sentPath(r), httpFields{r}) { // no header of these calls makes a browser ask before it sends them
+		refused = !allowed && r.Header.Get("Origin") != ""
+	}
+	if refused && !forSite {
 		text := xmlMissingToken
 		if isSigned(r) {
 			text = AccessDenied
@@ -231,7 +235,9 @@ func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 	for _, f := range a.Fields {
 		h.Set(f.Name, f.Value)
 	}
-	h["Content-Length"] = []string{strconv.Itoa(len(a.Body))}
+	if a.Status != http.StatusNoContent {
+		h["Content-Length"] = []string{strconv.Itoa(len(a.Body))}
+	}
 	rc := http.NewResponseController(w)
 	_ = rc.SetWriteDeadline(s.newPace().deadline(len(a.Body)))
 	w.WriteHeader(a.Status)
@@ -271,6 +277,12 @@ func refusal(contentType string) Reply {
 		return a.WithChecksum()
 	}
 	return a
+}
+
+// IsLambda reports whether a request is for Lambda's API, whose paths begin with a date. It is the only API
+// with other methods than POST.
+func IsLambda(path string, h Header) bool {
+	return len(path) > 12 && path[:3] == "/20" && path[5] == '-' && path[8] == '-' && path[11] == '/' && h.Get("X-Amz-Target") == ""
 }
 
 // isSigned reports whether a request claims to be signed.

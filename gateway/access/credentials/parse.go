@@ -29,7 +29,7 @@ import (
 //	    actions: [PutRecord*, kinesis:ListShards]                    # default: all
 //	    streams: [orders, team-a-*, "arn:aws:kinesis:*:*:stream/x"]  # default: the tenant's, or all
 //	    leases: [team-a-*]               # default: none if streams are limited, else all
-//	    roles: [team-a-lake]             # for channels; names or ARNs; default: as for leases
+//	    roles: [team-a-lake]             # for channels and mappings; names or ARNs; default: as for leases
 //	    tenant: team-a                   # default: none
 //	tenants:
 //	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
@@ -256,9 +256,15 @@ var leaseActions = []string{
 	"dynamodb:UpdateItem", "dynamodb:UpdateTable", "dynamodb:UpdateTimeToLive",
 }
 
+// mappingActions lists the actions for event source mappings.
+var mappingActions = []string{
+	"lambda:CreateEventSourceMapping", "lambda:DeleteEventSourceMapping", "lambda:GetEventSourceMapping", "lambda:ListEventSourceMappings",
+	"lambda:ListTags", "lambda:TagResource", "lambda:UntagResource", "lambda:UpdateEventSourceMapping",
+}
+
 // isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
 func isAction(pattern string) bool {
-	if policy.MatchAction(pattern, passRole) || slices.ContainsFunc(leaseActions, func(action string) bool { return policy.MatchAction(pattern, action) }) {
+	if slices.ContainsFunc(slices.Concat(leaseActions, mappingActions, []string{passRole}), func(action string) bool { return policy.MatchAction(pattern, action) }) {
 		return true
 	}
 	return slices.ContainsFunc(kinesis.Actions(), func(op kinesis.Op) bool {

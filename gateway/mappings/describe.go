@@ -1,0 +1,158 @@
+package mappings
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leases"
+	"shardstream/gateway/mappings/pump"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// found is a mapping as one view of the metadata shows it.
+type found struct {
+	view   *metadata.View
+	source *metadata.Stream
+	*pb.Mapping
+}
+
+// find returns a mapping from up-to-date metadata. Those of other keys' streams do not exist for the caller.
+func (c call) find(id string) (found, *kinesis.Error) {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return found{}, failure
+	}
+	v, mapping := m.Mapping(id)
+	if mapping == nil {
+		return found{}, errNoMapping
+	}
+	if c.AuditResources("event-source-mapping", []string{id}); !c.MayUseMappingsOf(m, v.Name) {
+		return found{}, errNoMapping
+	}
+	return found{m, v, mapping}, nil
+}
+
+type description struct {
+	UUID, EventSourceMappingArn, EventSourceArn, FunctionArn string
+	State, StateTransitionReason                             string
+	LastModified                                             float64
+	LastProcessingResult                                     string `json:",omitempty"`
+	StartingPosition                                         string
+	StartingPositionTimestamp                                *float64 `json:",omitempty"`
+	changes
+}
+
+const arnPrefix = "event-source-mapping:"
+
+var transitionNames = map[pb.MappingTransition]string{
+	pb.MappingTransition_MAPPING_TRANSITION_CREATING: "Creating", pb.MappingTransition_MAPPING_TRANSITION_ENABLING: "Enabling",
+	pb.MappingTransition_MAPPING_TRANSITION_DISABLING: "Disabling", pb.MappingTransition_MAPPING_TRANSITION_UPDATING: "Updating",
+	pb.MappingTransition_MAPPING_TRANSITION_DELETING: "Deleting",
+}
+
+// describe shows the mapping in a transition, which may be NONE.
+func (f found) describe(t pb.MappingTransition) *description {
+	s, account, state := f.Settings, f.view.Cluster.AccountId, "Disabled"
+	if f.Enabled {
+		state = "Enabled"
+	}
+	d := &description{
+		UUID: f.Id, EventSourceMappingArn: stream.ARN("lambda", s.Region, account, arnPrefix+f.Id),
+		EventSourceArn: pump.SourceARN(f.source, s, account), FunctionArn: pump.FunctionARN(s, account),
+		State: cmp.Or(transitionNames[t], state), StateTransitionReason: "User action", LastModified: float64(f.ModifiedMs) / 1000,
+		StartingPosition: s.StartingPosition, changes: changesOf(s),
+	}
+	if s.StartingPosition == kinesis.ShardIteratorTypeAtTimestamp {
+		d.StartingPositionTimestamp = new(float64(s.StartingMs) / 1000)
+	}
+	return d
+}
+
+func (c call) describeNow(f found) *description {
+	if metadata.IsDeletingMapping(f.Mapping) || c.Clock.NowMs() < f.TransitionAfterMs {
+		return f.describe(f.Transition)
+	}
+	return f.describe(pb.MappingTransition_MAPPING_TRANSITION_NONE)
+}
+
+// resultsTimeout limits the wait for the lease store. Without it, answers lack LastProcessingResult.
+const resultsTimeout = 2 * time.Second
+
+func (c call) withResults(all ...*description) []*description {
+	ctx, cancel := context.WithTimeout(c.Context(), resultsTimeout)
+	defer cancel()
+	for _, d := range all {
+		stored, err := leases.Checkpoints(c.Service).Load(ctx, d.UUID)
+		switch s := stored[d.UUID].Summary(); {
+		case err != nil:
+			return all
+		case s.FailingShards > 0 || s.Totals.Handled == 0 && s.Totals.Discarded > 0:
+			d.LastProcessingResult = "PROBLEM: Function call failed"
+		case s.Totals.Handled > 0:
+			d.LastProcessingResult = "OK"
+		default:
+			d.LastProcessingResult = "No records processed"
+		}
+	}
+	return all
+}
+
+func get(c call) (any, *kinesis.Error) {
+	f, failure := c.find(c.target)
+	if failure != nil {
+		return nil, failure
+	}
+	return c.withResults(c.describeNow(f))[0], nil
+}
+
+// Behaviour: ListEventSourceMappings returns up to 100 mappings, sorted by UUID. A FunctionName without a
+// qualifier matches all qualifiers. An access key with a list of streams sees only their mappings.
+
+const maxListed = 100
+
+func list(c call) (any, *kinesis.Error) {
+	query, _ := url.ParseQuery(c.Query) // on error, query still has the valid parameters
+	limit := int64(maxListed)
+	var vs violations
+	if query.Has("MaxItems") {
+		limit, _ = strconv.ParseInt(query.Get("MaxItems"), 10, 64)
+		vs.within(&limit, "maxItems", 1, 10_000)
+	}
+	if failure := vs.failure(); failure != nil {
+		return nil, failure
+	}
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	source, function := sourceARN.FindStringSubmatch(query.Get("EventSourceArn")), functionName.FindStringSubmatch(query.Get("FunctionName"))
+	var all []found
+	for v, mapping := range m.Mappings {
+		s := mapping.Settings
+		ofSource := query.Get("EventSourceArn") == "" || source != nil && source[2] == m.Cluster.AccountId && source[3] == v.Name && source[4] == s.Consumer
+		ofFunction := query.Get("FunctionName") == "" || function != nil && function[2] == s.Function && (function[3] == "" || function[3] == s.Qualifier)
+		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.MayUseMappingsOf(m, v.Name) {
+			all = append(all, found{m, v, mapping})
+		}
+	}
+	slices.SortFunc(all, func(a, b found) int { return cmp.Compare(a.Id, b.Id) })
+	out := struct {
+		EventSourceMappings []*description
+		NextMarker          string `json:",omitempty"`
+	}{EventSourceMappings: []*description{}}
+	if limit = min(limit, maxListed); len(all) > int(limit) {
+		all, out.NextMarker = all[:limit], all[limit-1].Id
+	}
+	for _, f := range all {
+		out.EventSourceMappings = append(out.EventSourceMappings, c.describeNow(f))
+	}
+	c.withResults(out.EventSourceMappings...)
+	return out, nil
+}

@@ -47,6 +47,8 @@ func call[In, Out any](ctx context.Context, c Cluster, node string, method func(
 	return out, err
 }
 
+const codeNoTable = "ResourceNotFoundException"
+
 var (
 	errNoTable = errors.New("the table was deleted")
 	errTooMany = errors.New("the cluster has too many consumers to measure at once: select one by name")
@@ -62,7 +64,7 @@ func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.Lease
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("lease store: %w", err)
-	case r.Failure.GetCode() == "ResourceNotFoundException":
+	case r.Failure.GetCode() == codeNoTable:
 		return nil, errNoTable
 	case slices.ContainsFunc(r.Failure.GetReasons(), func(f *pb.LeaseFailure) bool { return strings.HasPrefix(f.GetCode(), "ConditionalCheckFailed") }):
 		return nil, errChanged

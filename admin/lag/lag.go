@@ -1,6 +1,6 @@
 // Package lag finds the consumers of a cluster, measures how far they are behind, and rewinds them.
-// A consumer is an application with a table in the lease store, a registered fan-out consumer, or a
-// queue. The package also measures the lag of a channel (channel.go).
+// A consumer is an application with a table in the lease store, a registered fan-out consumer, a
+// queue, or an event source mapping (mapping.go). The package also measures the lag of a channel (channel.go).
 //
 // A measurement scans the tables, interprets their items (items.go), decides where the consumer is
 // in each shard (positions.go), and then asks each broker about all its shards at once (calls.go).
@@ -22,7 +22,7 @@ type Cluster struct {
 	Meta *metadata.View
 	// Data returns a client for a node. It must be safe for concurrent use.
 	Data func(ctx context.Context, node string) (pb.DataClient, error)
-	// NoTables leaves out the applications, so that the lease store gets no calls.
+	// NoTables leaves out the applications and the mappings, so that the lease store gets no calls.
 	NoTables bool
 }
 
@@ -45,6 +45,7 @@ const (
 	Lifion   Kind = "lifion"
 	FanOut   Kind = "fan-out"
 	Queue    Kind = "queue"
+	Mapping  Kind = "mapping"
 )
 
 // Lag describes the records that a consumer has not finished.
@@ -63,9 +64,11 @@ type Consumer struct {
 	Lag           *Lag    `json:"lag"`
 	Problem       string  `json:"problem,omitempty"`
 	UnknownShards int     `json:"unknownShards"` // shards without a Lag
-	Workers       int     `json:"workers"`       // owners of active leases
+	Workers       int     `json:"workers"`       // owners of active leases, or of a mapping's claim
 	Shards        []Shard `json:"shards,omitempty"`
 	DeadLetters   uint64  `json:"deadLetters,omitempty"` // of a queue; Lag excludes them
+
+	Mapping *MappingState `json:"mapping,omitempty"`
 
 	// sample is a shard whose checkpoint must match its record, or nil. It is set if the stream was
 	// inferred, because a deleted stream may have had the same second of creation.
@@ -83,6 +86,7 @@ type Shard struct {
 	RenewedMs  int64  `json:"renewedMs,omitempty"` // the last write of the lease, or the last subscription; Unix ms
 	Active     bool   `json:"active"`              // a worker holds the lease, or the subscription runs
 	Lag        *Lag   `json:"lag"`                 // nil if unknown
+	Error      string `json:"error,omitempty"`     // why a mapping fails in this shard now
 
 	next    uint64 // the offset of the first unfinished record
 	afterMs int64  // that record did not arrive before this time
@@ -130,6 +134,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			readers = append(readers, n)
 		}
 	}
+	var mappings []mapping
 	queues := make(map[string][]queue) // by the leader's node
 	for s := range c.Meta.StreamsAfter("") {
 		name := s.Name
@@ -137,6 +142,13 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			if f.matches(registered.Name, name) {
 				if n, fits := add(registered.Name, FanOut, s); fits {
 					readers = append(readers, n)
+				}
+			}
+		}
+		for _, m := range s.Mappings {
+			if f.matches(m.Id, name) && !c.NoTables && !metadata.IsDeleted(s.Stream) {
+				if n, fits := add(m.Id, Mapping, s); fits {
+					mappings = append(mappings, mapping{n, s, m})
 				}
 			}
 		}
@@ -149,7 +161,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			}
 		}
 	}
-	c.measureReaders(ctx, readers, f.Name)
+	c.measureReaders(ctx, append(readers, c.locateMappings(ctx, mappings)...), f.Name)
 	c.measureQueues(ctx, queues)
 	for _, n := range list {
 		n.sum()
@@ -172,7 +184,7 @@ func compare(a, b *Consumer) int {
 	return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Kind, b.Kind))
 }
 
-// measureReaders sets the lag in each shard of applications and fan-out consumers.
+// measureReaders sets the lag in each shard of applications, mappings and fan-out consumers.
 func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only string) {
 	probes := make(probes)
 	for _, n := range readers {
@@ -234,6 +246,8 @@ func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 		row.Lag = &Lag{}
 	case p.answer.Problem != "":
 		n.Problem = fmt.Sprintf("shard %d is unreadable: %s", row.Number, p.answer.Problem)
+	case n.Kind == Mapping: // its position already allows for recoveries
+		row.Lag = p.lag(p.answer.Readers[row.reader], 0)
 	case row.lost || row.next > p.answer.HighWatermark && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return endsBelow(r, row.next) }):
 		if !row.lost && shard.State == pb.ShardState_SHARD_STATE_SEALING { // the shard ends before the checkpoint
 			row.Lag = &Lag{}
@@ -276,7 +290,7 @@ func (n *Consumer) sum() {
 	if n.Problem = cmp.Or(n.Problem, n.lost); !located && n.UnknownShards > 0 {
 		n.Problem = cmp.Or(n.Problem, NoPosition)
 	}
-	if n.Workers = len(owners); n.Problem == "" {
+	if n.Workers += len(owners); n.Problem == "" {
 		n.Lag = total
 	}
 }

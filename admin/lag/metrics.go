@@ -35,6 +35,13 @@ var (
 	shardLabels      = []string{"consumer", "stream", "kind", "shard"}
 	descShardSeconds = prometheus.NewDesc("shardstream_consumer_shard_lag_seconds", "Age of the oldest unfinished record, in the shards in which the consumer is furthest behind.", shardLabels, nil)
 	descShardRecords = prometheus.NewDesc("shardstream_consumer_shard_lag_records", "Unfinished records, in the shards in which the consumer is furthest behind.", shardLabels, nil)
+
+	// The totals are gauges, because Prometheus would take a forgotten shard for a reset of a counter.
+	mappingLabels  = []string{"mapping", "stream", "function"}
+	descUnattended = prometheus.NewDesc("shardstream_mapping_unattended", "1 if the mapping is enabled, and no gateway works on it.", mappingLabels, nil)
+	descFailing    = prometheus.NewDesc("shardstream_mapping_failing_shards", "Shards in which the last attempt of an enabled mapping has failed.", mappingLabels, nil)
+	descDiscarded  = prometheus.NewDesc("shardstream_mapping_discarded_records", "Records that the mapping has discarded. It drops when the cluster forgets an old shard.", mappingLabels, nil)
+	descExpired    = prometheus.NewDesc("shardstream_mapping_expired_records", "Records that expired or were lost before the mapping got to them. It drops when the cluster forgets an old shard.", mappingLabels, nil)
 )
 
 // Exporter is a prometheus.Collector of the lag of all consumers. A scrape makes no calls.
@@ -98,6 +105,17 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descRecords, float64(n.Lag.Records), labels...)
 			behind = append(behind, worst(shardLags(n), maxShardsEach)...)
 		}
+		if n.Mapping != nil && n.Mapping.Progress != nil {
+			p, labels := n.Mapping.Progress, []string{n.Name, n.Stream, n.Mapping.Function}
+			var unattended float64
+			if p.Unattended {
+				unattended = 1
+			}
+			add(descUnattended, unattended, labels...)
+			add(descFailing, float64(p.FailingShards), labels...)
+			add(descDiscarded, float64(p.Discarded), labels...)
+			add(descExpired, float64(p.Expired), labels...)
+		}
 	}
 	for _, s := range worst(behind, maxShards) {
 		labels := []string{s.consumer.Name, s.consumer.Stream, string(s.consumer.Kind), stream.ShardName(s.Number)}
@@ -138,7 +156,9 @@ func (e *Exporter) fresh() *measurement {
 }
 
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descSeconds, descRecords, descUnknown, descPartial, descShardSeconds, descShardRecords} {
+	for _, d := range []*prometheus.Desc{
+		descSeconds, descRecords, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
+	} {
 		out <- d
 	}
 }

@@ -21,7 +21,7 @@ const (
 	ToLatest      Target = math.MaxInt64
 )
 
-// Step is the change of one lease.
+// Step is the change of one lease, or of a mapping's checkpoint.
 type Step struct {
 	Stream string `json:"stream"`
 	Shard  uint32 `json:"shard"`
@@ -32,7 +32,8 @@ type Step struct {
 	Before *uint64 `json:"before"`
 	After  uint64  `json:"after"`
 
-	write *pb.WriteItem
+	write *pb.WriteItem // of a lease
+	move  *move         // of a mapping
 }
 
 // A Refusal is an error of PlanRewind that reveals only what the application's own table contains.
@@ -40,14 +41,17 @@ type Step struct {
 type Refusal struct {
 	error
 	NotFound bool // the application has no leases
-	InUse    bool // a worker holds a lease
+	InUse    bool // a worker holds a lease, or the mapping runs
 }
 
-// PlanRewind returns the steps that make the application f.Name continue at a target. It changes
-// nothing. It fails if a worker holds a lease; for idle, see DefaultIdle.
+// PlanRewind returns the steps that make the application or mapping f.Name continue at a target. It
+// changes nothing. It fails if the mapping runs, or if a worker holds a lease; for idle, see DefaultIdle.
 //
 // The new checkpoints do not depend on the old ones, so a new plan completes an interrupted rewind.
 func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.Duration) ([]Step, error) {
+	if s, m := c.Meta.Mapping(f.Name); m != nil && f.matches(m.Id, s.Name) {
+		return c.planMappingRewind(ctx, s, m, to)
+	}
 	apps, err := c.applications(ctx, f)
 	if err != nil {
 		return nil, err
@@ -56,32 +60,43 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 		return nil, Refusal{NotFound: true, error: fmt.Errorf(
 			"found no leases of application %q: see 'shardstream consumers list'; queues and fan-out consumers have no checkpoints", f.Name)}
 	}
-	oldest, targets := make(probes), make(probes)
+	var shards []*pb.Shard
 	for _, a := range apps {
 		if err := c.checkRewind(ctx, a, idle); err != nil {
 			return nil, fmt.Errorf("can't rewind %s: %w", a.name, err)
 		}
-		for _, shard := range listed(a.stream) {
-			oldest.of(shard)
-			targets.of(shard).query.FromMs = int64(to)
-		}
+		shards = append(shards, listed(a.stream)...)
 	}
-	for _, probes := range []probes{oldest, targets} {
-		c.ask(ctx, probes, "")
-		for shard, p := range probes {
-			if p.answer.Problem != "" {
-				return nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
-			}
-			if to != ToLatest && p.nowMs != 0 && int64(to) > p.nowMs {
-				return nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))}
-			}
-		}
+	oldest, targets, err := c.findTargets(ctx, shards, to)
+	if err != nil {
+		return nil, err
 	}
 	var steps []Step
 	for _, a := range apps {
 		steps = append(steps, a.plan(oldest, targets)...)
 	}
 	return steps, nil
+}
+
+// findTargets returns two probes for each shard. Their answers start at the oldest record, and at the target.
+func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to Target) (oldest, targets probes, err error) {
+	oldest, targets = make(probes), make(probes)
+	for _, shard := range shards {
+		oldest.of(shard)
+		targets.of(shard).query.FromMs = int64(to)
+	}
+	for _, probes := range []probes{oldest, targets} {
+		c.ask(ctx, probes, "")
+		for shard, p := range probes {
+			if p.answer.Problem != "" {
+				return nil, nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
+			}
+			if to != ToLatest && p.nowMs != 0 && int64(to) > p.nowMs {
+				return nil, nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))}
+			}
+		}
+	}
+	return oldest, targets, nil
 }
 
 func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Duration) error {
@@ -221,8 +236,11 @@ func (a *application) write(shard *pb.Shard, old shardLease, checkpoint string) 
 // stepsAtOnce is the store's limit for a transaction.
 const stepsAtOnce = 100
 
-// Rewind runs the steps of a plan. It stops if a lease has changed since the plan.
+// Rewind runs the steps of a plan. It stops if a lease or a claim has changed since the plan.
 func (c Cluster) Rewind(ctx context.Context, steps []Step) error {
+	if len(steps) > 0 && steps[0].move != nil {
+		return c.rewindMapping(ctx, steps)
+	}
 	done := 0
 	for some := range slices.Chunk(steps, stepsAtOnce) {
 		transaction := &pb.WriteItems{Transaction: true}

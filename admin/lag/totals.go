@@ -3,6 +3,7 @@ package lag
 import (
 	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -39,4 +40,15 @@ func FromTotals(totals *pb.LagTotals) []*Consumer {
 		}
 	}
 	return list
+}
+
+// NameFunctions adds to the result of FromTotals what the metadata has of each mapping.
+func NameFunctions(m *metadata.View, list []*Consumer) {
+	for _, n := range list {
+		if s := m.StreamByName(n.Stream); n.Kind == Mapping && s != nil {
+			if stored := metadata.MappingByID(s.Stream, n.Name); stored != nil {
+				n.Mapping = stateOf(stored)
+			}
+		}
+	}
 }

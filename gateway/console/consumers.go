@@ -19,6 +19,9 @@ import (
 	"shardstream/metadata"
 )
 
+// The actions that a key needs on a stream to see its mappings, and to rewind them.
+const seeMapping, rewindMapping = "lambda:GetEventSourceMapping", "lambda:UpdateEventSourceMapping"
+
 // shownConsumer is a consumer as one caller may see it.
 type shownConsumer struct {
 	lag.Consumer
@@ -105,7 +108,7 @@ type rewindRequest struct {
 func (in rewindRequest) target() (lag.Target, *kinesis.Error) {
 	switch {
 	case in.Name == "" || in.Name[0] == '/': // such a filter would scan all tables
-		return 0, kinesis.InvalidArgument("Pass the name of an application.")
+		return 0, kinesis.InvalidArgument("Pass the name of an application or a mapping.")
 	case in.IdleMs < 0 || in.IdleMs > math.MaxInt64/int64(time.Millisecond):
 		return 0, kinesis.InvalidArgument("idleMs is out of range.")
 	case in.To == "trim-horizon":
@@ -127,16 +130,24 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	if failure != nil {
 		return nil, failure
 	}
-	table, _, _ := strings.Cut(in.Name, "/")
-	c.AuditResources("table", []string{table})
-	denied := refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
-		"To rewind an application, your key needs dynamodb:Scan and dynamodb:UpdateItem on its table, and ListShards on its stream.")
-	if !c.MayWriteLeases(table) || !maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream}) {
-		return nil, denied
-	}
+	resource, _, _ := strings.Cut(in.Name, "/")
+	kind := "table"
+	c.AuditResources(kind, []string{resource})
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
+	}
+	denied := refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
+		"To rewind an application, your key needs dynamodb:Scan and dynamodb:UpdateItem on its table, and ListShards on its stream. "+
+			"To rewind a mapping, it needs %s and %s on its stream.", seeMapping, rewindMapping)
+	allowed := c.MayWriteLeases(resource) && maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream})
+	source, mapping := m.Mapping(in.Name)
+	if mapping != nil && (in.Stream == "" || in.Stream == source.Name) {
+		kind, allowed = "event-source-mapping", c.MayOnMappings(seeMapping, source.Name) && c.MayOnMappings(rewindMapping, source.Name)
+		c.AuditResources(kind, []string{resource})
+	}
+	if !allowed {
+		return nil, denied
 	}
 	if in.Stream != "" && m.StreamByName(in.Stream) == nil {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", in.Stream)
@@ -150,14 +161,14 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	if err != nil {
 		return nil, refuseRewind(c, err)
 	}
-	if slices.ContainsFunc(steps, func(step lag.Step) bool { return !c.May(kinesis.ListShards, step.Stream) }) {
+	if kind == "table" && slices.ContainsFunc(steps, func(step lag.Step) bool { return !c.May(kinesis.ListShards, step.Stream) }) {
 		return nil, denied
 	}
 	if in.DryRun {
-		c.AuditResources("table", []string{table + "/plan"})
+		c.AuditResources(kind, []string{resource + "/plan"})
 	} else if err := cluster.Rewind(c.Context(), steps); err != nil {
 		return nil, refuse(http.StatusServiceUnavailable, kinesis.CodeServiceUnavailable,
-			"The rewind may be incomplete, so repeat it before you start a worker: %s.", showProblem(c, err.Error()))
+			"The rewind may be incomplete, so repeat it before you start a worker or resume the mapping: %s.", showProblem(c, err.Error()))
 	}
 	return map[string]any{"steps": append([]lag.Step{}, steps...)}, nil
 }
@@ -186,6 +197,8 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 	switch n.Kind {
 	case lag.FanOut:
 		return n.Stream != "" && c.May(kinesis.ListStreamConsumers, n.Stream)
+	case lag.Mapping:
+		return n.Stream != "" && c.MayOnMappings(seeMapping, n.Stream)
 	case lag.Queue:
 		arn := queueARNOf(c, n)
 		return arn != "" && c.MayARN(kinesis.DescribeQueue, arn)

@@ -71,7 +71,9 @@ func (c *Consumers) rows(m *metadata.View) int {
 func (s *Survey) exported(ctx context.Context, m *metadata.View) *Consumers {
 	for _, n := range s.askNodes(ctx, m, &pb.NodeStatusRequest{Lag: true}).Nodes {
 		if totals := n.Status.GetLag(); totals != nil {
-			return &Consumers{lag.FromTotals(totals), totals.Problem, time.Now().Add(-time.Duration(totals.AgeMs) * time.Millisecond)}
+			list := lag.FromTotals(totals)
+			lag.NameFunctions(m, list)
+			return &Consumers{list, totals.Problem, time.Now().Add(-time.Duration(totals.AgeMs) * time.Millisecond)}
 		}
 	}
 	return nil

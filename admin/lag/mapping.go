@@ -1,0 +1,216 @@
+package lag
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"shardstream/internal/checkpoints"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// claimTime is how long the gateways may take to claim a mapping that was created or changed.
+	claimTime = 15 * time.Second
+	// shownFailures limits the failure records of one mapping.
+	shownFailures = 5
+)
+
+// MappingState is what an event source mapping has besides its lag.
+type MappingState struct {
+	Function string `json:"function"`
+	Enabled  bool   `json:"enabled"`
+	// Progress is nil if the lease store did not answer, and after NameFunctions.
+	Progress *MappingProgress `json:"progress,omitempty"`
+}
+
+// MappingProgress sums up the checkpoints of a mapping. The totals drop when the cluster forgets a shard.
+type MappingProgress struct {
+	// Unattended means that the mapping is enabled, and no gateway holds its claim.
+	Unattended bool `json:"unattended"`
+
+	Handled   uint64 `json:"handled"`
+	Filtered  uint64 `json:"filtered"`
+	Discarded uint64 `json:"discarded"`
+	Expired   uint64 `json:"expired"`
+
+	FailingShards int    `json:"failingShards"`   // 0 while the mapping is disabled
+	Error         string `json:"error,omitempty"` // the last one; a function may have chosen the text
+	ErrorMs       int64  `json:"errorMs,omitempty"`
+
+	// FailureRecords has the last record of the shards that have discarded a batch most recently, the newest first.
+	FailureRecords []FailureRecord `json:"failureRecords,omitempty"`
+}
+
+// FailureRecord describes a discarded batch.
+type FailureRecord struct {
+	Shard  uint32 `json:"shard"`
+	AtMs   int64  `json:"atMs"`
+	Record string `json:"record"` // JSON, without the payload
+}
+
+// Checkpoints returns the store of the mappings' claims and checkpoints.
+func (c Cluster) Checkpoints() checkpoints.Store {
+	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		ledger := c.Meta.StreamByName(metadata.LeaseLedger)
+		if ledger == nil {
+			return &pb.LeaseResponse{Failure: &pb.LeaseFailure{Code: codeNoTable}}, nil
+		}
+		r, err := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Lease, request)
+		if err == nil && r.Error != pb.ErrorKind_ERROR_KIND_NONE {
+			return nil, errors.New(r.Detail)
+		}
+		return r, err
+	}
+}
+
+func stateOf(m *pb.Mapping) *MappingState {
+	return &MappingState{Function: m.Settings.GetFunction(), Enabled: m.Enabled}
+}
+
+type mapping struct {
+	*Consumer
+	stream *metadata.Stream
+	stored *pb.Mapping
+}
+
+// locateMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
+// The number of its calls does not depend on the number of mappings.
+func (c Cluster) locateMappings(ctx context.Context, list []mapping) (located []*Consumer) {
+	if len(list) == 0 {
+		return nil
+	}
+	var only string
+	if len(list) == 1 {
+		only = list[0].Name
+	}
+	var all map[string]checkpoints.Shards
+	claims, err := c.Checkpoints().Claims(ctx)
+	if err == nil {
+		all, err = c.Checkpoints().Load(ctx, only)
+	}
+	for _, n := range list {
+		if n.Mapping = stateOf(n.stored); err != nil {
+			n.Problem = err.Error()
+			continue
+		}
+		n.locate(all[n.Name], claims[n.Name])
+		located = append(located, n.Consumer)
+	}
+	return located
+}
+
+func (n mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
+	sum := saved.Summary()
+	p := &MappingProgress{
+		Handled: sum.Totals.Handled, Filtered: sum.Totals.Filtered, Discarded: sum.Totals.Discarded, Expired: sum.Totals.Expired,
+		Error: sum.Error.GetText(), ErrorMs: sum.Error.GetAtMs(),
+	}
+	if metadata.MappingRuns(n.stream.Stream, n.stored) {
+		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs))
+		p.FailingShards, p.Unattended = sum.FailingShards, claim.Owner == "" && time.Since(changed) > claimTime
+	}
+	for _, c := range saved {
+		if c.LastFailureRecord != "" {
+			p.FailureRecords = append(p.FailureRecords, FailureRecord{c.Shard, c.DiscardedMs, c.LastFailureRecord})
+		}
+	}
+	slices.SortFunc(p.FailureRecords, func(a, b FailureRecord) int {
+		return cmp.Or(cmp.Compare(b.AtMs, a.AtMs), cmp.Compare(a.Shard, b.Shard))
+	})
+	p.FailureRecords = p.FailureRecords[:min(len(p.FailureRecords), shownFailures)]
+	n.Mapping.Progress, n.Workers = p, min(1, len(claim.Owner))
+
+	for _, shard := range listed(n.stream) {
+		c := saved[shard.Number]
+		row := Shard{Number: shard.Number, State: Started, next: metadata.MappingPosition(n.stored, c, shard)}
+		switch row.Checkpoint = offsetText(row.next); {
+		case metadata.EndsAt(shard, row.next):
+			row.State = Finished
+		case p.FailingShards > 0 && c.GetError().GetFailures() > 0:
+			row.Error = c.Error.Text
+		case row.next == 0:
+			row.State = Unread
+		}
+		n.Shards = append(n.Shards, row)
+	}
+}
+
+func offsetText(offset uint64) string { return "offset " + strconv.FormatUint(offset, 10) }
+
+// move is the change of a mapping's checkpoint in one shard.
+type move struct {
+	mapping string
+	epoch   string // of the free claim, at the time of the plan
+	cursor  *pb.ChannelCursor
+}
+
+func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to Target) ([]Step, error) {
+	if m.Enabled {
+		return nil, Refusal{InUse: true, error: fmt.Errorf("the mapping is enabled: first run 'shardstream mapping pause %s'", m.Id)}
+	}
+	claims, err := c.Checkpoints().Claims(ctx)
+	if err != nil {
+		return nil, err
+	} else if claims[m.Id].Owner != "" {
+		return nil, Refusal{InUse: true, error: errors.New("a gateway is still finishing the mapping's last calls: try again in a few seconds")}
+	}
+	all, err := c.Checkpoints().Load(ctx, m.Id)
+	if err != nil {
+		return nil, err
+	}
+	oldest, targets, err := c.findTargets(ctx, listed(s), to)
+	if err != nil {
+		return nil, err
+	}
+	var steps []Step
+	for _, shard := range listed(s) {
+		from := metadata.MappingPosition(m, all[m.Id][shard.Number], shard)
+		start, next, end := oldest[shard].answer.Start, targets[shard].answer.Start, targets[shard].answer.HighWatermark
+		steps = append(steps, Step{
+			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
+			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
+			move: &move{m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}},
+		})
+	}
+	return steps, nil
+}
+
+// rewindMapping gives the claim a new epoch before it loads the checkpoints, so that no previous holder can
+// write after that (E3). The claim stays free.
+func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
+	store, id := c.Checkpoints(), steps[0].move.mapping
+	if _, m := c.Meta.Mapping(id); m == nil || m.Enabled {
+		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
+	}
+	if err := store.Create(ctx); errors.Is(err, checkpoints.ErrNoTable) {
+		return errors.New("no mapping has run in this cluster yet, so it has no checkpoints: create the mapping again at the new position")
+	} else if err != nil {
+		return err
+	}
+	epoch, err := store.Take(ctx, id, steps[0].move.epoch, "")
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	all, err := store.Load(ctx, id)
+	if err != nil {
+		return err
+	}
+	var moved []*pb.MappingCheckpoint
+	for _, s := range steps {
+		c := cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard})
+		if c.Version, c.Cursor = c.Version+1, s.move.cursor; c.Error != nil {
+			c.Error.Failures = 0
+		}
+		moved = append(moved, c)
+	}
+	if err := store.Save(ctx, id, epoch, moved...); err != nil {
+		return fmt.Errorf("the rewind may be incomplete: %w; repeat it while the mapping is paused", err)
+	}
+	return nil
+}

@@ -332,6 +332,7 @@ func (b *Broker) serve(running context.Context) {
 	b.running.Go(func() { b.host.Run(running) })
 	b.running.Go(func() { b.queues.Run(running) })
 	b.running.Go(func() { b.leases.Run(running) })
+	b.running.Go(func() { b.sweepMappings(trusted) })
 	controls := controller.Config{
 		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
 	}

@@ -40,6 +40,7 @@ type bubbleCluster struct {
 
 	archive            func(node string) archive.Config // nil without an archive
 	replaceAfter       time.Duration
+	keepDeleted        time.Duration
 	catchUpRate        int64
 	diskReserve        int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
@@ -151,7 +152,7 @@ func (n *bubbleNode) config() Config {
 		DataDir: n.dir, NodeID: stream.NodeID(n.name), Zone: "z",
 		GRPCListener: c.net.listen(n.machine, 7070), RaftListener: c.net.listen(n.machine, 7071), GossipBind: n.machine + ":7072",
 		Join: seeds, BootstrapExpect: len(c.nodes) - c.spares,
-		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, CatchUpRate: c.catchUpRate,
+		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, KeepDeleted: c.keepDeleted, CatchUpRate: c.catchUpRate,
 		SpreadLeaders: !c.leadersByLoad,
 		load: func() placement.LoadSample {
 			return placement.LoadSample{Used: float64(n.usedCores.Load()), Free: float64(2 - n.usedCores.Load())}

@@ -346,6 +346,19 @@ groups:
           summary: "Channel {{ $labels.channel }} has refused about {{ $value | humanize }} records in the last hour."
           runbook_url: docs/alerts.md#shardstreamchanneldeadletters
 
+  # Only the raft leader exports these series. The range bridges a change of the leader.
+  - name: shardstream-mappings
+    rules:
+      - alert: ShardstreamMappingStuck
+        expr: >-
+          max by (job, stream, mapping, function) (avg_over_time(shardstream_mapping_failing_shards[2m])) > 0
+          or max by (job, stream, mapping, function) (avg_over_time(shardstream_mapping_unattended[2m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The mapping from {{ $labels.stream }} to function {{ $labels.function }} keeps failing, or no gateway works on it."
+          runbook_url: docs/alerts.md#shardstreammappingstuck
+
   # All brokers report the same backups. "min by" ignores a broker with old metadata.
   - name: shardstream-backups
     rules:

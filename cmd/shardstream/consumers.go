@@ -16,9 +16,9 @@ import (
 )
 
 type consumersCmd struct {
-	List     consumersListCmd     `cmd:"" help:"List applications, fan-out consumers and queues with their lag."`
+	List     consumersListCmd     `cmd:"" help:"List applications, fan-out consumers, queues and mappings with their lag."`
 	Describe consumersDescribeCmd `cmd:"" help:"Show a consumer's owner, checkpoint and lag in each shard."`
-	Rewind   consumersRewindCmd   `cmd:"" help:"Set the checkpoints of a stopped application."`
+	Rewind   consumersRewindCmd   `cmd:"" help:"Set the checkpoints of a stopped application or a paused mapping."`
 }
 
 type consumerFlags struct {
@@ -120,13 +120,15 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 		if n.Kind == lag.FanOut || n.Kind == lag.Queue || n.Kind == lag.Harlow {
 			workers = "-"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", cell(n.Name), n.Kind, dash(n.Stream), workers, lagColumns(n.Lag))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", cell(n.Name), kindOf(n), dash(n.Stream), workers, lagColumns(n.Lag))
 	}
 	for _, n := range list {
 		title := fmt.Sprintf("\n%s (%s):", cell(n.Name), strings.TrimSuffix(string(n.Kind)+", "+n.Stream, ", "))
 		switch {
 		case n.Problem != "":
 			fmt.Fprintln(table, title, n.Problem)
+		case mappingProblem(n.Mapping) != "":
+			fmt.Fprintln(table, title, text.Printable([]byte(mappingProblem(n.Mapping))))
 		case n.UnknownShards > 0:
 			fmt.Fprintln(table, title, "the lag omits", text.Plural(n.UnknownShards, "shard"), "without a known position")
 		case len(n.Shards) > 0:
@@ -144,8 +146,23 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 			}
 			fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\n", s.Number, s.State, owner, dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cell(s.Checkpoint))
 		}
+		if n.Mapping != nil && len(n.Shards) > 0 {
+			fmt.Fprintln(table)
+			printMappingProgress(detailLines(table), n.Mapping.Progress)
+		}
 	}
 	return table.Flush()
+}
+
+// kindOf adds the function to the kind of a mapping, whose name is only a UUID.
+func kindOf(n *lag.Consumer) string {
+	switch {
+	case n.Mapping == nil:
+		return string(n.Kind)
+	case !n.Mapping.Enabled:
+		return fmt.Sprintf("%s (%s, paused)", n.Kind, n.Mapping.Function)
+	}
+	return fmt.Sprintf("%s (%s)", n.Kind, n.Mapping.Function)
 }
 
 // cell escapes the control characters in a text that a client wrote. It also cuts the text, because
@@ -167,7 +184,7 @@ func lagColumns(l *lag.Lag) string {
 }
 
 type consumersRewindCmd struct {
-	Name string `arg:"" help:"The application, which is the name of its lease table."`
+	Name string `arg:"" help:"The application, which is the name of its lease table, or the UUID of a mapping."`
 	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, or a time ago like 2h."`
 	consumerFlags
 	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
@@ -176,7 +193,7 @@ type consumersRewindCmd struct {
 }
 
 func (consumersRewindCmd) Help() string {
-	return `Stop all workers first. The command shows its plan and asks before it changes anything.
+	return `Stop all workers first, or pause the mapping. The command shows its plan and asks before it changes anything.
 If it is interrupted, run it again before you start a worker.
 
 Examples:
@@ -216,7 +233,11 @@ func (c *consumersRewindCmd) Run(e *env) error {
 	if steps, err = apply(); err != nil {
 		return err
 	}
-	return c.printf(e, map[string]any{"steps": append([]lag.Step{}, steps...)}, "Set %s. You can start the workers.", text.Plural(len(steps), "checkpoint"))
+	next := "You can start the workers."
+	if sdk.IsMappingID(c.Name) {
+		next = "To continue: shardstream mapping resume " + c.Name
+	}
+	return c.printf(e, map[string]any{"steps": append([]lag.Step{}, steps...)}, "Set %s. %s", text.Plural(len(steps), "checkpoint"), next)
 }
 
 // plan returns the steps of the rewind, and a function that runs the rewind and returns the steps that it took.

@@ -6,7 +6,7 @@ type helpGroup struct{ title, names string }
 var commandGroups = []helpGroup{
 	{"Run servers", "dev playground broker gateway"},
 	{"Work with streams", "stream put tail search consumers"},
-	{"Process and deliver records", "queue work channel"},
+	{"Process and deliver records", "queue work channel mapping"},
 	{"Test and measure", "fault bench"},
 	{"Operate a cluster", "cluster backup restore archive certs keyring log support-bundle"},
 	{"About this program", "help completion version"},
@@ -57,6 +57,11 @@ var flagGroups = map[string][]helpGroup{
 		{"Iceberg tables", "table schema partition-column table-bucket"},
 		{"Dead letters and logs", "dead-letter-* logging"},
 		{"Rights and encryption", "role bucket-owner kms-key"},
+	},
+	"mapping create": {
+		{common, "stream create-stream from paused json"},
+		{"Batches", "batch-* parallel filter tumbling-window"},
+		{"Failures", "retries max-age bisect partial-failures on-failure"},
 	},
 	"backup": {
 		{common, "keep verify dry-run json"},

@@ -54,6 +54,7 @@ type cli struct {
 	Search     searchCmd     `cmd:"" help:"Find records by time, key, text, JSON or sequence number."`
 	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
 	Channel    channelCmd    `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
+	Mapping    mappingCmd    `cmd:"" help:"Call Lambda handlers with the records of streams, and show how far they are."`
 	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`

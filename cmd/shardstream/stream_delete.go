@@ -36,8 +36,8 @@ type streamDeleteCmd struct {
 
 func (streamDeleteCmd) Help() string {
 	return `Asks for the stream's name, deletes the stream, and waits until the name is free. Delete the stream's queues and
-channels first. Brokers keep a deleted stream for their --keep-deleted, so that an operator can undelete it: by default
-for 24 hours, but not in 'shardstream dev'.
+channels first; its mappings go with it. Brokers keep a deleted stream for their --keep-deleted, so that an operator can
+undelete it: by default for 24 hours, but not in 'shardstream dev'.
 
 Examples:
   shardstream stream delete orders
@@ -64,7 +64,16 @@ func (c *streamDeleteCmd) Run(e *env) error {
 			records = fmt.Sprintf("%s (%s)", text.Plural(size.Records, "record"), text.Bytes(size.Bytes))
 		}
 	}
-	if err := c.ask(e, fmt.Sprintf("This deletes stream %s at %s, with %s", name, c.Endpoint, records), name); err != nil {
+	var mappings string
+	if c.Endpoint != "aws" { // AWS keeps them
+		all, _ := sdk.ListMappings(e.ctx, client, name) // the deletion works without the list
+		var functions []string
+		for _, m := range all {
+			functions = append(functions, m.Function())
+		}
+		mappings = andMappings(functions)
+	}
+	if err := c.ask(e, fmt.Sprintf("This deletes stream %s at %s, with %s%s", name, c.Endpoint, records, mappings), name); err != nil {
 		return err
 	}
 	if err := waitFor(e, "deleting stream "+name, func() error { return s.Delete(e.ctx, c.WithConsumers) }); err != nil {
@@ -74,7 +83,20 @@ func (c *streamDeleteCmd) Run(e *env) error {
 	if c.Endpoint == "aws" {
 		undo = ""
 	}
-	return c.printf(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, "deleted stream %s%s", name, undo)
+	return c.printf(e, map[string]any{"name": name, "arn": *s.StreamARN, "status": "DELETED"}, "deleted stream %s%s%s", name, mappings, undo)
+}
+
+// andMappings continues a sentence about a stream with the functions of its mappings. It returns "" if there are none.
+func andMappings(functions []string) string {
+	const shown = 5
+	if len(functions) == 0 {
+		return ""
+	}
+	names := strings.Join(functions[:min(len(functions), shown)], ", ")
+	if len(functions) > shown {
+		names += ", ..."
+	}
+	return fmt.Sprintf(" and its %s (%s)", text.Plural(len(functions), "mapping"), names)
 }
 
 // obstacles returns all that prevents the deletion, each with its cure. The endpoint would name only the first.

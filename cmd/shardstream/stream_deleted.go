@@ -168,9 +168,9 @@ type streamUndeleteCmd struct {
 }
 
 func (streamUndeleteCmd) Help() string {
-	return `Brings a deleted stream back with its records, sequence numbers, consumers, tags and settings. Brokers keep a deleted
-stream for --keep-deleted (24 hours), and its records continue to expire meanwhile. If a new stream has taken the name,
-delete the new stream first, or use --as.
+	return `Brings a deleted stream back with its records, sequence numbers, consumers, mappings, tags and settings. Brokers keep a
+deleted stream for --keep-deleted (24 hours), and its records continue to expire meanwhile. If a new stream has taken the
+name, delete the new stream first, or use --as.
 
 Examples:
   shardstream stream list --deleted
@@ -188,7 +188,15 @@ func (c *streamUndeleteCmd) Run(e *env) error {
 		return err
 	}
 	cmd := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: found[0].Id, Name: name}}}
-	return c.at(&c.clusterFlags).simple(e, cmd, fmt.Sprintf("stream %s is back; to prevent another deletion: shardstream stream protect %s", name, name))
+	var functions []string
+	for _, m := range found[0].Mappings {
+		functions = append(functions, m.Settings.GetFunction())
+	}
+	back := "stream " + name + " is back"
+	if functions != nil {
+		back += ", with its records" + andMappings(functions)
+	}
+	return c.at(&c.clusterFlags).simple(e, cmd, back+"; to prevent another deletion: shardstream stream protect "+name)
 }
 
 type streamPurgeCmd struct {

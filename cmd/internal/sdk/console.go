@@ -56,17 +56,22 @@ var ErrNoConsole = errors.New("check that it is a Shardstream gateway and serves
 
 var errOlderGateway = &CallError{Code: "UnknownRoute", Status: http.StatusNotFound, Err: errors.New("the gateway runs an older release: update it")}
 
-func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (r *http.Request, err error) {
+func consoleRequest(ctx context.Context, o kinesis.Options, method, path string, in any) (*http.Request, error) {
 	if o.BaseEndpoint == nil {
 		return nil, errors.New("AWS does not offer this: give a Shardstream gateway as --endpoint")
 	}
+	return signedRequest(ctx, o, "kinesis", method, "/_shardstream/api/"+path, in)
+}
+
+// signedRequest returns a request to o.BaseEndpoint for a service. Its body is in as JSON, unless in is nil.
+func signedRequest(ctx context.Context, o kinesis.Options, service, method, path string, in any) (r *http.Request, err error) {
 	var body []byte
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
 			return nil, err
 		}
 	}
-	url := strings.TrimSuffix(*o.BaseEndpoint, "/") + "/_shardstream/api/" + path
+	url := strings.TrimSuffix(*o.BaseEndpoint, "/") + path
 	if r, err = http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body)); err != nil {
 		return nil, err
 	}
@@ -76,5 +81,5 @@ func consoleRequest(ctx context.Context, o kinesis.Options, method, path string,
 	if err != nil {
 		return nil, err
 	}
-	return r, v4.NewSigner().SignHTTP(ctx, key, r, fmt.Sprintf("%x", sha256.Sum256(body)), "kinesis", o.Region, time.Now())
+	return r, v4.NewSigner().SignHTTP(ctx, key, r, fmt.Sprintf("%x", sha256.Sum256(body)), service, o.Region, time.Now())
 }

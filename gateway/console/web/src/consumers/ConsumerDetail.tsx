@@ -4,6 +4,7 @@ import { usePagedPoll } from "../lib/paging";
 import { streamHref } from "../lib/router";
 import { DeadLettersButton } from "../manage/DeadLetters";
 import { Age, Badge, Card, Lead, Loaded, Meter, Pager, Stat, Table, type Column } from "../ui";
+import { MappingDetail } from "./MappingDetail";
 import {
   describe,
   formatBehind,
@@ -52,6 +53,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
             )}
           </div>
           <Totals consumer={consumer} />
+          {consumer.mapping?.progress && <MappingDetail progress={consumer.mapping.progress} />}
           <Card title="Lag per shard" actions={actions}>
             <div>
               <Table
@@ -91,6 +93,7 @@ function Totals({ consumer }: { consumer: Consumer }) {
         hint={hasTable(consumer) && "after the checkpoints"}
       />
       <Stat label="Time behind" hint="age of the oldest waiting record" value={formatOldest(lag)} />
+      {consumer.mapping && <Stat label="Function" value={consumer.mapping.function} hint={consumer.name} />}
       {hasWorkers(consumer) && (
         <Stat label="Workers" value={formatNumber(consumer.workers)} hint="with an active lease" />
       )}
@@ -118,7 +121,9 @@ function columns(consumer: Consumer, atMs: number) {
       ),
     },
   ];
-  if (consumer.kind !== "queue") {
+  if (consumer.kind === "mapping") {
+    list.push({ title: "Error", cell: (s) => <div class="client-text">{s.error ?? "–"}</div> });
+  } else if (consumer.kind !== "queue") {
     const title = hasTable(consumer) ? "Owner" : "Subscription";
     list.push({ title, cell: (s) => <Holder shard={s} atMs={atMs} /> });
   }

@@ -22,8 +22,10 @@ import {
   formatOldest,
   hasWorkers,
   kindNames,
+  mappingObstacle,
   sortByLag,
   summarize,
+  titleOf,
   type Consumer,
   type ConsumerId,
 } from "./model";
@@ -115,7 +117,9 @@ function ConsumerTable({
 }) {
   const [search, setSearch] = useState("");
   const rows = sortByLag(
-    consumers.filter((c) => `${c.name} ${c.stream}`.toLowerCase().includes(search.toLowerCase())),
+    consumers.filter((c) =>
+      `${c.name} ${titleOf(c)} ${c.stream}`.toLowerCase().includes(search.toLowerCase()),
+    ),
   );
   const actions = (
     <>
@@ -155,21 +159,25 @@ function columns(inTab: boolean): Column<Consumer>[] {
 }
 
 function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
-  const { name, kind, stream, lag, problem } = consumer;
+  const { name, kind, stream, lag, problem, mapping } = consumer;
+  const obstacle = mappingObstacle(consumer);
   return (
     <div class="client-text">
       <div class="row">
         <a href={consumerHref(consumer, inTab)}>
-          <strong>{name}</strong>
+          <strong>{titleOf(consumer)}</strong>
         </a>
         {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
+        {obstacle && <Badge tone="warn">{obstacle.badge}</Badge>}
         {lag?.records === 0 && consumer.unknownShards === 0 && !consumer.deadLetters && (
           <Badge tone="good">Caught up</Badge>
         )}
         {consumer.deadLetters && <Badge tone="warn">{plural(consumer.deadLetters, "dead letter")}</Badge>}
       </div>
       <small class="muted">
-        {[kindNames[kind], !inTab && stream && `reads ${stream}`, problem].filter(Boolean).join(" · ")}
+        {[kindNames[kind], mapping && name, !inTab && stream && `reads ${stream}`, problem]
+          .filter(Boolean)
+          .join(" · ")}
       </small>
     </div>
   );

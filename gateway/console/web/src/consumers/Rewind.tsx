@@ -40,7 +40,7 @@ const columns: Column<Step>[] = [
 
 export function RewindButton({ consumer, onDone }: { consumer: ConsumerId; onDone: () => void }) {
   const [open, setOpen] = useState(false);
-  if (consumer.kind !== "kcl" && consumer.kind !== "vmware") return null;
+  if (!["kcl", "vmware", "mapping"].includes(consumer.kind)) return null;
   return (
     <>
       <Button onClick={() => setOpen(true)}>Rewind…</Button>
@@ -55,7 +55,8 @@ interface Props {
   onClose: () => void;
 }
 
-function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
+function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Props) {
+  const isMapping = kind === "mapping";
   const [values, setValues] = useState({ stream, to: "time", time: "", idle: "30" });
   const [timeError, setTimeError] = useState<string>();
   const [plan, setPlan] = useState<Plan>();
@@ -89,7 +90,7 @@ function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
     <Dialog title={`Rewind ${name}`} onClose={onClose}>
       {plan ? (
         <>
-          <PlanView plan={plan} />
+          <PlanView plan={plan} isMapping={isMapping} />
           <ErrorNotice error={action.error} />
           <div class="actions">
             {!plan.applied && (
@@ -112,7 +113,11 @@ function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
         </>
       ) : (
         <form class="stack" onSubmit={showPlan}>
-          <p>Stop all workers first. Nothing changes until you confirm the plan.</p>
+          <p>
+            {isMapping ? "Pause the mapping" : "Stop all workers"} first. Nothing changes until you confirm
+            the plan.
+          </p>
+          {isMapping && <Code label="Shell">{shardstreamCommand("mapping pause", [name])}</Code>}
           {!stream && (
             <Field label="Stream" hint="The application's table does not name its stream.">
               <input type="text" spellcheck={false} {...bind("stream")} />
@@ -130,12 +135,14 @@ function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
               <input type="text" spellcheck={false} placeholder="15m" {...bind("time")} />
             </Field>
           )}
-          <Field
-            label="Idle seconds"
-            hint="A worker counts as stopped after this time without a renewal. Use at least the KCL's failover time."
-          >
-            <input type="number" min={1} {...bind("idle")} />
-          </Field>
+          {!isMapping && (
+            <Field
+              label="Idle seconds"
+              hint="A worker counts as stopped after this time without a renewal. Use at least the KCL's failover time."
+            >
+              <input type="number" min={1} {...bind("idle")} />
+            </Field>
+          )}
           <ErrorNotice error={action.error} />
           <div class="actions">
             <Button onClick={onClose}>Cancel</Button>
@@ -149,31 +156,38 @@ function RewindDialog({ consumer: { name, stream }, onDone, onClose }: Props) {
   );
 }
 
-function PlanView({ plan: { request, steps, applied } }: { plan: Plan }) {
+function PlanView({ plan: { request, steps, applied }, isMapping }: { plan: Plan; isMapping: boolean }) {
   const { name, stream, to, atMs, idleMs } = request;
   const after = steps.reduce((sum, step) => sum + step.after, 0);
   const skipped = steps.reduce((sum, step) => sum + Math.max(0, (step.before ?? 0) - step.after), 0);
   const flags = {
     stream,
     to: atMs === undefined ? to : new Date(atMs).toISOString(),
-    idle: `${idleMs / 1000}s`,
+    idle: !isMapping && `${idleMs / 1000}s`,
   };
   if (applied) {
     return (
       <div role="status">
         <Notice tone="good" title={`Set ${plural(steps.length, "checkpoint")}`}>
-          You can start the workers. They have {plural(after, "record")} to read.
+          {isMapping ? "You can resume the mapping. It has" : "You can start the workers. They have"}{" "}
+          {plural(after, "record")} to read.
         </Notice>
+        {isMapping && <Code label="Shell">{shardstreamCommand("mapping resume", [name])}</Code>}
       </div>
     );
   }
   return (
     <>
       <p role="status">
-        After the rewind{atMs !== undefined && ` to ${formatDateTime(atMs)}`}, the workers have{" "}
-        <strong>{plural(after, "record")}</strong> of {stream} to read.
+        After the rewind{atMs !== undefined && ` to ${formatDateTime(atMs)}`},{" "}
+        {isMapping ? "the mapping has" : "the workers have"} <strong>{plural(after, "record")}</strong> of{" "}
+        {stream} to read.
       </p>
-      {skipped > 0 && <Notice tone="warn">The application skips {plural(skipped, "unread record")}.</Notice>}
+      {skipped > 0 && (
+        <Notice tone="warn">
+          The {isMapping ? "mapping" : "application"} skips {plural(skipped, "unread record")}.
+        </Notice>
+      )}
       <Table label="Plan" columns={columns} rows={steps} rowKey={(step) => step.shard} pageSize={8} />
       <Code label="Shell">{shardstreamCommand("consumers rewind", [name], flags)}</Code>
     </>

@@ -10,6 +10,7 @@ export const kindNames = {
   lifion: "Lifion",
   "fan-out": "Fan-out",
   queue: "Queue",
+  mapping: "Mapping",
 };
 
 export interface Lag {
@@ -28,6 +29,20 @@ export interface Consumer extends ConsumerId {
   workers: number;
   queueArn?: string;
   deadLetters?: number;
+  /** The list of a large cluster has no progress. */
+  mapping?: { function: string; enabled: boolean; progress?: MappingProgress };
+}
+
+export interface MappingProgress {
+  unattended: boolean;
+  handled: number;
+  filtered: number;
+  discarded: number;
+  expired: number;
+  failingShards: number;
+  error?: string;
+  errorMs?: number;
+  failureRecords?: { shard: number; atMs: number; record: string }[];
 }
 
 export interface ConsumerShard {
@@ -37,11 +52,29 @@ export interface ConsumerShard {
   checkpoint?: string;
   renewedMs?: number;
   active: boolean;
+  error?: string;
   lag: Lag | null;
 }
 
-export const hasTable = ({ kind }: ConsumerId) => kind !== "fan-out" && kind !== "queue";
+export const hasTable = ({ kind }: ConsumerId) => !["fan-out", "queue", "mapping"].includes(kind);
 export const hasWorkers = (consumer: ConsumerId) => hasTable(consumer) && consumer.kind !== "harlow";
+
+/** A mapping's name is a UUID, so people know it by its function. */
+export const titleOf = ({ name, mapping }: Consumer) => mapping?.function ?? name;
+
+/** Returns why a mapping does not finish records. The badge is the short form of the answer. */
+export function mappingObstacle({ mapping }: Consumer): (Answer & { badge: string }) | undefined {
+  if (!mapping) return undefined;
+  const { function: name, enabled, progress } = mapping;
+  if (!enabled) return { badge: "Paused", headline: `${name} is paused.`, rest: "" };
+  if (progress?.unattended) {
+    const rest = ": start one that has this function, without --no-deliver.";
+    return { badge: "No gateway", headline: `No gateway calls ${name}`, rest };
+  }
+  if (!progress?.failingShards) return undefined;
+  const headline = `${name} fails in ${plural(progress.failingShards, "shard")}.`;
+  return { badge: "Failing", headline, rest: "" };
+}
 
 export function consumerHref({ name, stream, kind }: ConsumerId, inTab: boolean) {
   return inTab
@@ -92,20 +125,28 @@ export function summarize(consumers: Consumer[]): Answer {
     const others = stopped.length > 1 ? ` In total, ${stopped.length} consumers have stopped.` : "";
     return stoppedAnswer(stopped[0].name, stopped[0].lag!, others + caveat);
   }
+  const stuck = consumers.find((c) => c.mapping?.enabled && mappingObstacle(c));
+  if (stuck) return describe(stuck);
   const dead = consumers.find((c) => c.deadLetters);
   if (!worst && dead) {
     return { headline: `${dead.name} has ${plural(dead.deadLetters!, "dead letter")}.`, rest: caveat };
   }
   if (!worst) return { headline: caveat ? "" : "All consumers have caught up.", rest: caveat };
-  return { headline: `${worst.name} is furthest behind`, rest: `: ${describeLag(worst.lag!)}.${caveat}` };
+  return { headline: `${titleOf(worst)} is furthest behind`, rest: `: ${describeLag(worst.lag!)}.${caveat}` };
 }
 
 export function describe(consumer: Consumer): Answer {
-  const { name, lag, problem, unknownShards } = consumer;
+  const { lag, problem, unknownShards } = consumer;
+  const name = titleOf(consumer);
   if (!lag) return { headline: `The lag of ${name} is unknown`, rest: `: ${problem}.` };
   const caveat =
     unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
   if (isStopped(consumer)) return stoppedAnswer(name, lag, caveat);
+  const obstacle = mappingObstacle(consumer);
+  if (obstacle) {
+    const behind = lag.records > 0 ? ` It is behind by ${describeLag(lag)}.` : "";
+    return { headline: obstacle.headline, rest: obstacle.rest + behind };
+  }
   if (lag.records === 0 && consumer.deadLetters) {
     const letters = plural(consumer.deadLetters, "record");
     return {

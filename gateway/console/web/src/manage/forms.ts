@@ -324,7 +324,7 @@ export const deleteStream = (stream: Stream) =>
   form({
     title: `Delete stream ${stream.name}`,
     submit: "Delete",
-    explanation: "This deletes all records of the stream. You cannot undo it here.",
+    explanation: "This deletes all records and mappings of the stream. You cannot undo it here.",
     destructive: true,
     fields: {
       name: { label: "Type the stream's name" },

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../access/session";
-import { consumerHref, formatOldest, isStopped, lagging, type Consumer } from "../consumers/model";
+import { consumerHref, formatOldest, isStopped, lagging, titleOf, type Consumer } from "../consumers/model";
 import { awsCommand } from "../lib/cli";
 import {
   capitalize,
@@ -196,7 +196,7 @@ function LargestLag({ consumers }: Row) {
   const [worst] = lagging(consumers);
   if (worst)
     return (
-      <a href={consumerHref(worst, true)} title={worst.name}>
+      <a href={consumerHref(worst, true)} title={titleOf(worst)}>
         {plural(worst.lag!.records, "record")}, {formatOldest(worst.lag)}
       </a>
     );

@@ -1,0 +1,42 @@
+import { formatDateTime, formatNumber } from "../lib/format";
+import { Card, Code, Stat } from "../ui";
+import type { MappingProgress } from "./model";
+
+/** A mapping's totals, last error and last failure records. A function can choose these texts. */
+export function MappingDetail({ progress }: { progress: MappingProgress }) {
+  const { handled, filtered, discarded, expired, error, errorMs, failureRecords } = progress;
+  return (
+    <>
+      <div class="stats">
+        <Stat label="Handled" value={formatNumber(handled)} />
+        <Stat label="Filtered out" value={formatNumber(filtered)} />
+        <Stat
+          label="Discarded"
+          value={formatNumber(discarded)}
+          tone={discarded ? "warn" : undefined}
+          hint="after the last retry, or too old"
+        />
+        <Stat
+          label="Expired"
+          value={formatNumber(expired)}
+          tone={expired ? "bad" : undefined}
+          hint="before their delivery"
+        />
+      </div>
+      {error && (
+        <Card title="Last error">
+          <Code label={formatDateTime(errorMs ?? 0)}>{error}</Code>
+        </Card>
+      )}
+      {failureRecords && (
+        <Card title="Last failure records">
+          {failureRecords.map(({ shard, atMs, record }) => (
+            <Code key={shard} label={`Shard ${shard}, ${formatDateTime(atMs)}`}>
+              {record}
+            </Code>
+          ))}
+        </Card>
+      )}
+    </>
+  );
+}

@@ -14,6 +14,7 @@ func TestEachCommandHasJSON(t *testing.T) {
 		"dev":        "a server; --ready-file has its addresses as JSON",
 		"broker":     "a server",
 		"gateway":    "a server",
+		"function":   "a server",
 		"playground": "runs servers",
 		"help":       "prints text for people",
 		"completion": "prints a shell script",

@@ -6,7 +6,7 @@ type helpGroup struct{ title, names string }
 var commandGroups = []helpGroup{
 	{"Run servers", "dev playground broker gateway"},
 	{"Work with streams", "stream put tail search consumers"},
-	{"Process and deliver records", "queue work channel mapping"},
+	{"Process and deliver records", "queue work function channel mapping"},
 	{"Test and measure", "fault bench"},
 	{"Operate a cluster", "cluster backup restore archive certs keyring log support-bundle"},
 	{"About this program", "help completion version"},

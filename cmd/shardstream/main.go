@@ -56,6 +56,7 @@ type cli struct {
 	Channel    channelCmd    `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
 	Mapping    mappingCmd    `cmd:"" help:"Call Lambda handlers with the records of streams, and show how far they are."`
 	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
+	Function   functionCmd   `cmd:"" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
 	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
 	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
 	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`

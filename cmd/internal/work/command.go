@@ -46,20 +46,15 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 		fmt.Sprint("RECORD_RECEIVE_COUNT=", *r.ReceiveCount))
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = killAfter
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	dieWithThread(cmd.SysProcAttr) // covers the time until the guard knows the group
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
+	release, err := StartGroup(cmd, c.Guard)
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCannotRun, err)
 	}
-	group := cmd.Process.Pid
-	TellGuard(c.Guard, group, true)
-	defer TellGuard(c.Guard, group, false)
+	defer release()
 	err = cmd.Wait()
 	switch status := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
-		_ = syscall.Kill(-group, syscall.SIGKILL) // fails if the group is empty
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // fails if the group is empty
 	case status == 0:
 		c.succeeded.Store(true)
 		return nil
@@ -67,6 +62,23 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 		return fmt.Errorf("%w: %w, which a shell returns if a program is missing or not executable", ErrCannotRun, err)
 	}
 	return err
+}
+
+// StartGroup starts a program in its own process group, and tells the guard. The same goroutine must
+// call release after the program has ended.
+func StartGroup(cmd *exec.Cmd, guard io.Writer) (release func(), err error) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	dieWithThread(cmd.SysProcAttr) // covers the time until the guard knows the group
+	runtime.LockOSThread()
+	if err := cmd.Start(); err != nil {
+		runtime.UnlockOSThread()
+		return nil, err
+	}
+	TellGuard(guard, cmd.Process.Pid, true)
+	return func() {
+		TellGuard(guard, cmd.Process.Pid, false)
+		runtime.UnlockOSThread()
+	}, nil
 }
 
 // recordFile returns a file without a path that contains data. A pipe would end early if the worker

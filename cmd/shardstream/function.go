@@ -1,0 +1,71 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"os/exec"
+	"time"
+
+	"shardstream/cmd/internal/function"
+	"shardstream/cmd/internal/work"
+)
+
+type functionCmd struct {
+	Command     []string      `arg:"" help:"The handler's runtime client and its arguments, after '--'."`
+	Listen      string        `default:"127.0.0.1:9100" placeholder:"HOST:PORT" help:"Address of Lambda's Invoke. With port 0 the system chooses a free port (${default})."`
+	Concurrency int           `short:"j" default:"1" placeholder:"N" help:"Processes, each of which handles one call at a time (${default})."`
+	Timeout     time.Duration `default:"30s" help:"Fail a call after this time, and replace its process."`
+	Insecure    bool          `help:"Allow a --listen that other machines can reach. Calls are not authenticated."`
+}
+
+func (functionCmd) Help() string {
+	return `Serves Lambda's Invoke under any function name, and passes each event to a process of the command. The command
+is a runtime client of Lambda, or a program that contains one. It gets your environment and Lambda's variables.
+
+If a process crashes or exceeds the timeout, its call fails and a new process starts. If no process is free within
+a second, the call gets status 429, and a mapping repeats it. If the handler can't start at first, the command exits.
+
+Ctrl-C or SIGTERM lets the running calls finish. A second one kills them.
+
+Examples:
+  shardstream function -j 4 -- python3 -m awslambdaric app.handler
+  shardstream function --listen 9101 --timeout 5m -- ./bootstrap
+  shardstream dev --function charge=http://127.0.0.1:9100`
+}
+
+func (c *functionCmd) Run(e *env) error {
+	at, err := net.ResolveTCPAddr("tcp", c.Listen)
+	switch {
+	case err != nil:
+		return usagef("--listen %s: %w", c.Listen, err)
+	case c.Concurrency < 1 || c.Concurrency > 1000:
+		return usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
+	case c.Timeout <= 0:
+		return usagef("--timeout %s: want more than 0", c.Timeout)
+	case at.IP.IsLoopback():
+	case c.Insecure:
+		e.log.Warn("--insecure: anyone who reaches this port can call the handler with any event", "address", c.Listen)
+	default:
+		return usagef("--listen %s would let anyone on the network call the handler, because calls are not authenticated: listen on 127.0.0.1, or accept that with --insecure", c.Listen)
+	}
+	if _, err := exec.LookPath(c.Command[0]); err != nil {
+		return usagef("%w; for a line of shell, use sh -c '...'", err)
+	}
+	l, err := net.ListenTCP("tcp", at)
+	if err != nil {
+		return fmt.Errorf("%w; choose another address with --listen", err)
+	}
+	defer l.Close()
+	guard, stopGuard, err := work.StartGuard("work-guard")
+	if err != nil {
+		return err
+	}
+	defer stopGuard()
+	r := &function.Runner{
+		Args: c.Command, Processes: c.Concurrency, Timeout: c.Timeout, StartTimeout: max(c.Timeout, 30*time.Second), Patience: time.Second,
+		Stdout: e.stdout, Stderr: e.stderr, Guard: guard, Log: e.log,
+	}
+	return r.Serve(e.ctx, l, func() {
+		fmt.Fprintf(e.stderr, "endpoint: http://%s\nThe handler is ready for 'shardstream dev --function NAME=http://%[1]s'. Ctrl-C stops it.\n", reachable(l.Addr().String()))
+	})
+}

@@ -188,9 +188,7 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	if _, m := c.Meta.Mapping(id); m == nil || m.Enabled {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
 	}
-	if err := store.Create(ctx); errors.Is(err, checkpoints.ErrNoTable) {
-		return errors.New("no mapping has run in this cluster yet, so it has no checkpoints: create the mapping again at the new position")
-	} else if err != nil {
+	if err := store.Create(ctx); err != nil { // a recovery may have lost the table
 		return err
 	}
 	epoch, err := store.Take(ctx, id, steps[0].move.epoch, "")

@@ -1,12 +1,10 @@
 package operation
 
-// MayOnMappings reports whether the caller may use one of Lambda's actions on the mappings of a stream. A stream's
-// policy grants no such action, so the caller must belong to the cluster's account.
-func (c *Call) MayOnMappings(action, stream string) bool {
-	if c.who == nil {
-		return true
-	}
-	ours := c.Mirror.Load().Cluster.GetAccountId()
-	_, account := c.who.Principal(ours)
-	return account == ours && c.who.Allows(action, mention{Address: Address{Name: stream}}.resource(c.Region(), ours))
+import "shardstream/gateway/kinesis"
+
+// MayOnMappings is MayUseMappingsOf for a call of the console, which has no action of Lambda's as its operation.
+func (c *Call) MayOnMappings(action kinesis.Op, stream string) bool {
+	other := *c
+	other.Op = action
+	return other.MayUseMappingsOf(c.Mirror.Load(), stream)
 }

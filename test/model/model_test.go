@@ -27,6 +27,7 @@ var features = []func(*world){
 	queues,
 	leases,
 	channels,
+	mappings,
 	keys,
 	backups,
 	disks,

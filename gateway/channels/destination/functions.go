@@ -80,6 +80,8 @@ type functionEntry struct {
 	Protocol    yaml.Node `yaml:"protocol"`
 	Timeout     string    `yaml:"timeout"`
 	Concurrency yaml.Node `yaml:"concurrency"`
+	Stream      string    `yaml:"stream"`
+	Ordered     yaml.Node `yaml:"ordered"`
 }
 
 // addFunctions adds the functions of a valid role, and lists those that lack a value in s.Gaps.
@@ -107,12 +109,14 @@ func (s *Set) addFunctions(ctx context.Context, e entry, role string) (err error
 }
 
 func (e functionEntry) parse(role string, signing aws.Config) (*function.Function, error) {
-	c := function.Config{Name: e.Name, Role: role, URL: plainURL(e.URL), Region: signing.Region, Keys: signing.Credentials}
+	c := function.Config{Name: e.Name, Role: role, URL: plainURL(e.URL), Stream: e.Stream, Region: signing.Region, Keys: signing.Credentials}
 	var concurrency uint32
-	if err := cmp.Or(yamlfile.Value("protocol", e.Protocol, &c.Protocol), yamlfile.Value("concurrency", e.Concurrency, &concurrency)); err != nil {
+	ordered := true
+	if err := cmp.Or(yamlfile.Value("protocol", e.Protocol, &c.Protocol), yamlfile.Value("concurrency", e.Concurrency, &concurrency),
+		yamlfile.Value("ordered", e.Ordered, &ordered)); err != nil {
 		return nil, err
 	}
-	c.Protocol, c.Concurrency = values.Word(c.Protocol), int(concurrency)
+	c.Protocol, c.Concurrency, c.Unordered = values.Word(c.Protocol), int(concurrency), !ordered
 	switch {
 	case e.Name == "":
 		return nil, gap("name is missing")
@@ -124,6 +128,10 @@ func (e functionEntry) parse(role string, signing aws.Config) (*function.Functio
 		return nil, gap("concurrency has no value: give a number, or remove the member")
 	case !e.Concurrency.IsZero() && (concurrency < 1 || concurrency > 1000):
 		return nil, errors.New("concurrency must be 1 to 1000")
+	case c.Protocol == "kinesis" && e.Stream == "":
+		return nil, gap("stream is missing")
+	case c.Protocol != "kinesis" && (e.Stream != "" || !e.Ordered.IsZero()):
+		return nil, gap("stream and ordered need protocol: kinesis")
 	case c.URL == "aws" && c.Keys == nil:
 		return nil, gap("url: aws needs keys in the role: " + wantKeys)
 	}

@@ -18,6 +18,9 @@ type Config struct {
 	Protocol    string
 	Timeout     time.Duration
 	Concurrency int
+	// Stream and Unordered are for the protocol kinesis.
+	Stream    string
+	Unordered bool
 	// Region and Keys sign the calls. With nil keys, calls have no signature.
 	Region string
 	Keys   aws.CredentialsProvider
@@ -30,7 +33,10 @@ const (
 	otherTimeout  = 30 * time.Second
 )
 
-var functionName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
+var (
+	functionName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
+	streamName   = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,128}$`)
+)
 
 // New returns a function. It makes no call. Its errors quote no value, because a URL can hold a secret.
 func New(c Config) (*Function, error) {
@@ -45,6 +51,8 @@ func New(c Config) (*Function, error) {
 		return nil, errors.New("the URL aws needs a role with keys, in the file of --delivery-roles")
 	case c.URL != "aws" && !isServer:
 		return nil, errors.New("the URL must be aws, http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH], without a user or a query")
+	case c.Protocol == "kinesis" && !streamName.MatchString(c.Stream):
+		return nil, errors.New("stream must be a stream's name: 1 to 128 letters, digits, _ . or -")
 	case c.Protocol == "rie" && c.Concurrency > 1:
 		return nil, errors.New("the emulator takes one call at a time: remove concurrency")
 	}
@@ -56,8 +64,21 @@ func New(c Config) (*Function, error) {
 		f.Invoke = c.http().call
 	case "rie":
 		f.Invoke, f.Concurrency = c.rie().call, 1
+	case "kinesis":
+		f.Invoke, f.Forwards = c.kinesis().call, true
 	default:
 		return nil, errors.New("the protocol must be invoke, http, rie or kinesis")
 	}
 	return f, nil
+}
+
+// server returns the function's URL without a final slash. service is for the URL aws.
+func (c Config) server(service string) string {
+	switch {
+	case c.URL != "aws":
+		return strings.TrimRight(c.URL, "/")
+	case strings.HasPrefix(c.Region, "cn-"):
+		return "https://" + service + "." + c.Region + ".amazonaws.com.cn"
+	}
+	return "https://" + service + "." + c.Region + ".amazonaws.com"
 }

@@ -31,13 +31,17 @@ const (
 )
 
 // All functions share the connections, so a changed roles file leaves none behind. A transport follows no redirect.
-var pooled, unpooled = newTransport(true), newTransport(false)
+var pooled, unpooled = newTransport(dialWatched, true), newTransport(dialWatched, false)
 
-func newTransport(keepAlive bool) *http.Transport {
+// dialWatched returns a connection that notices a cut link within seconds. Otherwise the cut would pass
+// for a function's timeout (E5).
+func dialWatched(ctx context.Context, _, address string) (net.Conn, error) {
+	return tcp.Dial(ctx, address)
+}
+
+func newTransport(dial func(ctx context.Context, network, address string) (net.Conn, error), keepAlive bool) *http.Transport {
 	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment,
-		// These connections notice a cut link within seconds, so it does not pass for a function's timeout (E5).
-		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return tcp.Dial(ctx, address) },
+		Proxy: http.ProxyFromEnvironment, DialContext: dial,
 		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 1024,
 		MaxResponseHeaderBytes: 64 << 10, DisableCompression: true, DisableKeepAlives: !keepAlive,
 	}
@@ -45,19 +49,23 @@ func newTransport(keepAlive bool) *http.Transport {
 
 // endpoint is a URL that takes events.
 type endpoint struct {
-	url       string
-	timeout   time.Duration
-	qualifies bool // the query has the qualifier
-	region    string
-	keys      aws.CredentialsProvider // nil: no signature
-	broken    Outcome                 // of a call whose connection ends between request and answer
-	judge     func(answer) Result
+	url             string
+	timeout         time.Duration
+	qualifies       bool // the query has the qualifier
+	service, region string
+	keys            aws.CredentialsProvider // nil: no signature
+	broken          Outcome                 // of a call whose connection ends between request and answer
+	judge           func(answer) Result
 }
 
 func (e *endpoint) call(parent context.Context, c Call) Result {
 	ctx, cancel := context.WithTimeout(parent, e.timeout)
 	defer cancel()
-	request, err := e.request(ctx, c)
+	var query string
+	if e.qualifies && c.Qualifier != "" {
+		query = "?Qualifier=" + url.QueryEscape(c.Qualifier)
+	}
+	request, err := e.request(ctx, query, c.Event, http.Header{"Content-Type": {"application/json"}})
 	if err != nil {
 		return Result{Problem: err.Error()}
 	}
@@ -66,7 +74,7 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 	// only a new connection shows the difference (E5).
 	for _, transport := range []*http.Transport{pooled, unpooled} {
 		x = new(exchange)
-		if err = x.run(transport, request, c.Event); err == nil {
+		if err = x.run(transport, request); err == nil {
 			return e.judge(x.answer)
 		}
 		if !x.reused.Load() || x.status != 0 || ctx.Err() != nil {
@@ -90,17 +98,13 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 
 var signer = v4.NewSigner()
 
-// request returns the signed request for a call.
-func (e *endpoint) request(ctx context.Context, c Call) (*http.Request, error) {
-	address := e.url
-	if e.qualifies && c.Qualifier != "" {
-		address += "?Qualifier=" + url.QueryEscape(c.Qualifier)
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(c.Event))
+// request returns a request, which is signed if the endpoint has keys.
+func (e *endpoint) request(ctx context.Context, query string, body []byte, header http.Header) (*http.Request, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url+query, bytes.NewReader(body))
 	if err != nil {
 		return nil, errors.New("the function's URL is not valid")
 	}
-	r.Header.Set("Content-Type", "application/json")
+	r.Header = header
 	if e.keys == nil {
 		return r, nil
 	}
@@ -108,8 +112,8 @@ func (e *endpoint) request(ctx context.Context, c Call) (*http.Request, error) {
 	if err != nil {
 		return nil, errNoKeys
 	}
-	sum := sha256.Sum256(c.Event)
-	return r, signer.SignHTTP(ctx, keys, r, hex.EncodeToString(sum[:]), "lambda", e.region, time.Now())
+	sum := sha256.Sum256(body)
+	return r, signer.SignHTTP(ctx, keys, r, hex.EncodeToString(sum[:]), e.service, e.region, time.Now())
 }
 
 var errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's variables, or give the role access-key and secret-key")
@@ -120,13 +124,13 @@ type exchange struct {
 	reused, sent atomic.Bool
 }
 
-func (x *exchange) run(t *http.Transport, r *http.Request, body []byte) error {
+func (x *exchange) run(t *http.Transport, r *http.Request) error {
 	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
 		GetConn:      func(string) { x.reused.Store(false); x.sent.Store(false) },
 		GotConn:      func(c httptrace.GotConnInfo) { x.reused.Store(c.Reused || c.WasIdle) },
 		WroteRequest: func(w httptrace.WroteRequestInfo) { x.sent.Store(w.Err == nil) },
 	}))
-	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.Body, _ = r.GetBody() // a previous exchange may have read the body
 	response, err := t.RoundTrip(r)
 	if err != nil {
 		return err
@@ -159,6 +163,16 @@ func explain(err error) string {
 		err = errors.Unwrap(err)
 	}
 	return clip(err.Error())
+}
+
+// quote returns a server's texts as the end of a problem, each after a colon.
+func quote(texts ...string) (s string) {
+	for _, t := range texts {
+		if t = clip(t); t != "" {
+			s += ": " + t
+		}
+	}
+	return s
 }
 
 // clip returns a server's text as one short line.

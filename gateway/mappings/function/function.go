@@ -12,7 +12,8 @@ type Function struct {
 	// Forwards means that calls need Call.Records instead of Call.Event. Such a function has no windows,
 	// and takes records of any size.
 	Forwards bool
-	// Invoke makes one call. It ends with ctx, or after the function's timeout.
+	// Invoke makes one call. It ends with ctx, or after the function's timeout. If the function forwards,
+	// each stored record restarts the timeout.
 	Invoke func(ctx context.Context, c Call) Result
 }
 

@@ -1,0 +1,69 @@
+package function
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// unhandled is Lambda's word for all errors of a function.
+const unhandled = "Unhandled"
+
+// answer is an HTTP response.
+type answer struct {
+	status int
+	header http.Header
+	body   []byte // has more than maxAnswer bytes if it is incomplete
+}
+
+func (a answer) version() string {
+	return cmp.Or(clip(a.header.Get("X-Amz-Executed-Version")), "$LATEST")
+}
+
+func (a answer) success() Result {
+	if len(a.body) > maxAnswer {
+		r := a.failure(unhandled)
+		r.Problem = "the function's answer has more than 6 MiB"
+		return r
+	}
+	return Result{Outcome: Answered, Body: a.body, Status: a.status, Version: a.version()}
+}
+
+func (a answer) failure(kind string) Result {
+	problem := "the function failed"
+	if a.status != http.StatusOK {
+		problem += fmt.Sprint(" with status ", a.status)
+	}
+	return Result{Outcome: Failed, Problem: problem + a.cause(), Status: a.status, Version: a.version(), FunctionError: kind}
+}
+
+func (a answer) refusal(server string) Result {
+	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " answered with status ", a.status, a.cause()), Status: a.status}
+}
+
+// apiError returns the error in an answer of a function or of one of AWS's APIs.
+func (a answer) apiError() (code, message string) {
+	var e struct {
+		ErrorType, ErrorMessage, Message string
+		Code                             string `json:"__type"`
+	}
+	_ = json.Unmarshal(a.body, &e) // the body may be plain text
+	code, _, _ = strings.Cut(a.header.Get("X-Amzn-Errortype"), ":")
+	return cmp.Or(e.ErrorType, code, e.Code[strings.LastIndex(e.Code, "#")+1:]), cmp.Or(e.ErrorMessage, e.Message)
+}
+
+// cause returns what the answer says about an error, as the end of a problem.
+func (a answer) cause() string {
+	switch code, message := a.apiError(); {
+	case a.status/100 == 3:
+		return ": calls follow no redirect, so give the function its final URL"
+	case code == "InvalidSignatureException": // AWS's text quotes the session token
+		return quote(code, "check the role's keys and region, and the gateway's clock")
+	case code+message != "" || bytes.HasPrefix(a.body, []byte("<")): // a page of HTML explains nothing
+		return quote(code, message)
+	}
+	return quote(string(a.body))
+}

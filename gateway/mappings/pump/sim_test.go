@@ -1,0 +1,157 @@
+package pump
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"shardstream/gateway/mappings/function"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+	"shardstream/test/harness/mutants"
+)
+
+var runs = flag.Int("runs", 40, "how many random schedules TestSchedules runs")
+
+// TestSchedules runs three gateways whose calls fail, lose their answers, pause and kill them, while the
+// function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5.
+func TestSchedules(t *testing.T) {
+	for seed := range uint64(*runs) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
+		if t.Failed() {
+			return
+		}
+	}
+}
+
+func runSchedule(t *testing.T, seed uint64) {
+	windows := seed%4 == 3
+	w := newWorld(t, seed, func(s *pb.MappingSettings) {
+		s.BatchSize, s.BatchingWindowS, s.Bisect, s.ReportsFailures = uint32(2+seed%5), uint32(seed/4%2), seed%3 == 0, seed%2 == 0
+		if s.Filters = []string{`{"data":{"skip":[false]}}`}; windows {
+			s.TumblingWindowS = 5
+		} else {
+			s.Lanes, s.MaxRetries = uint32(1+seed%7%3), 1
+		}
+	})
+	w.faults = 1 + w.rng.IntN(6)
+	sums := map[string]int{}
+	w.handler = func(e event) function.Result {
+		poison := slices.IndexFunc(e.records, func(r *record) bool { return strings.Contains(r.data, "true}") })
+		switch {
+		case w.chance(3 * w.faults):
+			return function.Result{Problem: "busy"}
+		case w.chance(w.faults), poison >= 0 && !w.settings().ReportsFailures:
+			return raises
+		case poison >= 0:
+			return e.reporting(poison)
+		case e.IsFinalInvokeForWindow:
+			w.checkSum(e)
+			sums[e.ShardID+e.Window.Start.String()] = e.State.Count
+		}
+		return answer(fmt.Sprintf(`{"state":{"count":%d}}`, e.State.Count+len(e.records)))
+	}
+	gateways := make([]*process, 3)
+	for range 200 {
+		w.after(time.Second/2, func() {
+			for i, p := range gateways {
+				if p != nil && (p.dead || w.chance(1)) {
+					p.cancel()
+					p = nil
+				}
+				if p == nil {
+					gateways[i] = w.start()
+				}
+			}
+			for range w.rng.IntN(5) {
+				skip := w.chance(10)
+				w.put(w.rng.IntN(16), fmt.Sprintf(`{"n":%d,"skip":%t,"poison":%t}`, len(w.all), skip, !windows && w.chance(3))).filtered = skip
+			}
+			sh := w.shardOf(w.rng.IntN(16))
+			switch end := uint64(len(w.logs[sh.Number].records)); {
+			case w.chance(2):
+				w.split(sh)
+			case w.chance(1):
+				w.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize++ })
+			case seed%4 == 1 && w.chance(5):
+				w.expire(sh.Number, min(end, w.cursors[sh.Number].GetOffset()+w.rng.Uint64N(4)))
+			case seed%8 == 2 && w.chance(4):
+				w.recover(sh, end-min(end, w.rng.Uint64N(8)))
+			}
+		})
+	}
+	w.do(func() {
+		w.faults = 0
+		w.start()
+	})
+	w.after(3*time.Minute, func() {
+		w.checkSettled(w.all)
+		total := 0
+		for _, n := range sums {
+			total += n
+		}
+		if want := len(slices.DeleteFunc(slices.Clone(w.all), func(r *record) bool { return r.filtered })); windows && total != want {
+			t.Errorf("E1: the windows have %d records instead of %d", total, want)
+		}
+	})
+}
+
+// checkSum compares the final state of a window with the records that arrived in it.
+func (w *world) checkSum(e event) {
+	shard, _ := stream.ParseShardName(e.ShardID)
+	want := 0
+	for _, r := range w.logs[shard].records {
+		if !r.filtered && r.arrival >= e.Window.Start.UnixMilli() && r.arrival < e.Window.End.UnixMilli() {
+			want++
+		}
+	}
+	if e.State.Count != want {
+		w.t.Errorf("E1: a window ends with %d of its %d records", e.State.Count, want)
+	}
+}
+
+const dir = "gateway/mappings/pump/"
+
+// The rule of each mutant is the invariant that TestSchedules must report.
+var allMutants = []mutants.Mutant{
+	{Name: "checkpoint-follows-fastest-lane", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "slices.Min(s.unfinished)", "slices.Max(s.unfinished)"}}},
+	{Name: "checkpoint-inside-window", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "s.window == nil && s.unfinished != nil", "s.unfinished != nil"}}},
+	{Name: "settling-leader-ends-window", Rule: "E1", Edits: []mutants.Edit{{dir + "scan.go", "settled && nowMs >= closesMs", "(settled || true) && nowMs >= closesMs"}}},
+	{Name: "recovery-unnoticed", Rule: "E1", Edits: []mutants.Edit{{"metadata/mapping.go", "surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())", "cursor.GetOffset()"}}},
+	{Name: "failure-record-tried-once", Rule: "E2", Edits: []mutants.Edit{{dir + "discard.go", "return s.PutRecord(s.finishing, failures, s.id+\"/\"+shard, plain)", "_ = s.PutRecord(s.finishing, failures, s.id, plain)"}}},
+	{Name: "epoch-unchecked", Rule: "E3", Edits: []mutants.Edit{{"internal/checkpoints/checkpoints.go", "writes := []*pb.WriteItem{holds}", "var writes []*pb.WriteItem"}}},
+	{Name: "late-write-counts", Rule: "E3", Edits: []mutants.Edit{{"internal/checkpoints/checkpoints.go", "strconv.FormatUint(c.Version, 10)", `"1"`}}},
+	{Name: "child-does-not-wait", Rule: "E4", Edits: []mutants.Edit{{dir + "shard.go", "range s.parents {", "range s.parents[:0] {"}}},
+	{Name: "lanes-ignore-keys", Rule: "E4", Edits: []mutants.Edit{{dir + "scan.go", "len(record.PartitionKey) > 0", "false"}}},
+	{Name: "miss-counts", Rule: "E5", Edits: []mutants.Edit{{dir + "rules.go", "case !r.reached: // E5", "case !r.reached && b.attempts >= 1:"}}},
+}
+
+// TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
+func TestMutants(t *testing.T) {
+	root, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range allMutants {
+		t.Run(m.Name, func(t *testing.T) {
+			overlay, err := m.Overlay(root, t.TempDir())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if os.Getenv("SHARDSTREAM_LONG") == "" {
+				return
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run=^TestSchedules$", ".", "-runs=1000").CombinedOutput()
+			if !strings.Contains(string(out), m.Rule+": ") {
+				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
+			}
+		})
+	}
+}

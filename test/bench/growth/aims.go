@@ -39,6 +39,8 @@ func (c check) meets(v float64) bool { return c.atLeast && v >= c.limit || !c.at
 func verdicts(tables map[string]*table) string {
 	shards, release, streams, queues := tables["shards"], tables["release"], tables["streams"], tables["queues"]
 	age, stored := tables["age"], tables["stored"]
+	handler := tables["handler"]
+	idleMappings := median(tables["mappings"].values(rowIdleAll, 1000)) - median(tables["mappings"].values(rowIdleAll, 10))
 	refused := math.NaN()
 	if all := shards.values(rowRefused, 10_000); len(all) > 0 {
 		refused = slices.Max(all)
@@ -63,6 +65,10 @@ func verdicts(tables map[string]*table) string {
 			streams.ratio("CreateStream among streams", rowCreate, 10_000, 100, 2), streams.ratio("a tag among streams", rowTag, 10_000, 100, 2),
 			queues.ratio("CreateStream among queues", rowCreate, 1000, 100, 2), queues.ratio("a tag among queues", rowTag, 1000, 100, 2)) +
 		verdict("1,000 idle channels", atMost("a gateway", median(tables["channels"].values(rowIdleGateway, 1000)), " % of a core", 1)) +
+		verdict("1,000 idle mappings, less the cost of 10", atMost("all servers", idleMappings, " % of a core", 5)) +
+		verdict("a mapping with the default BatchSize on one node",
+			check{name: "backlog", value: median(handler.values(rowMapped, 100)), unit: " records/s", limit: 50_000, atLeast: true},
+			atMost("p99", median(handler.values(rowMappedP99, 100)), " ms", 20)) +
 		verdict(fmt.Sprintf("a record with %d brokers, beside 3", *most), brokers) +
 		verdict("puts in a new broker's first ten seconds, beside a warm broker", tables["start"].ratio("p99", rowP99, newBroker, warmBroker, 2))
 }

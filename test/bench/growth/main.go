@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, stored
-// bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench-growth`
+// Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, mappings,
+// stored bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench-growth`
 // runs this command. It needs Linux.
 //
 // The sizes of a dimension take turns in rounds, so that a busy minute of the machine does not hit one
@@ -26,7 +26,7 @@ import (
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,stored,age,brokers,start (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,stored,age,brokers,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
@@ -51,7 +51,7 @@ func main() {
 	flag.Parse()
 	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
-		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension,
+		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension, mappingsDimension, handlerDimension,
 		storedDimension, ageDimension, brokersDimension, startDimension,
 	}
 	var names []string

@@ -21,10 +21,11 @@ type system struct {
 	note    func(row string, value float64) // adds a figure to the table
 	profile string                          // if set, the names of the servers' profiles begin with it
 
-	group   *servers.Group
-	servers []server // the last one serves the Kinesis API
-	target  *client.Target
-	stream  *bench.Stream // nil before createStream
+	group    *servers.Group
+	servers  []server // the last one serves the Kinesis API
+	target   *client.Target
+	endpoint string
+	stream   *bench.Stream // nil before createStream
 
 	lastArrival time.Time // of the history that startWith has written
 }
@@ -74,7 +75,8 @@ func (s *system) add(name, program string, args ...string) {
 func (s *system) addAPI(ctx context.Context, name, program string, args ...string) (err error) {
 	api := freeAddress()
 	s.add(name, program, append(args, "--listen", api, "--transition-delay", "0s", "--queues-on-provisioned")...)
-	if s.target, err = client.NewTarget("http://" + api); err != nil {
+	s.endpoint = "http://" + api
+	if s.target, err = client.NewTarget(s.endpoint); err != nil {
 		return err
 	}
 	return s.start(ctx)
@@ -106,7 +108,7 @@ func (s *system) startCluster(ctx context.Context, brokers int, brokerFlags ...s
 		}, brokerFlags...)...)
 	}
 	return s.addAPI(ctx, "gateway", *program, "gateway", "--brokers", strings.Join(grpc, ","), "--shutdown-delay", "0s",
-		"--delivery-endpoint", "file://"+s.group.Dir)
+		"--delivery-endpoint", "file://"+s.group.Dir, "--function", "f=http://127.0.0.1:1") // only idle mappings name it
 }
 
 // start starts the servers, also after a stop, and waits until they are ready. It starts three at a time,

@@ -36,6 +36,9 @@ var defects = []struct {
 	{mutants.Mutant{Name: "channel-replaces-objects", Rule: "a channel never replaces an object that has other records", Edits: []mutants.Edit{
 		{"gateway/channels/objects/bucket.go", "\t\treturn errTaken\n\t} else if", "\t\treturn upload.Commit(true)\n\t} else if"},
 	}}, 24, `has lost it`},
+	{mutants.Mutant{Name: "mapping-overtakes-parents", Rule: "a mapping finishes a shard's parents first", Edits: []mutants.Edit{
+		{"gateway/mappings/pump/shard.go", "range s.parents {", "range s.parents[:0] {"},
+	}}, 58, `has the same key`},
 	{mutants.Mutant{Name: "recover-forgets-the-restore", Rule: "`cluster recover` counts the records that a restore has promised", Edits: []mutants.Edit{
 		{"admin/health/recovery.go", "return r.GetStart(), restored &&", "return 0 * r.GetStart(), restored &&"},
 	}}, 13, `announced`},

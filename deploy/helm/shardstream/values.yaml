@@ -94,6 +94,10 @@ channels:
   # Your ConfigMap with the JSON Schemas of tables. Its key NAME.json is the schema default/NAME.
   schemas: ""
 
+# Functions that event source mappings may call, at servers for Lambda's Invoke, such as {charge: "http://charge:9100"}.
+# For other protocols, keys or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/mappings.md.
+functions: {}
+
 # Moves older records to a bucket. Once records are there, never clear or change url. See docs/archive.md.
 archive:
   # Such as s3://archive/shardstream. Empty means no archive.

@@ -103,6 +103,9 @@ spec:
             {{- if .Values.channels.schemas }}
             - --schemas=/etc/shardstream/schemas
             {{- end }}
+            {{- range $name, $url := .Values.functions }}
+            - {{ printf "--function=%s=%s" $name $url | quote }}
+            {{- end }}
             {{- range .Values.gateway.extraArgs }}
             - {{ quote . }}
             {{- end }}

@@ -1,6 +1,8 @@
 package destination
 
 import (
+	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -12,7 +14,9 @@ import (
 
 const (
 	billing   = "arn:aws:iam::000000000000:role/billing"
-	functions = roles + `  - arn: ` + billing + `
+	functions = `roles:
+  - {arn: "` + lake + `", endpoint: "file:///buckets", buckets: [lake]}
+  - arn: ` + billing + `
     functions:
       - {name: charge, url: "http://charge:9100", protocol: invoke, timeout: 30s, concurrency: 4}
       - {name: refund, url: "refund:9100"}
@@ -110,6 +114,24 @@ func TestFunctionHasTheKeysAndBucketsOfItsRole(t *testing.T) {
 	for name, allowed := range map[string]bool{"team-a": true, "other": false} {
 		if _, err := s.FunctionBucket("f", name); (err == nil) != allowed {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestForwardingIsOrderedByDefault(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		http.Error(w, fmt.Sprint("records=", strings.Count(string(body), "PartitionKey")), http.StatusBadRequest)
+	}))
+	defer server.Close()
+	for member, want := range map[string]string{"": "records=1", "ordered: ~": "records=1", "ordered: false": "records=2"} {
+		s, err := Parse(t.Context(), fmt.Appendf(nil, "%s      - {name: up, protocol: Kinesis, url: %q, stream: orders, %s}", functions, server.URL, member), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := s.Function("up").Invoke(t.Context(), function.Call{Records: []function.Record{{PartitionKey: "k"}, {PartitionKey: "k"}}})
+		if !s.Function("up").Forwards || !strings.HasSuffix(r.Problem, want) {
+			t.Errorf("%q: got %q, want %q", member, r.Problem, want)
 		}
 	}
 }

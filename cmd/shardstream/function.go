@@ -8,6 +8,7 @@ import (
 
 	"shardstream/cmd/internal/function"
 	"shardstream/cmd/internal/work"
+	"shardstream/internal/text"
 )
 
 type functionCmd struct {
@@ -64,6 +65,9 @@ func (c *functionCmd) Run(e *env) error {
 	r := &function.Runner{
 		Args: c.Command, Processes: c.Concurrency, Timeout: c.Timeout, StartTimeout: max(c.Timeout, 30*time.Second), Patience: time.Second,
 		Stdout: e.stdout, Stderr: e.stderr, Guard: guard, Log: e.log,
+	}
+	if text.IsTerminal(e.stdout) {
+		r.Stdout = function.Terminal{Out: e.stdout}
 	}
 	return r.Serve(e.ctx, l, func() {
 		fmt.Fprintf(e.stderr, "endpoint: http://%s\nThe handler is ready for 'shardstream dev --function NAME=http://%[1]s'. Ctrl-C stops it.\n", reachable(l.Addr().String()))

@@ -294,3 +294,11 @@ func TestRefusedCallsReachNoHandler(t *testing.T) {
 	}
 	f.expect("pid", pid)
 }
+
+func TestTerminalShowsEachLineOfATrace(t *testing.T) {
+	var out strings.Builder
+	fmt.Fprint(Terminal{&out}, "KeyError\rTraceback\r  app.py\r\n")
+	if want := "KeyError\nTraceback\n  app.py\n"; out.String() != want {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+}

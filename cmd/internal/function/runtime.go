@@ -98,6 +98,17 @@ func send[T any](p *process, to chan<- T, request T) {
 	}
 }
 
+// Terminal shows the output of handlers. Runtime clients end the lines of a stack trace with a carriage
+// return, so on a terminal each line would overwrite the previous line.
+type Terminal struct{ Out io.Writer }
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+func (t Terminal) Write(b []byte) (int, error) {
+	_, err := io.WriteString(t.Out, lineEnds.Replace(string(b)))
+	return len(b), err
+}
+
 func region() string {
 	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
 }

@@ -40,8 +40,8 @@ MICROMAMBA = $(if $(shell command -v micromamba),micromamba create --yes --quiet
 help: ## List the targets.
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-run: build ## Build, and start a Kinesis endpoint on 127.0.0.1:4567 with its data in ./shardstream-data.
-	@exec $(BIN) dev
+run: build ## Build, and start a Kinesis endpoint on 127.0.0.1:4567 with its data in ./shardstream-data. FLAGS passes flags of dev.
+	@exec $(BIN) dev $(FLAGS)
 
 build: ## Build bin/shardstream.
 	@mkdir -p bin

@@ -69,6 +69,8 @@ component harlow go "go/go.mod go/go.sum go/events go/harlow" go_build harlow
 component node "node npm" node npm_ci node
 component multilang "java mvn node" "java/pom.xml java/multilang" maven multilang
 component async python3 async/requirements.txt venv async
+component lambda python3 "lambda/requirements.txt ../../examples/clicks/requirements.txt" venv lambda
+component lambda-go go "go/go.mod go/go.sum go/lambda" go_build lambda
 component terraform micromamba terraform/install.sh terraform/install.sh
 component telegraf go telegraf/install.sh telegraf/install.sh
 for framework in flink spring camel beam spark; do

@@ -18,17 +18,17 @@ import (
 // OpenTofu and Terraform's AWS provider. Each change must happen in place, and leave an empty plan.
 func TestTerraform(t *testing.T) {
 	r := trial(t, "OpenTofu, with Terraform's AWS provider", "JSON, HTTP/1.1",
-		"a stream, a consumer, a policy and two tables: apply, two changes and an import, each with an empty plan after it; destroy")
+		"a stream, a consumer, a policy, a mapping and two tables: apply, two changes and an import, each with an empty plan after it; destroy")
 	r.needs(t, "terraform")
 	const installer = "test/clients/terraform/install.sh"
 	r.version = versionIn(installer, "opentofu=")(t) + ", provider " + versionIn(installer, "provider=")(t)
 
 	const account = "111122223333"
-	s := startServer(t, "--account-id", account)
+	s := startServer(t, "--account-id", account, "--stream", "failed", "--function", "charge=http://"+proctest.Addresses(t, 1)[0])
 	env := append(startProvider(t, s), "TF_VAR_endpoint="+s.endpoint, "TF_VAR_account="+account)
 
 	first := newWorkspace(t, env)
-	for step, want := range []string{"5 added, 0 changed, 0 destroyed", "0 added, 5 changed, 0 destroyed", "0 added, 5 changed, 0 destroyed"} {
+	for step, want := range []string{"6 added, 0 changed, 0 destroyed", "0 added, 6 changed, 0 destroyed", "0 added, 6 changed, 0 destroyed"} {
 		first.step = step
 		first.apply(t, want)
 	}
@@ -40,17 +40,17 @@ func TestTerraform(t *testing.T) {
 		imports = fmt.Appendf(imports, "import {\n  to = %s\n  id = %q\n}\n", address, id)
 	}
 	second.write(t, "imports.tf", imports)
-	second.apply(t, "5 imported, 0 added, 0 changed, 0 destroyed")
+	second.apply(t, "6 imported, 0 added, 0 changed, 0 destroyed")
 
-	second.run(t, "Resources: 5 destroyed", "destroy", "-auto-approve")
+	second.run(t, "Resources: 6 destroyed", "destroy", "-auto-approve")
 	streams, err := s.client(t).ListStreams(t.Context(), &kinesis.ListStreamsInput{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var tables struct{ TableNames []string }
 	s.call(t, "ListTables", struct{}{}, &tables)
-	if left := slices.Concat(streams.StreamNames, tables.TableNames); len(left) > 0 {
-		t.Errorf("destroy has left %v", left)
+	if left := slices.Concat(streams.StreamNames, tables.TableNames); !slices.Equal(left, []string{"failed"}) {
+		t.Errorf("destroy has left %v, want only the server's own stream", left)
 	}
 }
 

@@ -3,6 +3,7 @@ module shardstream-test-clients
 go 1.26
 
 require (
+	github.com/aws/aws-lambda-go v1.55.1
 	github.com/aws/aws-sdk-go v1.33.7
 	github.com/harlow/kinesis-consumer v0.3.5
 	github.com/vmware/vmware-go-kcl-v2 v1.0.0

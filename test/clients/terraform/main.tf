@@ -17,6 +17,7 @@ provider "aws" {
   endpoints {
     kinesis  = var.endpoint
     dynamodb = var.endpoint
+    lambda   = var.endpoint
     sts      = var.endpoint
     iam      = var.endpoint
     kms      = var.endpoint
@@ -59,6 +60,45 @@ resource "aws_kinesis_resource_policy" "partner" {
       Resource = "arn:aws:kinesis:us-east-1:${var.account}:stream/orders"
     }]
   })
+}
+
+# The server has the function charge. The failure records go to the stream with the queue's name.
+resource "aws_lambda_event_source_mapping" "charge" {
+  event_source_arn                   = aws_kinesis_stream.orders.arn
+  function_name                      = "charge"
+  starting_position                  = "TRIM_HORIZON"
+  enabled                            = [true, false, true][var.step]
+  batch_size                         = [null, 500, 10][var.step]
+  maximum_batching_window_in_seconds = [null, 5, 0][var.step]
+  parallelization_factor             = [null, 4, 1][var.step]
+  maximum_retry_attempts             = [null, 3, -1][var.step]
+  maximum_record_age_in_seconds      = [null, 3600, -1][var.step]
+  bisect_batch_on_function_error     = [null, true, false][var.step]
+  tumbling_window_in_seconds         = [null, null, 60][var.step]
+  function_response_types            = [null, ["ReportBatchItemFailures"], []][var.step]
+  tags                               = local.tags
+  dynamic "filter_criteria" {
+    for_each = [[], [100], []][var.step]
+    content {
+      filter {
+        pattern = jsonencode({ data = { total = [{ numeric = [">", filter_criteria.value] }] } })
+      }
+    }
+  }
+  dynamic "destination_config" {
+    for_each = [[], ["failed"], []][var.step]
+    content {
+      on_failure {
+        destination_arn = "arn:aws:sqs:us-east-1:${var.account}:${destination_config.value}"
+      }
+    }
+  }
+  dynamic "metrics_config" {
+    for_each = [[], ["EventCount"], []][var.step]
+    content {
+      metrics = [metrics_config.value]
+    }
+  }
 }
 
 # The lease table of KCL 3. Its capacity changes, and then its billing mode.
@@ -159,10 +199,11 @@ resource "aws_dynamodb_table" "checkpoints" {
 # The test imports each resource by its id.
 output "ids" {
   value = {
-    "aws_kinesis_stream.orders"           = aws_kinesis_stream.orders.name
-    "aws_kinesis_stream_consumer.billing" = aws_kinesis_stream_consumer.billing.arn
-    "aws_kinesis_resource_policy.partner" = aws_kinesis_resource_policy.partner.resource_arn
-    "aws_dynamodb_table.leases"           = aws_dynamodb_table.leases.name
-    "aws_dynamodb_table.checkpoints"      = aws_dynamodb_table.checkpoints.name
+    "aws_kinesis_stream.orders"              = aws_kinesis_stream.orders.name
+    "aws_kinesis_stream_consumer.billing"    = aws_kinesis_stream_consumer.billing.arn
+    "aws_kinesis_resource_policy.partner"    = aws_kinesis_resource_policy.partner.resource_arn
+    "aws_dynamodb_table.leases"              = aws_dynamodb_table.leases.name
+    "aws_dynamodb_table.checkpoints"         = aws_dynamodb_table.checkpoints.name
+    "aws_lambda_event_source_mapping.charge" = aws_lambda_event_source_mapping.charge.uuid
   }
 }

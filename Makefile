@@ -135,8 +135,8 @@ test-combinations: $(GOTESTSUM) ## Combine all features and operators' mistakes 
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.
 .PHONY: test-portable
-test-portable: $(GOTESTSUM) ## Test the code that macOS uses, on Linux: power cuts, dev, work and playground with the build tag portable.
-	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/playground ./internal/child
+test-portable: $(GOTESTSUM) ## Test the code that macOS uses, on Linux: power cuts, dev, work, function and playground with the build tag portable.
+	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/function ./cmd/internal/playground ./internal/child
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
 	  ./test/chaos/powerfs ./test/e2e ./test/cluster
 

@@ -64,7 +64,8 @@ type mappingListCmd struct {
 
 func (mappingListCmd) Help() string {
 	return `LAG counts the records that a mapping has not finished, and OLDEST is the age of the oldest. '-' means that the
-endpoint does not serve the console's API, or that you lack the right lambda:GetEventSourceMapping.
+endpoint does not serve the console's API, or that you lack the right lambda:GetEventSourceMapping. In a large cluster,
+only 'shardstream mapping describe' has the totals.
 
 Examples:
   shardstream mapping list

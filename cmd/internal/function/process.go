@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	killAfter = 2 * time.Second // from SIGTERM to SIGKILL, when the runner stops
+	killAfter = 2 * time.Second // from SIGTERM or an init error to SIGKILL
 
 	// A process that ends before its first call is replaced after a pause, which doubles.
 	firstPause, maxPause = 100 * time.Millisecond, 5 * time.Second
@@ -31,9 +31,10 @@ type process struct {
 	ended      chan struct{} // closed when the process group is gone
 	outcome    error         // set before ended is closed
 
-	current *call
-	isReady bool // it has asked for an event
-	hasRun  bool // it has received a call
+	initError error
+	current   *call
+	isReady   bool // it has asked for an event
+	hasRun    bool // it has received a call
 }
 
 // keepRunning runs one process after the other until ctx ends. It sends the result of the first start to started.
@@ -109,6 +110,8 @@ func (r *Runner) run(ctx context.Context, p *process, ready func()) error {
 		p.current.done <- failure("Sandbox.Timedout", fmt.Sprintf("Task timed out after %.2f seconds", r.Timeout.Seconds()))
 	case p.current != nil:
 		p.current.done <- failure("Runtime.ExitError", err.Error())
+	case p.initError != nil && !p.isReady:
+		err = p.initError
 	case timedOut && p.isReady:
 		err = fmt.Errorf("the process asked for no further event within %s", r.Timeout)
 	case timedOut:
@@ -161,8 +164,10 @@ func (r *Runner) feed(ctx context.Context, p *process, ready func()) error {
 				p.current = nil
 				limit.Reset(r.Timeout)
 			}
-		case err := <-p.initErrors:
-			return err
+		case p.initError = <-p.initErrors:
+			if !p.isReady {
+				limit.Reset(killAfter) // the process may still print the error
+			}
 		case <-limit.C:
 			return errTimeout
 		case <-p.ended:

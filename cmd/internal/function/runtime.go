@@ -84,9 +84,8 @@ func (p *process) serveAnswer(w http.ResponseWriter, req *http.Request, failed b
 func (p *process) serveInitError(w http.ResponseWriter, req *http.Request) {
 	var e struct{ ErrorType, ErrorMessage string }
 	_ = json.NewDecoder(io.LimitReader(req.Body, maxPayload)).Decode(&e) // the members are optional
-	w.WriteHeader(http.StatusAccepted)
-	_ = http.NewResponseController(w).Flush() // fails if the process has ended
 	send(p, p.initErrors, fmt.Errorf("%.100s: %.1000s", cmp.Or(e.ErrorType, "init error"), cmp.Or(e.ErrorMessage, "see its output")))
+	w.WriteHeader(http.StatusAccepted)
 }
 
 // send passes a request to the owner of a process. It aborts the request if the process ends first.

@@ -22,7 +22,7 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfBool(n%2 == 0)
 		case protoreflect.EnumKind:
 			return protoreflect.ValueOfEnum(protoreflect.EnumNumber(n % 8))
-		case protoreflect.Int32Kind:
+		case protoreflect.Int32Kind, protoreflect.Sint32Kind:
 			return protoreflect.ValueOfInt32(int32(n))
 		case protoreflect.Int64Kind:
 			return protoreflect.ValueOfInt64(int64(n) - int64(r.IntN(2)*n*2))

@@ -514,6 +514,8 @@ func scalar(k protoreflect.Kind) protoreflect.Value {
 		return protoreflect.ValueOfUint32(1)
 	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(1)
+	case protoreflect.Sint32Kind:
+		return protoreflect.ValueOfInt32(1)
 	case protoreflect.Int64Kind:
 		return protoreflect.ValueOfInt64(1)
 	case protoreflect.BoolKind:

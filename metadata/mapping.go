@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -58,7 +57,10 @@ func MappingRuns(s *pb.Stream, m *pb.Mapping) bool {
 // shard has no checkpoint. The offset is below the checkpoint if a recovery has since given finished
 // offsets to new records.
 func MappingPosition(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) uint64 {
-	cursor := cmp.Or(c.GetCursor(), m.GetStarts()[sh.GetNumber()])
+	cursor := m.GetStarts()[sh.GetNumber()]
+	if c.GetCursor() != nil && c.GetShardCreatedMs() == sh.GetCreatedMs() {
+		cursor = c.GetCursor()
+	}
 	return surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
 }
 

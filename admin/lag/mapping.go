@@ -145,9 +145,10 @@ func offsetText(offset uint64) string { return "offset " + strconv.FormatUint(of
 
 // move is the change of a mapping's checkpoint in one shard.
 type move struct {
-	mapping string
-	epoch   string // of the free claim, at the time of the plan
-	cursor  *pb.ChannelCursor
+	mapping   string
+	epoch     string // of the free claim, at the time of the plan
+	cursor    *pb.ChannelCursor
+	createdMs int64 // of the shard
 }
 
 func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to Target) ([]Step, error) {
@@ -175,7 +176,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 		steps = append(steps, Step{
 			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
-			move: &move{m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}},
+			move: &move{m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs},
 		})
 	}
 	return steps, nil
@@ -202,7 +203,7 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	var moved []*pb.MappingCheckpoint
 	for _, s := range steps {
 		c := cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard})
-		if c.Version, c.Cursor = c.Version+1, s.move.cursor; c.Error != nil {
+		if c.Version, c.Cursor, c.ShardCreatedMs = c.Version+1, s.move.cursor, s.move.createdMs; c.Error != nil {
 			c.Error.Failures = 0
 		}
 		moved = append(moved, c)

@@ -30,6 +30,9 @@ func (w *world) addMapping(id string, saved ...*pb.MappingCheckpoint) (m *pb.Map
 	w.must(store.Beat(ctx, "g"))
 	epoch, err := store.Take(ctx, id, "", "g")
 	w.must(err)
+	for _, c := range saved {
+		c.ShardCreatedMs = orders.Shard(c.Shard).GetCreatedMs()
+	}
 	w.must(store.Save(ctx, id, epoch, saved...))
 	return m, epoch
 }

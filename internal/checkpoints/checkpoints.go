@@ -1,8 +1,8 @@
 // Package checkpoints keeps the claims and the checkpoints of event source mappings in the lease store.
 //
-// All mappings share one table. Its hash key is a mapping's id, with a checkpoint for each shard, or else
-// "claims". That group has each mapping's claim and each gateway's beat, so one query shows who works on
-// what, and one write renews all claims of a gateway.
+// All mappings share two tables. In one, the hash key is a mapping's id, with a checkpoint for each shard. The
+// other has each mapping's claim and each gateway's beat. So one query shows who works on what, one write renews
+// all claims of a gateway, and too many checkpoints can't keep a gateway from its beat.
 package checkpoints
 
 import (
@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// Table is no valid name in DynamoDB's API, so clients can't reach it.
-	Table = "shardstream:mappings"
+	// Prefix begins the tables' names. DynamoDB's API refuses such names, so clients can't reach them.
+	Prefix = "shardstream:mappings:"
 	// BeatLife is how long a gateway's claims outlast its last beat.
 	BeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping.
@@ -39,11 +39,15 @@ var ErrLost = errors.New("somebody else has claimed the mapping")
 // if it has no answer from the store. If the store does not exist, it answers as an empty one.
 type Store func(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
 
-// Create creates the table, unless it exists. Until then, reads find nothing, and writes fail.
+// Create creates the tables, unless they exist. Until then, reads find nothing, and writes fail.
 func (s Store) Create(ctx context.Context) error {
 	key := []*pb.KeyPart{{Name: "group", Type: pb.Value_TYPE_S}, {Name: "name", Type: pb.Value_TYPE_S}}
-	_, err := s.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: Table, Key: key}}}, "ResourceInUseException")
-	return err
+	for _, name := range []string{tableOf(""), tableOf(claimsGroup)} {
+		if _, err := s.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: name, Key: key}}}, "ResourceInUseException"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Beat renews all claims of a gateway.
@@ -103,9 +107,6 @@ func (s Store) Load(ctx context.Context, mapping string) (map[string]Shards, err
 	all := make(map[string]Shards)
 	for _, it := range items {
 		id, c := it.get("group"), new(pb.MappingCheckpoint)
-		if id == claimsGroup {
-			continue
-		}
 		if err := proto.Unmarshal([]byte(it.get("value")), c); err != nil {
 			return nil, err
 		}
@@ -144,8 +145,10 @@ func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.Mappi
 // with the shard -1 about each claim.
 func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int) bool) error {
 	items, err := s.read(ctx, "")
+	claims, errClaims := s.read(ctx, claimsGroup)
+	err = cmp.Or(err, errClaims)
 	var writes []*pb.WriteItem
-	for _, it := range items {
+	for _, it := range append(items, claims...) {
 		group, name := it.get("group"), it.get("name")
 		mapping, shard := name, -1
 		if group != claimsGroup {

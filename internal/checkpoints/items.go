@@ -25,9 +25,16 @@ const (
 // ErrNoTable means that a write needs Store.Create first.
 var ErrNoTable = errors.New("the lease store has no table for mappings")
 
+func tableOf(group string) string {
+	if group == claimsGroup {
+		return Prefix + claimsGroup
+	}
+	return Prefix + "checkpoints"
+}
+
 // call returns an error for each refusal, except for the one with the code harmless.
 func (s Store) call(ctx context.Context, request *pb.LeaseRequest, harmless string) (*pb.LeaseResponse, error) {
-	request.Caller = Table
+	request.Caller = Prefix
 	r, err := s(ctx, request)
 	switch f := r.GetFailure(); {
 	case err != nil:
@@ -55,10 +62,10 @@ type item struct {
 
 func (it item) get(name string) string { return string(leasestore.Get(it.Item, name).GetScalar()) }
 
-// read returns the items of a group, or all items if group is empty. After an error, it returns none.
+// read returns the items of a group, or all checkpoints if group is empty. After an error, it returns none.
 func (s Store) read(ctx context.Context, group string) (items []item, err error) {
 	for page := (*pb.LeaseResponse)(nil); page == nil || page.LastKey != nil; {
-		search := &pb.SearchItems{Table: Table, After: page.GetLastKey()}
+		search := &pb.SearchItems{Table: tableOf(group), After: page.GetLastKey()}
 		if group != "" {
 			search.KeyCondition = compare(pb.Expression_KIND_EQ, text("group", group))
 		}
@@ -79,7 +86,7 @@ func (s Store) read(ctx context.Context, group string) (items []item, err error)
 func put(group, name string, condition *pb.Expression, more ...*pb.Attribute) *pb.WriteItem {
 	all := append(more, text("group", group), text("name", name))
 	slices.SortFunc(all, func(a, b *pb.Attribute) int { return cmp.Compare(a.Name, b.Name) })
-	return &pb.WriteItem{Kind: pb.WriteItem_KIND_PUT, Table: Table, Item: &pb.Item{Attributes: all}, Condition: condition}
+	return &pb.WriteItem{Kind: pb.WriteItem_KIND_PUT, Table: tableOf(group), Item: &pb.Item{Attributes: all}, Condition: condition}
 }
 
 func remove(group, name string) *pb.WriteItem {

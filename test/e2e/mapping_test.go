@@ -148,8 +148,8 @@ func TestMappingAPI(t *testing.T) {
 		return l.call("POST", "/", body, "X-Amz-Target", "DynamoDB_20120810."+op, "Content-Type", "application/x-amz-json-1.0")
 	}
 	l.expect(dynamo("ListTables", "{}"), "200 ", "!mappings")
-	l.expect(dynamo("DeleteTable", `{"TableName":"shardstream:mappings"}`), "400 ")
-	l.expect(dynamo("Scan", `{"TableName":"arn:aws:dynamodb:us-east-1:000000000000:table/shardstream:mappings"}`), "400 ")
+	l.expect(dynamo("DeleteTable", `{"TableName":"shardstream:mappings:claims"}`), "400 ")
+	l.expect(dynamo("Scan", `{"TableName":"arn:aws:dynamodb:us-east-1:000000000000:table/shardstream:mappings:claims"}`), "400 ")
 
 	l.expect(l.call("DELETE", one, ""), "202 ", `"State":"Deleting"`)
 	l.expect(l.call("GET", one, ""), `404 ResourceNotFoundException {"Message":"The resource you requested does not exist.","Type":"User"}`)

@@ -94,11 +94,11 @@ func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, an
 
 // upload stores a failure record with the batch's event.
 func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record map[string]any) error {
-	memory, size := s.events.For(s.settings.Function), int64(3*s.eventSize(b))
-	if err := memory.Acquire(ctx, size); err != nil {
+	release, err := s.reserve(ctx, s.settings.Function, 3*s.eventSize(b))
+	if err != nil {
 		return err
 	}
-	defer memory.Release(size)
+	defer release()
 	role := ""
 	if f := s.Function(s.settings.Function); f != nil {
 		role = f.Role

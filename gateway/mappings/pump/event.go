@@ -32,6 +32,7 @@ type job struct {
 	mapping   *pb.Mapping
 	settings  *pb.MappingSettings
 	filters   Filters
+	ownReads  chan struct{}
 	finishing context.Context // for calls and checkpoints; ends a grace after the job
 
 	cluster, account     string
@@ -43,7 +44,7 @@ type job struct {
 func newJob(w *worker, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) (j *job, err error) {
 	s, account := mapping.Settings, m.Cluster.GetAccountId()
 	j = &job{
-		worker: w, mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
+		worker: w, ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
 		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
 	}
 	role := maxRoleARN

@@ -51,13 +51,13 @@ func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint6
 	return nil
 }
 
-// quietMisses is how many calls in a row may miss the function before users see a failure.
-const quietMisses = 5
+// Users see no failure while a function is only busy: for up to quietMisses calls in a row that end within quietMs.
+const quietMisses, quietMs = 5, 5000
 
 // attempt does the next thing with a batch. It returns the batches that replace it, and a problem to report.
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem string, err error) {
-	f := s.Function(s.settings.Function)
-	if n := tooOld(s.settings, b.entries, s.NowMs()); n > 0 {
+	f, beganMs := s.Function(s.settings.Function), s.NowMs()
+	if n := tooOld(s.settings, b.entries, beganMs); n > 0 {
 		if n < len(b.entries) {
 			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
 		}
@@ -76,6 +76,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem str
 		return nil, "", nil
 	}
 	r := s.judge(b, &answer)
+	r.onlyFirst = f != nil && f.Forwards
 	if !r.ok && s.finishing.Err() != nil { // the function is not to blame
 		return nil, "", s.finishing.Err()
 	}
@@ -91,7 +92,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem str
 			return nil, "", err
 		}
 		return nil, "", s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
-	case r.ok, !r.reached && rest[0].misses <= quietMisses:
+	case r.ok, !r.reached && rest[0].misses <= quietMisses && s.NowMs()-beganMs < quietMs:
 		return rest, "", nil
 	}
 	return rest, answer.Problem, nil
@@ -131,14 +132,13 @@ func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (funct
 		return function.Result{}, err
 	}
 	defer func() { <-slots }()
-	memory, size := s.events.For(f.Name), s.eventSize(*b)
-	if err := memory.Acquire(ctx, int64(size)); err != nil {
+	release, err := s.reserve(ctx, f.Name, s.eventSize(*b))
+	if err != nil {
 		return function.Result{}, err
 	}
-	defer memory.Release(int64(size))
+	defer release()
 	c := function.Call{Qualifier: s.settings.Qualifier}
 	var present []entry
-	var err error
 	if f.Forwards {
 		present, err = s.load(ctx, b.entries, func(e entry, r stream.Record) {
 			c.Records = append(c.Records, function.Record{PartitionKey: string(r.PartitionKey), SequenceNumber: s.sequence(e).String(), Data: bytes.Clone(r.Data)})

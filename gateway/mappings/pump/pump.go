@@ -22,9 +22,9 @@ const (
 	beatEvery = 3 * time.Second
 	// grace is how long a running call and its checkpoint may take after their mapping has to stop.
 	grace = 5 * time.Second
-	// maxEvents limits the bytes of all events, and maxReads the pages of records (E7).
-	maxEvents = 128 << 20
-	maxReads  = 32
+	// These limit the bytes of all events and of one function's, and the reads of all mappings and of one (E7).
+	maxEvents, maxOwnEvents = 256 << 20, 32 << 20
+	maxReads, maxOwnReads   = 64, 8
 )
 
 // Config connects a pump to its gateway.
@@ -49,6 +49,7 @@ type pump struct {
 	events *transport.Budget
 	reads  chan struct{}
 	slots  sync.Map // by slotsKey, a channel with a value for each running call
+	shares sync.Map // by the function's name, a budget of maxOwnEvents
 
 	// Only Run's goroutine uses these fields.
 	workers map[string]*worker // by the mapping's id
@@ -105,17 +106,19 @@ func (p *pump) claim(ctx context.Context, m *metadata.View) error {
 	if err := p.beat(ctx); err != nil {
 		return err
 	}
+	held := make(map[string]*string) // a worker that takes its claim later is not in the answer
+	for id, w := range p.workers {
+		held[id] = w.epoch.Load()
+	}
 	claims, err := p.Store.Claims(ctx)
 	if err != nil {
 		return err
 	}
 	for id, streamID := range wanted {
 		switch c, w := claims[id], p.workers[id]; {
-		case c.Owner != "" && c.Owner != p.Name:
-			if w != nil {
-				w.stop()
-			}
-		case w == nil:
+		case held[id] != nil && *held[id] != c.Epoch: // an idle worker would not notice
+			w.stop()
+		case w == nil && (c.Owner == "" || c.Owner == p.Name):
 			ctx, stop := context.WithCancel(ctx)
 			w = &worker{pump: p, streamID: streamID, id: id, stop: stop}
 			p.workers[id] = w
@@ -162,6 +165,20 @@ func (p *pump) awaitChange(ctx context.Context, seen *metadata.View) {
 func (p *pump) slotsOf(f *function.Function) chan struct{} {
 	slots, _ := p.slots.LoadOrStore(slotsKey{f.Name, f.Concurrency}, make(chan struct{}, f.Concurrency))
 	return slots.(chan struct{})
+}
+
+// reserve waits for memory for a function. The caller must call release, unless reserve fails.
+func (p *pump) reserve(ctx context.Context, function string, bytes int) (release func(), err error) {
+	budget, _ := p.shares.LoadOrStore(function, transport.NewBudget(maxOwnEvents))
+	own, all, n := budget.(*transport.Budget).For(""), p.events.For(function), min(int64(bytes), maxOwnEvents)
+	if err := own.Acquire(ctx, n); err != nil {
+		return nil, err
+	}
+	if err := all.Acquire(ctx, n); err != nil {
+		own.Release(n)
+		return nil, err
+	}
+	return func() { all.Release(n); own.Release(n) }, nil
 }
 
 // acquire adds a value to a channel. The caller must take one out again, unless acquire fails.

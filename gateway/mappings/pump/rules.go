@@ -38,6 +38,8 @@ type result struct {
 	reached bool
 	ok      bool
 	done    int // how many of the first entries are finished
+	// onlyFirst means that a failure is that of the first record, and the function has not tried all others.
+	onlyFirst bool
 }
 
 // next returns the batches that replace b after a call. With discard, b has used up its attempts.
@@ -50,6 +52,8 @@ func next(s *pb.MappingSettings, b batch, r result) (rest []batch, discard bool)
 	case !r.reached: // E5
 		b.misses++
 		return []batch{b}, false
+	case r.onlyFirst && len(b.entries) > 1:
+		return []batch{{entries: b.entries[:1]}, {entries: b.entries[1:]}}, false
 	case s.Bisect && len(b.entries) > 1:
 		half := (len(b.entries) + 1) / 2
 		return []batch{{entries: b.entries[:half]}, {entries: b.entries[half:]}}, false

@@ -298,3 +298,41 @@ func TestFilters(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryAndReshardDuringACall_E1(t *testing.T) {
+	scenario(t, defaults, numbers(5), func(w *world) {
+		w.handler = func(e event) function.Result {
+			if e.has("1") >= 0 {
+				w.recover(w.shardOf(0), 2)
+				w.put(0, "new")
+				w.split(w.shardOf(0))
+				w.put(0, "child")
+			}
+			return answer("")
+		}
+		w.run(time.Second, func() { w.expectCalls("1 2 3 4 5|new|child") })
+	})
+}
+
+func TestCheckpointOfALostShardIsIgnored_E1(t *testing.T) {
+	scenario(t, defaults, numbers(2), func(w *world) {
+		w.rewind(&pb.MappingCheckpoint{Version: 1, ShardCreatedMs: 1, Cursor: &pb.ChannelCursor{Offset: 2}})
+		w.run(time.Second, func() { w.expectCalls("1 2") })
+	})
+}
+
+func TestIdleWorkerNoticesARewind(t *testing.T) {
+	scenario(t, defaults, numbers(1), func(w *world) {
+		w.run(time.Second, func() {
+			w.rewind(&pb.MappingCheckpoint{Version: 2, ShardCreatedMs: w.shardOf(0).CreatedMs, Cursor: &pb.ChannelCursor{}})
+		})
+		w.after(3*beatEvery, func() { w.expectCalls("1|1") })
+	})
+}
+
+func TestForwarderGivesUpOnlyTheRecordThatFails(t *testing.T) {
+	rest, discard := next(&pb.MappingSettings{}, batch{entries: make([]entry, 5)}, result{reached: true, onlyFirst: true})
+	if discard || len(rest) != 2 || len(rest[0].entries) != 1 || len(rest[1].entries) != 4 {
+		t.Errorf("got %v, %t", rest, discard)
+	}
+}

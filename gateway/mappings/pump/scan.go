@@ -143,7 +143,7 @@ func endOf(p operation.Page) uint64 {
 func (s *shard) load(ctx context.Context, entries []entry, use func(entry, stream.Record)) (present []entry, err error) {
 	for left := entries; len(left) > 0 && err == nil; {
 		before := len(left)
-		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, func(p operation.Page, _ *pb.Shard) {
+		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, func(p operation.Page, sh *pb.Shard) {
 			for _, b := range p.Batches {
 				for o, record := range b.Records() {
 					for ; len(left) > 0 && left[0].offset <= uint64(o); left = left[1:] {
@@ -154,7 +154,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 					}
 				}
 			}
-			for len(left) > 0 && left[0].offset < endOf(p) {
+			for len(left) > 0 && (left[0].offset < endOf(p) || hasExpired(sh)) {
 				left = left[1:]
 			}
 		})
@@ -164,6 +164,8 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 	}
 	return present, err
 }
+
+func hasExpired(sh *pb.Shard) bool { return sh.State == pb.ShardState_SHARD_STATE_EXPIRED }
 
 // locate returns the shard's current metadata.
 func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
@@ -177,20 +179,22 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 
 // read passes the page at an offset to use, which must not keep its bytes.
 func (s *shard) read(ctx context.Context, from, records uint64, use func(operation.Page, *pb.Shard)) error {
-	if err := acquire(ctx, s.reads); err != nil {
-		return err
+	for _, slots := range []chan struct{}{s.ownReads, s.reads} {
+		if err := acquire(ctx, slots); err != nil {
+			return err
+		}
+		defer func() { <-slots }()
 	}
-	defer func() { <-s.reads }()
 	route := s.route.Load() // before the metadata, so that a later change ends the call
 	m, v, sh, err := s.locate()
 	switch {
 	case err != nil:
 		return err
-	case sh.State == pb.ShardState_SHARD_STATE_EXPIRED, metadata.EndsAt(sh, from):
+	case !hasExpired(sh) && uint32(len(sh.Recoveries)) != s.recoveries:
+		return errRecovered
+	case hasExpired(sh), metadata.EndsAt(sh, from):
 		use(operation.Page{End: max(from, sh.FinalOffset)}, sh)
 		return nil
-	case uint32(len(sh.Recoveries)) != s.recoveries:
-		return errRecovered
 	}
 	var loan rpc.Loan
 	defer loan.Return()

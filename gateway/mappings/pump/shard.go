@@ -103,6 +103,7 @@ func (s *shard) advance(ctx context.Context) error {
 		return err
 	}
 	next := metadata.MappingPosition(s.mapping, s.checkpoint, sh)
+	s.checkpoint.ShardCreatedMs = sh.CreatedMs
 	s.recoveries, s.window = uint32(len(sh.Recoveries)), nil
 	s.checkpoint.Cursor, s.unfinished = &pb.ChannelCursor{Offset: next, Recoveries: s.recoveries}, nil
 	for ended := metadata.EndsAt(sh, next); !ended; {
@@ -171,9 +172,9 @@ func (s *shard) save() (err error) {
 			c.Cursor = &pb.ChannelCursor{Offset: slices.Min(s.unfinished), Recoveries: s.recoveries}
 		}
 		for failures := 0; ; failures++ {
-			err = s.Store.Save(s.finishing, s.id, s.epoch, c)
-			if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost the claim too
-				err = checkpoints.ErrLost
+			err = s.Store.Save(s.finishing, s.id, *s.epoch.Load(), c)
+			if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost it, and maybe the claim
+				err = errors.Join(checkpoints.ErrLost, s.Store.Create(s.finishing))
 			}
 			if err == nil || errors.Is(err, checkpoints.ErrLost) || s.finishing.Err() != nil {
 				return

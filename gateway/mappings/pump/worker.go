@@ -22,8 +22,7 @@ type worker struct {
 	id       string
 	stop     context.CancelFunc
 	ended    atomic.Bool
-
-	epoch string
+	epoch    atomic.Pointer[string] // of the claim; nil until the worker has asked for it
 }
 
 // run takes the claim, if that still has the previous epoch. It then delivers until ctx ends, the claim is
@@ -31,8 +30,8 @@ type worker struct {
 func (w *worker) run(ctx context.Context, previous string) {
 	defer w.ended.Store(true)
 	defer w.stop()
-	var err error
-	w.epoch, err = w.Store.Take(ctx, w.id, previous, w.Name)
+	epoch, err := w.Store.Take(ctx, w.id, previous, w.Name)
+	w.epoch.Store(&epoch)
 	for err == nil && ctx.Err() == nil {
 		m := w.Metadata.Load()
 		v, mapping := w.find(m)
@@ -51,7 +50,7 @@ func (w *worker) run(ctx context.Context, previous string) {
 		// Others see that the mapping is free, and a rewind knows that no call is running.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = w.Store.Take(ctx, w.id, w.epoch, "")
+		_, _ = w.Store.Take(ctx, w.id, epoch, "")
 	}
 }
 

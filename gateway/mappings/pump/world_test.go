@@ -186,15 +186,32 @@ func (w *world) recover(sh *pb.Shard, from uint64) {
 	l.records, l.start = l.records[:from], min(l.start, from)
 }
 
-func (w *world) summary() checkpoints.Summary {
-	stored, err := checkpoints.Store(func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+// store returns the lease store without faults and checks.
+func (w *world) store() checkpoints.Store {
+	return func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := w.leases.Execute(r, time.Now().UnixMilli())
 		return response, nil
-	}).Load(w.t.Context(), mappingID)
+	}
+}
+
+func (w *world) summary() checkpoints.Summary {
+	stored, err := w.store().Load(w.t.Context(), mappingID)
 	if err != nil {
 		w.t.Error(err)
 	}
 	return stored[mappingID].Summary()
+}
+
+// rewind frees the claim, and replaces a checkpoint.
+func (w *world) rewind(c *pb.MappingCheckpoint) {
+	ctx, s := w.t.Context(), w.store()
+	errCreate := s.Create(ctx)
+	claims, errClaims := s.Claims(ctx)
+	epoch, err := s.Take(ctx, mappingID, claims[mappingID].Epoch, "")
+	if err := errors.Join(errCreate, errClaims, err, s.Save(ctx, mappingID, epoch, c)); err != nil {
+		w.t.Error(err)
+	}
+	delete(w.cursors, c.Shard)
 }
 
 // process is a gateway. All its calls can meet faults. Its fields need the world's lock.

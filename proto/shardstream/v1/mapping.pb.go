@@ -429,6 +429,7 @@ type MappingCheckpoint struct {
 	Error             *ChannelError          `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                                                    // the last failure; its failures are 0 after a later success
 	LastFailureRecord string                 `protobuf:"bytes,6,opt,name=last_failure_record,json=lastFailureRecord,proto3" json:"last_failure_record,omitempty"` // JSON without a payload, of the last discarded batch
 	DiscardedMs       int64                  `protobuf:"varint,7,opt,name=discarded_ms,json=discardedMs,proto3" json:"discarded_ms,omitempty"`                    // the time of that discard
+	ShardCreatedMs    int64                  `protobuf:"varint,8,opt,name=shard_created_ms,json=shardCreatedMs,proto3" json:"shard_created_ms,omitempty"`         // a cluster that has lost a reshard can give the shard's number to a new shard
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -508,6 +509,13 @@ func (x *MappingCheckpoint) GetLastFailureRecord() string {
 func (x *MappingCheckpoint) GetDiscardedMs() int64 {
 	if x != nil {
 		return x.DiscardedMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetShardCreatedMs() int64 {
+	if x != nil {
+		return x.ShardCreatedMs
 	}
 	return 0
 }
@@ -631,7 +639,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xb8\x02\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xe2\x02\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -639,7 +647,8 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\x06totals\x18\x04 \x01(\v2\x1d.shardstream.v1.MappingTotalsR\x06totals\x122\n" +
 	"\x05error\x18\x05 \x01(\v2\x1c.shardstream.v1.ChannelErrorR\x05error\x12.\n" +
 	"\x13last_failure_record\x18\x06 \x01(\tR\x11lastFailureRecord\x12!\n" +
-	"\fdiscarded_ms\x18\a \x01(\x03R\vdiscardedMs\"}\n" +
+	"\fdiscarded_ms\x18\a \x01(\x03R\vdiscardedMs\x12(\n" +
+	"\x10shard_created_ms\x18\b \x01(\x03R\x0eshardCreatedMs\"}\n" +
 	"\rMappingTotals\x12\x18\n" +
 	"\ahandled\x18\x01 \x01(\x04R\ahandled\x12\x1a\n" +
 	"\bfiltered\x18\x02 \x01(\x04R\bfiltered\x12\x1c\n" +

@@ -66,6 +66,7 @@ func TestValues(t *testing.T) {
 		{"backup: {enabled: true, claim: c, serviceAccount: mine}", backup, `"serviceAccountName":"mine"`, ""},
 		{"backup: {enabled: true, claim: c, serviceAccount: mine}", broker, "", "serviceAccountName"},
 		{"{backup: {claim: c, serviceAccount: mine}, broker: {serviceAccount: other}, restore: {enabled: true}}", broker, `"serviceAccountName":"mine"`, "other"},
+		{"functions: {charge: 'http://charge:9100'}", gateway, `"--function=charge=http://charge:9100"`, ""},
 		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
 		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
 		{"monitoring: {jobPrefix: shardstream-eu, prometheusRule: {enabled: true}}", "PrometheusRule/shardstream", `job=\"shardstream-eu-broker\"`, `"shardstream-.+`},

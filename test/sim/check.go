@@ -45,12 +45,12 @@ func (w *world) commitAt(shard stream.ShardID, b stream.Batch) {
 	}
 	records(b, func(o stream.Offset, v string) {
 		// Allow a duplicate of an expired record, which a restarted node cannot
-		// recognize. Real retention is longer than any client's retries.
+		// recognize. Real retention is longer than any client's retries. The expired copy may be seen last.
 		// A ledger can have equal entries.
-		if at, ok := w.placed[shard][v]; ok && at != o && at >= w.low[shard] && shard != w.ledger {
+		if at, ok := w.placed[shard][v]; ok && at != o && min(at, o) >= w.low[shard] && shard != w.ledger {
 			w.fail("I22: one record of %s is stored at offsets %d and %d", shard, at, o)
 		}
-		w.placed[shard][v] = o
+		w.placed[shard][v] = max(o, w.placed[shard][v])
 		if old, ok := m[o]; ok && old != v {
 			w.fail("I12: the committed record at offset %d of %s has changed", o, shard)
 		}

@@ -31,6 +31,7 @@ Ctrl-C or SIGTERM lets the running calls finish. A second one kills them.
 Examples:
   shardstream function -j 4 -- python3 -m awslambdaric app.handler
   shardstream function --listen 9101 --timeout 5m -- ./bootstrap
+  shardstream function --listen 9102 -- npx aws-lambda-ric index.handler
   shardstream dev --function charge=http://127.0.0.1:9100`
 }
 

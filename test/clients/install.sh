@@ -71,6 +71,7 @@ component multilang "java mvn node" "java/pom.xml java/multilang" maven multilan
 component async python3 async/requirements.txt venv async
 component lambda python3 "lambda/requirements.txt ../../examples/clicks/requirements.txt" venv lambda
 component lambda-go go "go/go.mod go/go.sum go/lambda" go_build lambda
+component lambda-node "micromamba cmake make g++" "lambda/install-node.sh lambda/package-lock.json" lambda/install-node.sh
 component terraform micromamba terraform/install.sh terraform/install.sh
 component telegraf go telegraf/install.sh telegraf/install.sh
 for framework in flink spring camel beam spark; do

@@ -80,6 +80,10 @@ func TestLambdaRuntimes(t *testing.T) {
 			[]string{"env", "PYTHONPATH=" + source + "/lambda", installed + "/lambda/bin/python", "-B", "-m", "awslambdaric", "handler.handler"},
 		},
 		{"lambda-go", "aws-lambda-go", moduleVersion("github.com/aws/aws-lambda-go"), []string{source + "/go/bin/lambda"}},
+		{
+			"lambda-node", "aws-lambda-ric (Node.js)", packageVersion("../../.cache/clients/lambda-node", "aws-lambda-ric"),
+			[]string{"env", "LAMBDA_TASK_ROOT=" + source + "/lambda", installed + "/lambda-node/bin/node", installed + "/lambda-node/node_modules/aws-lambda-ric/index.mjs", "index.handler"},
+		},
 	} {
 		t.Run(c.component, func(t *testing.T) {
 			r := trial(t, c.client, "Lambda's runtime API", "a mapping with partial failures, bisection, a failure record and a crash")

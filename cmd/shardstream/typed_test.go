@@ -33,7 +33,7 @@ func formsOf(v *kong.Value) (good map[string]string, bad []string) {
 		return map[string]string{"90m": "1h30m0s", "1H": "1h0m0s", "7d": "168h0m0s", "1w": "168h0m0s", "0": "0s"}, []string{"", "30", "soon", "1M"}
 	case t.Kind() == reflect.Bool:
 		return map[string]string{"on": "true", "YES": "true", "1": "true", "Off": "false", "false": "false"}, []string{"", "maybe"}
-	case placeholder == "BYTES", zero.CanInt() && named("size|bytes|cache|budget"):
+	case placeholder == "BYTES", zero.CanInt() && named("size|bytes|cache|budget") && v.Name != "batch-size": // Lambda counts records
 		return map[string]string{"64MiB": "67108864", "1 GB": "1000000000", "1.5Ki": "1536", "1e6": "1000000", "0x10": "16"}, []string{"", "1.5", "big"}
 	case zero.CanInt() || zero.CanUint():
 		return map[string]string{"7": "7", "010": "10", "0x10": "16", "1_000": "1000", "1e3": "1000"}, []string{"1.5", "many", "1e30"}

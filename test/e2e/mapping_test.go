@@ -107,7 +107,7 @@ func TestMappingAPI(t *testing.T) {
 		`,"Topics":["a"]`:                                                      {invalid, "Unsupported Topics"},
 		`,"Tags":{"aws:a":""}`:                                                 {invalid, "tag"},
 		`,"DestinationConfig":{"OnSuccess":{"Destination":"x"}}`:               {invalid, "Unsupported DestinationConfig parameter"},
-		`,"FilterCriteria":{"Filters":[{"Pattern":"x"}]}`:                      {invalid, "Invalid filter pattern definition."},
+		`,"FilterCriteria":{"Filters":[{"Pattern":"x"}]}`:                      {invalid, "Invalid filter pattern definition.", `{\"data\":`},
 		`,"FilterCriteria":{"Filters":[{"Pattern":"{\"a\":[1]}"}]}`:            {invalid, "Invalid filter pattern definition.", "partitionKey"},
 		failuresTo("http://127.0.0.1:1"):                                       {invalid, "must be the ARN"},
 		failuresTo("arn:aws:sqs:us-east-1:000000000000:orders"):                {invalid, "its own stream"},

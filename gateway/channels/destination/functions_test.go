@@ -59,6 +59,7 @@ func TestMistakesInFunctions(t *testing.T) {
 		{"name: charge", "name: refund", "function 2: the function refund occurs twice", false},
 		{"name: charge", "name: a/b", "the name must", false},
 		{"http://charge", "http://a:hush@charge", "the URL must", false},
+		{"http://charge:9100", "http://charge:99999", "port must", false},
 		{"charge:9100", "charge:9100/?token=hush", "the URL must", false},
 		{"protocol: invoke", "protocol: grpc", "the protocol must", false},
 		{"protocol: invoke", "protocol: rie", "one call at a time", false},

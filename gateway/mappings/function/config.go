@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,6 +52,8 @@ func New(c Config) (*Function, error) {
 		return nil, errors.New("the URL aws needs a role with keys, in the file of --delivery-roles")
 	case c.URL != "aws" && !isServer:
 		return nil, errors.New("the URL must be aws, http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH], without a user or a query")
+	case isServer && !validPort(u.Port()):
+		return nil, errors.New("the URL's port must be 1 to 65535")
 	case c.Protocol == "kinesis" && !streamName.MatchString(c.Stream):
 		return nil, errors.New("stream must be a stream's name: 1 to 128 letters, digits, _ . or -")
 	case c.Protocol == "rie" && c.Concurrency > 1:
@@ -70,6 +73,11 @@ func New(c Config) (*Function, error) {
 		return nil, errors.New("the protocol must be invoke, http, rie or kinesis")
 	}
 	return f, nil
+}
+
+func validPort(port string) bool {
+	n, err := strconv.ParseUint(port, 10, 16)
+	return port == "" || err == nil && n > 0
 }
 
 // server returns the function's URL without a final slash. service is for the URL aws.

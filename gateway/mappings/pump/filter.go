@@ -2,6 +2,7 @@ package pump
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -22,12 +23,14 @@ type filter struct {
 // pattern would drop all records in silence.
 func ParseFilters(patterns []string) (all Filters, err error) {
 	for _, pattern := range patterns {
+		var fields map[string]json.RawMessage
+		if json.Unmarshal([]byte(pattern), &fields) != nil || len(fields) == 0 {
+			return nil, errors.New(`a pattern is a JSON object such as {"data":{"status":["failed"]}}`)
+		}
 		var f filter
 		if f.Matcher, err = jsonmatch.ParsePattern(pattern); err != nil {
 			return nil, err
 		}
-		var fields map[string]json.RawMessage
-		_ = json.Unmarshal([]byte(pattern), &fields) // ParsePattern has checked it
 		for name := range fields {
 			if name != "data" && name != "partitionKey" && name != "$or" {
 				return nil, fmt.Errorf(`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, name)

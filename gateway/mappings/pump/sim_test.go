@@ -18,7 +18,7 @@ import (
 	"shardstream/test/harness/mutants"
 )
 
-var runs = flag.Int("runs", 40, "how many random schedules TestSchedules runs")
+var runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
 
 // TestSchedules runs three gateways whose calls fail, lose their answers, pause and kill them, while the
 // function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5.

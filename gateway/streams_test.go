@@ -184,6 +184,7 @@ func TestListShardsFilters(t *testing.T) {
 			t.Errorf("%s: shards %s, want %s", name, got, want)
 		}
 	}
+	check("after the shards, by a gateway whose time is behind", m{"Type": "AT_TIMESTAMP", "Timestamp": secs(3 * time.Hour)}, "04")
 	e.clock.advance(3 * time.Hour)
 	check("none", nil, "01234")
 	check("FROM_TRIM_HORIZON", m{"Type": "FROM_TRIM_HORIZON"}, "01234")

@@ -223,10 +223,9 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	if in.MaxResults != nil {
 		limit = min(limit, int(*in.MaxResults))
 	}
-	now := c.Clock.NowMs()
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
 	for _, s := range v.Shards {
-		if int64(s.Number) <= t.After || !metadata.IsListed(s) || !t.Filter.takes(v, s, now) {
+		if int64(s.Number) <= t.After || !metadata.IsListed(s) || !t.Filter.takes(v, s) {
 			continue
 		}
 		if len(out.Shards) == limit {
@@ -348,13 +347,13 @@ func readFilter(c *operation.Call, in *kinesis.ListShardsInput) (f shardFilter, 
 }
 
 // takes reports whether a listed shard matches the filter.
-func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard, nowMs int64) bool {
+func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard) bool {
 	// Derive the trim horizon from the expired shards, not from the retention,
 	// because only the metadata decides when a shard expires.
 	horizon := max(v.CreatedMs, v.ExpiredMs+1)
 	closed := s.State == pb.ShardState_SHARD_STATE_CLOSED
 	openAt := func(ms int64) bool { return s.CreatedMs <= ms && (!closed || s.ClosedMs >= ms) }
-	at := min(max(f.AtMs, horizon), max(nowMs, horizon))
+	at := max(f.AtMs, horizon)
 	switch f.Type {
 	case kinesis.ShardFilterTypeAtTrimHorizon:
 		return openAt(horizon)

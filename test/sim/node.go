@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -108,6 +109,7 @@ func (n *node) reopen(key stream.ReplicaKey) {
 			n.sendAnswer(p)
 		}
 	}
+	n.w.clock += time.Microsecond // session numbers rely on a clock that never stands still
 	n.open(key)
 	n.look()
 }

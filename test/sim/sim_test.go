@@ -8,6 +8,7 @@ import (
 
 var (
 	seedFlag = flag.Uint64("seed", 0, "run this schedule alone, with its trace")
+	fromFlag = flag.Uint64("from", 1, "the first seed, to continue a run or to divide it among cores")
 	runsFlag = flag.Uint64("runs", 0, "schedules to run")
 )
 
@@ -64,7 +65,7 @@ func runSchedules(t *testing.T, longRuns uint64, options func(seed uint64) Optio
 		return
 	}
 	var sum Counts
-	for seed := uint64(1); seed <= runs; seed++ {
+	for seed := *fromFlag; seed < *fromFlag+runs; seed++ {
 		counts, wrong, _ := Run(seed, options(seed))
 		if wrong != "" {
 			t.Fatalf("seed %d: %s\nto repeat it with a trace: go test ./test/sim -run '%s$' -seed %d -v", seed, wrong, t.Name(), seed)

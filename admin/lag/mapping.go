@@ -182,7 +182,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	return steps, nil
 }
 
-// rewindMapping gives the claim a new epoch before it loads the checkpoints, so that no previous holder can
+// rewindMapping changes the claim's epoch before it loads the checkpoints, so that no previous holder can
 // write after that (E3). The claim stays free.
 func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	store, id := c.Checkpoints(), steps[0].move.mapping

@@ -86,7 +86,7 @@ func (s Store) Claims(ctx context.Context) (map[string]Claim, error) {
 	return claims, err
 }
 
-// Take gives a mapping's claim to an owner, with a new epoch. It fails with ErrLost unless the claim still has the
+// Take sets the owner of a mapping's claim, with a new epoch. It fails with ErrLost unless the claim still has the
 // previous epoch. With an empty owner, any gateway may take the claim again at once.
 func (s Store) Take(ctx context.Context, mapping, previous, owner string) (epoch string, err error) {
 	epoch = rand.Text()

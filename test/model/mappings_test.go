@@ -46,7 +46,7 @@ func (h *handler) deliveries(m *mapping) []string {
 	return slices.Clone(h.got[m.name])
 }
 
-// mappings gives a stream one mapping. A pause lets records, reshards and restores accumulate ahead of its checkpoints.
+// mappings adds one mapping to a stream. A pause lets records, reshards and restores accumulate ahead of its checkpoints.
 func mappings(w *world) {
 	h := &handler{got: map[string][]string{}}
 	server := httptest.NewServer(h)

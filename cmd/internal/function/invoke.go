@@ -106,7 +106,7 @@ func (r *Runner) Serve(ctx context.Context, l net.Listener, ready func()) error 
 	return nil
 }
 
-// invoke gives an event to a free process, and answers with its result. A status other than 200
+// invoke passes an event to a free process, and answers with its result. A status other than 200
 // means that no handler has seen the event (E5).
 func (r *Runner) invoke(serving context.Context, w http.ResponseWriter, req *http.Request) {
 	if kind := req.Header.Get("X-Amz-Invocation-Type"); kind != "" && kind != "RequestResponse" {

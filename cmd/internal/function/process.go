@@ -124,7 +124,7 @@ func (r *Runner) run(ctx context.Context, p *process, ready func()) error {
 
 const needsClient = "the command must run a runtime client of Lambda, as in 'python3 -m awslambdaric app.handler'"
 
-// feed gives calls to a process until the process fails, or until ctx has ended and no call runs.
+// feed passes calls to a process until the process fails, or until ctx has ended and no call runs.
 func (r *Runner) feed(ctx context.Context, p *process, ready func()) error {
 	limit := time.NewTimer(r.StartTimeout) // runs unless the process waits for an event
 	defer limit.Stop()

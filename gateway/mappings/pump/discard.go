@@ -35,7 +35,7 @@ const (
 	objectTimeout = 2 * time.Minute
 )
 
-// discard gives up a batch. It returns nil only after the mapping's destination has the failure record (E2).
+// discard drops a batch. It returns nil only after the mapping's destination has the failure record (E2).
 // answer is nil if no call has caused the discard.
 func (s *shard) discard(ctx context.Context, b batch, condition string, calls int, answer *function.Result) error {
 	now, id := time.UnixMilli(s.NowMs()).UTC(), uuid.NewString()

@@ -32,6 +32,9 @@ import (
 var program string
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 3 && os.Args[1] == handlerCommand {
+		panic(relayCalls(os.Args[2]))
+	}
 	os.Setenv("SHARDSTREAM_SHUTDOWN_DELAY", "0s") // not a flag, because the previous release would refuse it
 	os.Exit(proctest.Run(&program, m.Run))
 }

@@ -6,14 +6,17 @@ import (
 	"io"
 	"math/big"
 	"math/rand/v2"
-	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -27,10 +30,8 @@ const mappingKeys = 500
 // handlers serves two functions. Each record's data is its number, and its key is that number modulo mappingKeys.
 // "order" checks the order of first deliveries, and "sum" adds up the numbers of each window.
 type handlers struct {
-	address string
-	server  *http.Server
-
 	mu        sync.Mutex
+	doomed    int              // how many of the next calls end with a kill of their process
 	next      [mappingKeys]int // for each key, how many of its records have come
 	first     int
 	repeats   int
@@ -38,15 +39,27 @@ type handlers struct {
 	windows   map[string]int // the last sum of each shard and window
 }
 
-func (h *handlers) start(t *testing.T) {
-	l, err := net.Listen("tcp", h.address)
-	if err != nil {
-		t.Fatal(err)
+// handlerCommand is the first argument with which this test program is a Lambda handler.
+const handlerCommand = "handler"
+
+// relayCalls is a runtime client of Lambda. It passes each event to the handlers at url, which outlive its process.
+func relayCalls(url string) error {
+	api := "http://" + os.Getenv("AWS_LAMBDA_RUNTIME_API") + "/2018-06-01/runtime/invocation/"
+	for {
+		event, err := http.Get(api + "next")
+		if err != nil {
+			return err
+		}
+		result, err := http.Post(fmt.Sprint(url, "?pid=", os.Getpid()), "application/json", event.Body)
+		if err != nil {
+			return err
+		}
+		answer, err := http.Post(api+event.Header.Get("Lambda-Runtime-Aws-Request-Id")+"/response", "application/json", result.Body)
+		if err != nil {
+			return err
+		}
+		answer.Body.Close()
 	}
-	server := &http.Server{Handler: h, ReadHeaderTimeout: time.Minute}
-	h.server = server
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(func() { server.Close() })
 }
 
 func (h *handlers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +71,7 @@ func (h *handlers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		IsFinalInvokeForWindow bool
 	}
 	if json.NewDecoder(r.Body).Decode(&event) != nil {
-		panic(http.ErrAbortHandler) // its gateway was killed
+		panic(http.ErrAbortHandler) // its process was killed
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -78,6 +91,10 @@ func (h *handlers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if event.IsFinalInvokeForWindow {
 		h.windows[event.ShardID+event.Window.Start] = event.State.Sum
+	}
+	if pid, _ := strconv.Atoi(r.URL.Query().Get("pid")); h.doomed > 0 && pid > 0 {
+		h.doomed--
+		_ = syscall.Kill(pid, syscall.SIGKILL) // the records are handled, but the mapping can't know that
 	}
 	fmt.Fprintf(w, `{"state":{"sum":%d}}`, event.State.Sum)
 }
@@ -104,9 +121,15 @@ func TestMappingsUnderFaults(t *testing.T) {
 	if long() {
 		total, rounds = 1_000_000, 4
 	}
-	h := &handlers{address: hostPort(freePorts(t, 1)), windows: map[string]int{}}
-	h.start(t)
-	flags := append([]string{"--function", "order=http://" + h.address, "--function", "sum=http://" + h.address}, patientGateway...)
+	h, address := &handlers{windows: map[string]int{}}, hostPort(freePorts(t, 1))
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	runner := &process{
+		name: "function", log: filepath.Join(t.TempDir(), "function.log"),
+		args: []string{"function", "--listen", address, "-j", "4", "--", os.Args[0], handlerCommand, server.URL},
+	}
+	runner.start(t)
+	flags := append([]string{"--function", "order=http://" + address, "--function", "sum=http://" + address}, patientGateway...)
 	c := startCluster(t, 3, append([]string{"--no-deliver"}, flags...)...)
 	var gateways [2]*process
 	for i := range gateways {
@@ -142,7 +165,13 @@ func TestMappingsUnderFaults(t *testing.T) {
 		return shards[source.IntN(len(shards)-1):]
 	}
 	faults := []func(){
-		func() { h.server.Close(); h.start(t) },
+		func() {
+			runner.Kill(t)
+			h.mu.Lock()
+			h.doomed += 5
+			h.mu.Unlock()
+			runner.start(t)
+		},
 		func() {
 			s := open()[0]
 			middle := new(big.Int).Add(hashKey(s.HashKeyRange.StartingHashKey), hashKey(s.HashKeyRange.EndingHashKey))
@@ -190,8 +219,8 @@ func TestMappingsUnderFaults(t *testing.T) {
 		if h.disorders > 0 {
 			t.Fatalf("%d records have come before an earlier one of their key", h.disorders)
 		}
-		if want := total * (total - 1) / 2; h.first != total || sum != want {
-			return fmt.Errorf("%d of %d records have come; the windows add up to %d of %d", h.first, total, sum, want)
+		if want := total * (total - 1) / 2; h.first != total || sum != want || h.doomed > 0 {
+			return fmt.Errorf("%d of %d records have come; the windows add up to %d of %d; %d kills remain", h.first, total, sum, want, h.doomed)
 		}
 		t.Logf("%d records, none missing or out of order, %d repeats; %d windows add up", total, h.repeats, len(h.windows))
 		return nil

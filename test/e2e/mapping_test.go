@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -282,5 +284,76 @@ func TestMappingOfAnEncryptedStream(t *testing.T) {
 	l.expect(succeeds(t, "tail", "failed", "--endpoint", n.endpoint, "--from", "trim-horizon", "--no-follow"), "RetryAttemptsExhausted")
 	if objects, _ := filepath.Glob(filepath.Join(n.dir, "buckets/lake/aws/lambda/*/shardId-*/*/*/*/*")); len(objects) != 1 {
 		t.Errorf("got the objects %q", objects)
+	}
+}
+
+// TestPoisonRecord has one poison record in a batch of 100. Each call with that record stays open until a new record
+// of the other shard has reached the function, so the test ends only if that shard never waits.
+func TestPoisonRecord(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	var k *kinesis.Client
+	var handled, failed []int // the numbers of the handled records, and the sizes of the failed batches
+	otherShard := make(chan struct{}, 1)
+	put := func(hashKey, data string) {
+		if _, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), ExplicitHashKey: &hashKey, Data: []byte(data)}); err != nil {
+			t.Error(err)
+		}
+	}
+	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var event struct {
+			Records []struct{ Kinesis struct{ Data []byte } }
+		}
+		_ = json.NewDecoder(r.Body).Decode(&event)
+		var numbers []int
+		for _, record := range event.Records {
+			n, err := strconv.Atoi(string(record.Kinesis.Data))
+			if err != nil {
+				otherShard <- struct{}{}
+				return
+			}
+			numbers = append(numbers, n)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if !slices.Contains(numbers, 61) {
+			handled = append(handled, numbers...)
+			return
+		}
+		put("3"+strings.Repeat("0", 38), "other")
+		select {
+		case <-otherShard:
+		case <-r.Context().Done():
+		}
+		failed = append(failed, len(numbers))
+		w.Header().Set("X-Amz-Function-Error", "Unhandled")
+	}))
+	t.Cleanup(function.Close)
+	n := start(t, "--ephemeral", "--stream", "orders:2", "--stream", "failed:1", "--function", "f="+function.URL)
+	l := lambda{t, n.endpoint, "dev"}
+	k = client(n.endpoint)
+	var want []int
+	for i := range 100 {
+		if put("0", strconv.Itoa(i)); i != 61 {
+			want = append(want, i)
+		}
+	}
+	l.expect(l.create(`,"StartingPosition":"TRIM_HORIZON","BisectBatchOnFunctionError":true,"MaximumRetryAttempts":0`+failuresTo("arn:aws:sqs:us-east-1:000000000000:failed")), "202 ")
+	proctest.Eventually(t, func() error {
+		if !mu.TryLock() {
+			return errors.New("the other shard waits for the poison record")
+		}
+		defer mu.Unlock()
+		if !slices.Equal(handled, want) {
+			return fmt.Errorf("handled %v", handled)
+		}
+		t.Logf("%d records are handled; the failed batches had %v records", len(handled), failed)
+		if failed[0] != 100 {
+			t.Errorf("the first batch had %d records", failed[0])
+		}
+		return nil
+	})
+	if records := succeeds(t, "tail", "failed", "--endpoint", n.endpoint, "--from", "trim-horizon", "--no-follow"); strings.Count(records, "RetryAttemptsExhausted") != 1 || !strings.Contains(records, `"batchSize":1,`) {
+		t.Errorf("want one failure record for one record, got %s", records)
 	}
 }

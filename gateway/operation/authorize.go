@@ -8,7 +8,6 @@ import (
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
-	pb "shardstream/proto/shardstream/v1"
 )
 
 // A caller's rights come from its access key's lists, and from the policies of
@@ -150,40 +149,6 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 		return kinesis.AccessNotShared(user, c.Op, about.ARN)
 	}
 	return nil
-}
-
-// Reauthorize refuses a long poll whose caller has lost its access key or its right to the queue
-// since the call began.
-func (c *Call) Reauthorize(q Queue) *kinesis.Error {
-	return c.reauthorize(q.Metadata, mention{Address: Address{Name: q.Source.Name, Account: q.Account}, queue: q.ID})
-}
-
-// ReauthorizeConsumer is like Reauthorize, for a subscription.
-func (c *Call) ReauthorizeConsumer(t Target, consumer *pb.ConsumerRef) *kinesis.Error {
-	return c.reauthorize(t.Metadata, mention{Address: Address{Name: t.Stream.Name, Account: t.Account}, consumer: consumer})
-}
-
-func (c *Call) reauthorize(m *metadata.View, n mention) *kinesis.Error {
-	if c.who == nil {
-		return nil
-	}
-	who := c.Config.Credentials().Find([]byte(c.who.AccessKey))
-	if who == nil || who.Secret.Key != c.who.Secret.Key {
-		return kinesis.UnrecognizedClient()
-	}
-	now := c.Clock.Now()
-	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), now); refusal != nil {
-		return refusals[refusal.Reason](refusal, now)
-	}
-	if who == c.who && m == c.reauthorized {
-		return nil
-	}
-	c.who, c.reauthorized = who, nil
-	denied := c.authorize(m, n)
-	if denied == nil {
-		c.reauthorized = m
-	}
-	return denied
 }
 
 // MayList reports whether the caller's list of streams covers a queue.

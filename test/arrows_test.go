@@ -164,6 +164,7 @@ var arrows = map[string][]string{
 	"test/harness/bubble":              {},
 	"test/harness/certs":               {"internal/mtls", "internal/mtls/authority"},
 	"test/harness/history":             {"test/harness/proctest"},
+	"test/harness/idp":                 {},
 	"test/harness/lake":                {"test/harness/proctest"},
 	"test/harness/mutants":             {},
 	"test/harness/plainbody":           {},

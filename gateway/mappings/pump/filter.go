@@ -31,15 +31,30 @@ func ParseFilters(patterns []string) (all Filters, err error) {
 		if f.Matcher, err = jsonmatch.ParsePattern(pattern); err != nil {
 			return nil, err
 		}
-		for name := range fields {
-			if name != "data" && name != "partitionKey" && name != "$or" {
-				return nil, fmt.Errorf(`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, name)
-			}
+		if err := checkFields(fields); err != nil {
+			return nil, err
 		}
 		f.needsData = fields["data"] != nil
 		all = append(all, f)
 	}
 	return all, nil
+}
+
+// checkFields refuses the unknown fields of a valid pattern, and those of its alternatives.
+func checkFields(fields map[string]json.RawMessage) error {
+	for name := range fields {
+		if name != "data" && name != "partitionKey" && name != "$or" {
+			return fmt.Errorf(`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, name)
+		}
+	}
+	var alternatives []map[string]json.RawMessage
+	_ = json.Unmarshal(fields["$or"], &alternatives) // fails if the pattern has none
+	for _, fields := range alternatives {
+		if err := checkFields(fields); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // accept reports whether a record matches any filter.

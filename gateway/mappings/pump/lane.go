@@ -18,6 +18,12 @@ import (
 // end is the step's end.
 func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint64) error {
 	for len(batches) > 0 {
+		if ctx.Err() != nil { // pauses end at once now, and not every attempt notices
+			return context.Cause(ctx)
+		}
+		if err := s.restartLargeWindow(ctx, batches); err != nil {
+			return err
+		}
 		rest, problem, err := s.attempt(ctx, batches[0])
 		if err != nil {
 			return err
@@ -49,6 +55,26 @@ func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint6
 		}
 	}
 	return nil
+}
+
+// restartLargeWindow ends a window whose state leaves no room for the step's next batches, and opens another for them.
+func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
+	w := s.window
+	if w == nil || len(w.state) <= maxState || batches[0].final {
+		return nil
+	}
+	var left []entry
+	for _, b := range batches {
+		left = append(left, b.entries...)
+	}
+	w.early, w.records = true, w.records-len(left)
+	if err := s.settle(ctx, 0, []batch{{final: true}}, left[0].offset); err != nil {
+		return err
+	}
+	s.window = nil
+	err := s.save()
+	s.window = s.window.with(left, w.startMs)
+	return err
 }
 
 // Users see no failure while a function is only busy: for up to quietMisses calls in a row that end within quietMs.
@@ -113,7 +139,9 @@ func (s *shard) judge(b batch, answer *function.Result) result {
 		return i
 	})
 	if done > 0 && s.window != nil {
-		s.window.state = state
+		if s.window.state = state; len(state) > maxState { // the window ends here
+			s.window.last = b.entries[done-1]
+		}
 	}
 	if err == nil && done < len(b.entries) {
 		err = fmt.Errorf("the function has reported the record %s as failed", s.sequence(b.entries[done]))

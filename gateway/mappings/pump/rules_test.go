@@ -186,6 +186,25 @@ func TestWindowEndsWhenIdleOrTooLarge(t *testing.T) {
 	})
 }
 
+func TestLargeStateEndsItsWindowWithinAStep(t *testing.T) {
+	data := []string{"a" + strings.Repeat("-", 2<<20), "b" + strings.Repeat("-", 3<<20)}
+	scenario(t, func(s *pb.MappingSettings) { s.TumblingWindowS = 60 }, data, func(w *world) {
+		w.handler = func(e event) function.Result {
+			return answer(fmt.Sprintf(`{"state":{"count":%d,"pad":"%s"}}`, e.State.Count+len(e.records), strings.Repeat("-", (1+e.has(data[0]))*3*maxState)))
+		}
+		w.run(time.Second, func() {
+			if w.expectCalls("a-------||b-------"); !t.Failed() && (!w.events[1].IsWindowTerminatedEarly || w.events[2].State.Count != 0 || w.cursors[0].Offset != 1) {
+				t.Errorf("the window has not ended early at %v", w.cursors[0])
+			}
+		})
+		w.after(2*time.Minute, func() {
+			if w.expectCalls("a-------||b-------|"); !t.Failed() && (w.events[3].IsWindowTerminatedEarly || w.events[3].State.Count != 1) {
+				t.Errorf("got %.500s", w.events[3].raw)
+			}
+		})
+	})
+}
+
 func TestExpiredRecordsAreCounted_E1(t *testing.T) {
 	scenario(t, func(s *pb.MappingSettings) { s.BatchSize = 2 }, numbers(6), func(w *world) {
 		w.expire(0, 1)
@@ -334,5 +353,67 @@ func TestForwarderGivesUpOnlyTheRecordThatFails(t *testing.T) {
 	rest, discard := next(&pb.MappingSettings{}, batch{entries: make([]entry, 5)}, result{reached: true, onlyFirst: true})
 	if discard || len(rest) != 2 || len(rest[0].entries) != 1 || len(rest[1].entries) != 4 {
 		t.Errorf("got %v, %t", rest, discard)
+	}
+}
+
+func TestFailureEndsWithItsRecords(t *testing.T) {
+	for name, end := range map[string]func(*world){
+		"expired": func(w *world) { w.expire(0, 1) },
+		"filtered": func(w *world) {
+			w.all[0].filtered = true
+			w.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.Filters = []string{`{"partitionKey":["other"]}`} })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, defaults, numbers(1), func(w *world) {
+				w.handler = func(event) function.Result { return raises }
+				w.run(time.Minute, func() {
+					if s := w.summary(); s.FailingShards != 1 {
+						w.t.Errorf("at first got %v", s)
+					}
+					end(w)
+				})
+				w.after(time.Minute, func() {
+					if s := w.summary(); s.FailingShards != 0 || s.Error.Text != "ValueError" {
+						w.t.Errorf("got %v", s)
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestIdleShardEndsThePreviousHoldersFailure(t *testing.T) {
+	scenario(t, defaults, nil, func(w *world) {
+		w.rewind(&pb.MappingCheckpoint{Version: 1, Error: &pb.ChannelError{AtMs: 1, Text: "can't read the shard", Failures: 3}})
+		w.run(time.Minute, func() {
+			if s := w.summary(); s.FailingShards != 0 {
+				t.Errorf("got %v", s)
+			}
+		})
+	})
+}
+
+func TestRemovedFunctionStopsItsRetries(t *testing.T) {
+	scenario(t, defaults, numbers(1), func(w *world) {
+		w.handler = func(event) function.Result { return raises }
+		p := w.run(time.Minute, func() {})
+		w.do(func() { p.lacks, w.uses = true, 0 })
+		w.after(time.Minute, func() {
+			if w.uses > 20 {
+				t.Errorf("the gateway has called the lease store %d times", w.uses)
+			}
+		})
+	})
+}
+
+func TestFiltersCheckTheFieldsOfAlternatives(t *testing.T) {
+	for _, pattern := range []string{`{"$or":[{"status":["paid"]},{"data":{"a":[1]}}]}`, `{"$or":[{"$or":[{"status":["paid"]}]}]}`} {
+		if _, err := ParseFilters([]string{pattern}); err == nil || !strings.Contains(err.Error(), `{"data":{"status":...}}`) {
+			t.Errorf("%s: got %v", pattern, err)
+		}
+	}
+	if _, err := ParseFilters([]string{`{"$or":[{"partitionKey":["k"]},{"data":{"$or":[{"a":[1]},{"b":[2]}]}}]}`}); err != nil {
+		t.Error(err)
 	}
 }

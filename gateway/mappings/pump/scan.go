@@ -78,7 +78,9 @@ func (s *shard) scan(ctx context.Context, from uint64) (step, error) {
 			st.endsWindow = settled && nowMs >= closesMs
 			untilMs = min(untilMs, max(closesMs, nowMs+longestSettling.Milliseconds()))
 		}
-		if st.endsWindow || nowMs >= untilMs {
+		// An empty step ends a failure of the previous holder, if no record is left to do that.
+		mended := st.end == from && settled && !behind && s.checkpoint.Error.GetFailures() > 0
+		if st.endsWindow || mended || nowMs >= untilMs {
 			return st, nil
 		}
 		if !behind {

@@ -154,6 +154,7 @@ func (s *shard) step(ctx context.Context, st step) error {
 		}
 		s.window = nil
 	}
+	s.change(mend) // the records that failed may have expired, or new filters may drop them
 	return s.save()
 }
 

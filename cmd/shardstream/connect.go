@@ -109,7 +109,7 @@ func (f *brokerFlags) apply(p profile) (err error) {
 	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
 		f.Broker = strings.Split(p.Broker, ",")
 		for i, address := range f.Broker {
-			if f.Broker[i], err = values.Address(strings.TrimSpace(address)); err != nil {
+			if f.Broker[i], err = values.Address(strings.TrimSpace(address), "7070"); err != nil {
 				return fmt.Errorf("profile %s: broker %s: %w", p.name, address, err)
 			}
 		}

@@ -10,6 +10,8 @@ func TestFunctionRefusesBadUsage(t *testing.T) {
 		"--listen :0 -- true":           "not authenticated: listen on 127.0.0.1, or accept that with --insecure",
 		"--listen 0.0.0.0:0 -- true":    "not authenticated",
 		"-j 0 -- true":                  "want 1 to 1000",
+		"--listen x -- true":            "want HOST:PORT, such as 127.0.0.1:9100",
+		"--listen ::1 -- true":          "such as [::1]:9100",
 		"--timeout 0s -- true":          "want more than 0",
 		"--listen 0 -- no-such-handler": `"no-such-handler": executable file not found`,
 	} {

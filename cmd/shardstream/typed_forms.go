@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"reflect"
 	"strconv"
@@ -37,7 +39,8 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		plain, err = convertFloat(word)
 	case word == "": // turns many things off
 	case placeholder == "HOST:PORT":
-		plain, err = values.Address(word)
+		_, port, _ := net.SplitHostPort(v.Default)
+		plain, err = values.Address(word, cmp.Or(port, "4567"))
 	case placeholder == "URL":
 		plain, err = convertURL(v, word)
 	case placeholder == "ORIGIN":

@@ -13,8 +13,8 @@ import (
 )
 
 // Address reads HOST:PORT, also with a scheme and a final slash. A port alone is a port of
-// 127.0.0.1, so that only :PORT or a host opens a listener to other machines.
-func Address(s string) (hostPort string, err error) {
+// 127.0.0.1, so that only :PORT or a host opens a listener to other machines. The examples in errors have usualPort.
+func Address(s, usualPort string) (hostPort string, err error) {
 	s = strings.TrimSpace(s)
 	if _, rest, ok := strings.Cut(s, "://"); ok {
 		s = rest
@@ -26,9 +26,9 @@ func Address(s string) (hostPort string, err error) {
 	_, port, err := net.SplitHostPort(s)
 	if err != nil || strings.ContainsAny(s, "/@ ") {
 		if ip, err := netip.ParseAddr(s); err == nil && ip.Is6() {
-			return "", errors.New("want HOST:PORT, with an IPv6 address in brackets, such as [::1]:4567")
+			return "", errors.New("want HOST:PORT, with an IPv6 address in brackets, such as [::1]:" + usualPort)
 		}
-		return "", errors.New("want HOST:PORT, such as 127.0.0.1:4567")
+		return "", errors.New("want HOST:PORT, such as 127.0.0.1:" + usualPort)
 	}
 	if isDigits(port) {
 		_, err = strconv.ParseUint(port, 10, 16)

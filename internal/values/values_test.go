@@ -105,7 +105,7 @@ func TestPosition(t *testing.T) {
 }
 
 func TestAddress(t *testing.T) {
-	check(t, Address, map[string]string{
+	check(t, func(s string) (string, error) { return Address(s, "4567") }, map[string]string{
 		"a:1": "a:1", ":4567": ":4567", "4567": "127.0.0.1:4567", "0": "127.0.0.1:0", "http://a:7070/": "a:7070", "[::1]:1": "[::1]:1",
 		"a": "!HOST:PORT", "::1": "!brackets", "a:65536": "!65535", "a:no-service": "!65535", "http://a:1/b": "!HOST:PORT", "": "!HOST:PORT",
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/cmd/internal/sdk"
 )
@@ -86,6 +87,9 @@ func (c *mappingCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	if err := c.rehearse(e, client, source, from); err != nil {
+		return c.explain(err)
+	}
 	streamARN, err := sdk.AwaitStream(e.ctx, client, source, c.CreateStream)
 	if err != nil {
 		return err
@@ -95,12 +99,32 @@ func (c *mappingCreateCmd) Run(e *env) error {
 		return err
 	}
 	m, err := sdk.CreateMapping(e.ctx, client, c.Function, !c.Paused, c.settings(parsed, from))
-	if err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
-		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, or add the function to its --delivery-roles", c.Function)
-	} else if err != nil {
-		return err
+	if err != nil {
+		return c.explain(err)
 	}
 	return c.printf(e, mappingRowOf(m, nil), "%s", m.UUID)
+}
+
+// rehearse returns the gateway's refusal of the function or the settings, before --create-stream creates a stream.
+// Deleting that stream afterwards could lose another client's records. The request names a consumer that can't
+// exist, and a gateway looks for the source last.
+func (c *mappingCreateCmd) rehearse(e *env, client *kinesis.Client, source string, from sdk.Position) error {
+	if !c.CreateStream || c.Endpoint == "aws" || !streamName.MatchString(source) {
+		return nil
+	}
+	absent := arn.ARN{Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000", Resource: "stream/" + source + "/consumer/rehearsal:1"}
+	_, err := sdk.CreateMapping(e.ctx, client, c.Function, false, c.settings(absent, from))
+	if sdk.CallCode(err) != "InvalidParameterValueException" || strings.Contains(err.Error(), "Stream not found") {
+		return nil // rights differ for the real source
+	}
+	return err
+}
+
+func (c *mappingCreateCmd) explain(err error) error {
+	if c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
+		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, or add the function to its --delivery-roles", c.Function)
+	}
+	return err
 }
 
 func (c *mappingCreateCmd) check() error {

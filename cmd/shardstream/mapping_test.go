@@ -101,3 +101,19 @@ func TestKeysSeeAndRewindOnlyMappingsOfTheirStreams(t *testing.T) {
 	n.expect("ELSEWHERE", "POST consumers/rewind", `{"name":"`+id+`","stream":"other","to":"latest"}`, "403 ")
 	n.printed(`console:RewindConsumer.*event-source-mapping/` + id)
 }
+
+func TestRefusedMappingCreatesNoStream(t *testing.T) {
+	t.Parallel()
+	cli := startNode(t, startFunction(t)...).at(t)
+	for arguments, want := range map[string]string{
+		"typo new":                        "--function typo=URL",
+		"charge new --filter nonsense":    "Invalid filter pattern",
+		"charge new --on-failure missing": "Create that stream first",
+	} {
+		cli("mapping create --create-stream "+arguments, exitFailure, want)
+		cli("mapping create charge new", exitFailure, "there is no stream new")
+	}
+	cli("mapping create --create-stream charge new --on-failure other", exitOK)
+	cli("mapping create --create-stream charge orders", exitOK)
+	cli("mapping list", exitOK, "charge +new +Enabled", "charge +orders +Enabled")
+}

@@ -63,13 +63,18 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if api, ok := errors.AsType[smithy.APIError](err); ok {
+	api, answered := errors.AsType[smithy.APIError](err)
+	_, cause, unsigned := strings.Cut(err.Error(), "get identity: ") // the SDK has no type for this error
+	if unsigned && answered {
+		// The answer is from STS or its like. It must not count as the store's refusal of the object.
+		err = fmt.Errorf("got no AWS credentials: %s: %s (check AWS_ROLE_ARN, and that the role trusts this identity)", api.ErrorCode(), api.ErrorMessage())
+	} else if answered {
 		r := &refusal{code: api.ErrorCode(), message: api.ErrorMessage()}
 		if answer, ok := errors.AsType[*awshttp.ResponseError](err); ok {
 			r.status, r.region = answer.HTTPStatusCode(), answer.Response.Header.Get("X-Amz-Bucket-Region")
 		}
 		err = r
-	} else if _, cause, ok := strings.Cut(err.Error(), "get identity: "); ok { // the SDK has no type for this error
+	} else if unsigned {
 		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%s)", cause)
 	} else if call, ok := errors.AsType[*url.Error](err); ok {
 		err = call.Err

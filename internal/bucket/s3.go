@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +79,12 @@ func (s s3Server) Open(name, owner string) Store {
 // AWS returns the region and the credentials with which the server's requests are signed.
 func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
 	client := awshttp.NewBuildableClient().WithTimeout(attemptTimeout).WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTimeout })
-	options := []func(*config.LoadOptions) error{config.WithHTTPClient(client), config.WithRegion(c.Region)}
+	options := []func(*config.LoadOptions) error{
+		config.WithHTTPClient(client), config.WithRegion(c.Region),
+		config.WithDefaultRegion("us-east-1"), // the SDK needs a region for signing, and to find STS
+		// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) }),
+	}
 	if c.AccessKey != "" {
 		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, "")))
 	}
@@ -88,7 +92,6 @@ func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
 	if err != nil {
 		return cfg, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}
-	cfg.Region = cmp.Or(cfg.Region, "us-east-1") // the SDK needs a region for signing
 	return cfg, nil
 }
 

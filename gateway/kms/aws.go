@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -29,19 +30,20 @@ const AWSEndpoint = "aws"
 // region is empty, OpenAWS takes it from the environment or the profile. AWS needs a
 // region, a URL does not. OpenAWS does not connect to the service.
 func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
-	var options []func(*config.LoadOptions) error
-	if region != "" {
-		options = append(options, config.WithRegion(region))
+	options := []func(*config.LoadOptions) error{
+		config.WithRegion(region),
+		// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) }),
+	}
+	if endpoint != AWSEndpoint {
+		options = append(options, config.WithDefaultRegion("us-east-1")) // the SDK needs a region for signing, and to find STS
 	}
 	cfg, err := config.LoadDefaultConfig(ctx, options...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}
 	if cfg.Region == "" {
-		if endpoint == AWSEndpoint {
-			return nil, errors.New("AWS KMS needs a region: set --kms-region, AWS_REGION or the region of a profile")
-		}
-		cfg.Region = "us-east-1" // the SDK needs a region for signing
+		return nil, errors.New("AWS KMS needs a region: set --kms-region, AWS_REGION or the region of a profile")
 	}
 	return &AWS{client: awskms.NewFromConfig(cfg, func(o *awskms.Options) {
 		if endpoint != AWSEndpoint {

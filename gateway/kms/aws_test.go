@@ -7,8 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"shardstream/stream"
 )
@@ -93,6 +97,41 @@ func TestAWSWrapsAndUnwraps(t *testing.T) {
 	}
 	if got := strings.Join(f.seen, " "); got != "GenerateDataKey Decrypt" {
 		t.Error(got)
+	}
+}
+
+// A pod with a role has a token, and no keys. Its first session is about to end, so it must get a second one.
+func TestAWSUsesAWebIdentity(t *testing.T) {
+	var sessions atomic.Int32
+	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		left := time.Hour
+		if sessions.Add(1) == 1 {
+			left = 30 * time.Second
+		}
+		fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>id</AccessKeyId>
+			<SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>
+			</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, time.Now().Add(left).UTC().Format(time.RFC3339))
+	}))
+	defer sts.Close()
+	server := httptest.NewServer(&fakeKMS{t: t})
+	defer server.Close()
+	token := filepath.Join(t.TempDir(), "token")
+	must(t, os.WriteFile(token, []byte("token"), 0o600))
+	for name, value := range map[string]string{
+		"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_PROFILE": "",
+		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_EC2_METADATA_DISABLED": "true",
+		"AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:aws:iam::111122223333:role/keys", "AWS_ENDPOINT_URL_STS": sts.URL,
+	} {
+		t.Setenv(name, value)
+	}
+	a, err := OpenAWS(t.Context(), server.URL, "eu-central-1")
+	must(t, err)
+	for range 3 {
+		_, _, err := a.GenerateDataKey(t.Context(), "alias/orders", Context{Cluster: "c", Stream: "s"})
+		must(t, err)
+	}
+	if got := sessions.Load(); got != 2 {
+		t.Errorf("got %d sessions, want 2", got)
 	}
 }
 

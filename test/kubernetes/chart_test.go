@@ -41,6 +41,7 @@ func TestValues(t *testing.T) {
 	needsKubernetes(t)
 	const broker, gateway, job = "StatefulSet/shardstream-broker", "Deployment/shardstream-gateway", "Job/shardstream-secrets"
 	const backup, s3 = "CronJob/shardstream-backup", "backup: {enabled: true, s3: {url: 's3://b/p', endpoint: 'https://s3.example', secret: bucket}}"
+	const audience, annotated = "auth: {kubernetesAudience: streams}", "serviceAccountAnnotations: {role: a}"
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for _, tt := range []struct{ values, object, want, unwanted string }{
 		{"image: {digest: '" + digest + "'}", job, `"shardstream@` + digest, `"image":"shardstream:`},
@@ -66,6 +67,28 @@ func TestValues(t *testing.T) {
 		{"backup: {enabled: true, claim: c, serviceAccount: mine}", backup, `"serviceAccountName":"mine"`, ""},
 		{"backup: {enabled: true, claim: c, serviceAccount: mine}", broker, "", "serviceAccountName"},
 		{"{backup: {claim: c, serviceAccount: mine}, broker: {serviceAccount: other}, restore: {enabled: true}}", broker, `"serviceAccountName":"mine"`, "other"},
+		{"broker: {" + annotated + "}", "ServiceAccount/shardstream-broker", `"annotations":{"role":"a"}`, ""},
+		{"broker: {" + annotated + "}", broker, `"serviceAccountName":"shardstream-broker"`, `"automountServiceAccountToken":true`},
+		{"broker: {" + annotated + "}", broker, `"checksum/service-account"`, "envFrom"},
+		{"gateway: {" + annotated + "}", "ServiceAccount/shardstream-gateway", `"annotations":{"role":"a"}`, ""},
+		{"gateway: {" + annotated + "}", gateway, `"serviceAccountName":"shardstream-gateway"`, `"automountServiceAccountToken":true`},
+		{"gateway: {" + annotated + "}", gateway, `"checksum/service-account"`, ""},
+		{"backup: {enabled: true, s3: {url: 's3://b'}, " + annotated + "}", backup, `"serviceAccountName":"shardstream-backup"`, "envFrom"},
+		{"{backup: {s3: {url: 's3://b'}, " + annotated + "}, restore: {enabled: true}}", "ServiceAccount/shardstream-backup", `"annotations":{"role":"a"}`, ""},
+		{"{backup: {s3: {url: 's3://b'}, " + annotated + "}, restore: {enabled: true}}", broker, `"serviceAccountName":"shardstream-backup"`, "envFrom"},
+		{"{backup: {claim: c}, broker: {" + annotated + "}, restore: {enabled: true}}", broker, `"serviceAccountName":"shardstream-broker"`, ""},
+		{"archive: {url: 's3://b'}", broker, `"--archive=s3://b"`, "envFrom"},
+		{"broker: {serviceAccount: shardstream-broker}", "ServiceAccount/shardstream-broker", "", "ServiceAccount"},
+		{"{}", gateway, `"automountServiceAccountToken":false`, "--kubernetes-audience"},
+		{"{}", "ServiceAccount/shardstream-gateway", "", "ServiceAccount"},
+		{audience, gateway, `"--kubernetes-audience=streams"`, ""},
+		{audience, gateway, `"automountServiceAccountToken":true`, ""},
+		{audience, gateway, `"serviceAccountName":"shardstream-gateway"`, ""},
+		{audience, "ServiceAccount/shardstream-gateway", "ServiceAccount", "annotations"},
+		{audience, broker, `"automountServiceAccountToken":false`, "serviceAccountName"},
+		{"{" + audience + ", gateway: {serviceAccount: mine}}", gateway, `"serviceAccountName":"mine"`, `"automountServiceAccountToken":false`},
+		// With --reuse-values, the values of an earlier release lack these.
+		{"{auth: {kubernetesAudience: null}, gateway: {serviceAccountAnnotations: null}}", gateway, `"automountServiceAccountToken":false`, "serviceAccountName"},
 		{"functions: {charge: 'http://charge:9100'}", gateway, `"--function=charge=http://charge:9100"`, ""},
 		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
 		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
@@ -89,6 +112,9 @@ func TestValues(t *testing.T) {
 		"backup: {enabled: true}":                "either backup.s3.url or backup.claim",
 		"restore: {enabled: true}":               "either backup.s3.url or backup.claim",
 		"patches: {Service/gateway: {spec: {}}}": "there is no object Service/gateway",
+
+		"auth: {kubernetesAudience: true}":                  "kubernetesAudience",
+		"backup: {serviceAccount: mine, " + annotated + "}": "either backup.serviceAccount or backup.serviceAccountAnnotations",
 	} {
 		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
@@ -99,7 +125,8 @@ func TestValues(t *testing.T) {
 func TestEveryObjectTakesPatches(t *testing.T) {
 	needsKubernetes(t)
 	const monitoring = "monitoring: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, dashboard: {enabled: true}}\n"
-	for _, values := range []string{monitoring, "tls: {issuer: cert-manager}\nbackup: {enabled: true, claim: c}\n"} {
+	const accounts = "auth: {kubernetesAudience: a}\nbroker: {serviceAccountAnnotations: {role: a}}\n"
+	for _, values := range []string{monitoring + accounts, "tls: {issuer: cert-manager}\nbackup: {enabled: true, claim: c}\n"} {
 		objects, err := render(t, values)
 		must(t, err)
 		values += "patches:\n"

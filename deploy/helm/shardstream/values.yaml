@@ -40,8 +40,11 @@ broker:
   leaders: by-load
   # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
-  # Your ServiceAccount, for an archive at AWS without keys (IRSA or Pod Identity).
+  # For an archive without keys, set one of these two. The first names your own ServiceAccount. With
+  # the second, the chart creates the account shardstream-broker, for example with
+  # {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/archive"}.
   serviceAccount: ""
+  serviceAccountAnnotations: {}
   # More flags of "shardstream broker", such as [--replace-after=30m].
   extraArgs: []
   nodeSelector: {}
@@ -54,8 +57,9 @@ gateway:
   service:
     type: ClusterIP
     annotations: {}
-  # Your ServiceAccount, for channels and KMS at AWS without keys (IRSA or Pod Identity).
+  # For channels and KMS without keys: your own ServiceAccount, or annotations for shardstream-gateway.
   serviceAccount: ""
+  serviceAccountAnnotations: {}
   # More flags of "shardstream gateway".
   extraArgs: []
   nodeSelector: {}
@@ -86,6 +90,9 @@ auth:
   # If the Secret of secrets.keys does not exist, a job creates it with one key that has full
   # access. It also stores that key in the Secret of secrets.admin.
   createAdminKey: true
+  # If set, such as shardstream, the gateways accept this Kubernetes cluster's tokens for that audience.
+  # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/install.md.
+  kubernetesAudience: ""
 
 # Where channels may deliver. docs/channels.md has the steps.
 channels:
@@ -127,8 +134,10 @@ backup:
     endpoint: ""
     # Your Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
     secret: ""
-  # Your ServiceAccount, in place of s3.secret (IRSA or Pod Identity). A restore uses it too.
+  # In place of s3.secret: your own ServiceAccount, or annotations for shardstream-backup. A restore
+  # uses this account too.
   serviceAccount: ""
+  serviceAccountAnnotations: {}
   # Your PersistentVolumeClaim. Use ReadWriteMany, because all brokers mount it for a restore.
   claim: ""
 

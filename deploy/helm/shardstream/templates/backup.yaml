@@ -7,7 +7,7 @@
 {{- if ne (include "shardstream.alertAfter" .) "25h" }}{{ $args = append $args (print "--alert-after=" $b.alertAfter) }}{{ end }}
 {{- $args = concat $args ($b.extraArgs | default list) }}
 {{- with $b.keep }}{{ $args = append $args (print "--keep=" .) }}{{ end }}
-{{- $job := dict "root" . "name" "shardstream-backup" "role" "backup" "args" $args "envFrom" $b.s3.secret "claim" $b.claim "identity" $b.serviceAccount }}
+{{- $job := dict "root" . "name" "shardstream-backup" "role" "backup" "args" $args "envFrom" $b.s3.secret "claim" $b.claim "identity" (include "shardstream.account" (list . "backup")) }}
 apiVersion: batch/v1
 kind: CronJob
 {{ include "shardstream.jobMetadata" $job }}

@@ -71,12 +71,13 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7073"
         prometheus.io/path: /metrics
+        {{- include "shardstream.accountChecksum" .Values.broker }}
     spec:
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
       terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
-      {{- with and .Values.restore.enabled .Values.backup.serviceAccount | default .Values.broker.serviceAccount }}
+      {{- with and .Values.restore.enabled (include "shardstream.account" (list . "backup")) | default (include "shardstream.account" (list . "broker")) }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false

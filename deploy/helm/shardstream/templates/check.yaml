@@ -1,6 +1,6 @@
 {{- /* A patch for a misspelt object would silently do nothing. */}}
 {{- $known := list }}
-{{- range list "backup" "broker" "certificates" "gateway" "monitoring" "networkpolicy" "operator" "scaledown" "secrets" "tests" }}
+{{- range list "accounts" "backup" "broker" "certificates" "gateway" "monitoring" "networkpolicy" "operator" "scaledown" "secrets" "tests" }}
   {{- range include (print "shardstream." .) $ | splitList "\n---\n" }}
     {{- with fromYaml . }}{{ $known = append $known (printf "%s/%s" .kind .metadata.name) }}{{ end }}
   {{- end }}

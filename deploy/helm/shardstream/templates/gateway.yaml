@@ -55,14 +55,20 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7083"
         prometheus.io/path: /metrics
+        {{- include "shardstream.accountChecksum" .Values.gateway }}
     spec:
       # The time for preStop, --shutdown-delay (5 s) and --shutdown-timeout, and a margin.
       terminationGracePeriodSeconds: 45
       {{- include "shardstream.placement" (list . .Values.gateway) }}
-      {{- with .Values.gateway.serviceAccount }}
+      {{- with include "shardstream.account" (list . "gateway") }}
       serviceAccountName: {{ quote . }}
       {{- end }}
+      {{- if .Values.auth.kubernetesAudience }}
+      # With this token, a gateway reads the issuer's public keys. By default, every service account may do that.
+      automountServiceAccountToken: true
+      {{- else }}
       automountServiceAccountToken: false
+      {{- end }}
       enableServiceLinks: false # see broker.yaml
       securityContext:
         runAsNonRoot: true
@@ -93,6 +99,9 @@ spec:
             - --tls-key=/etc/shardstream/gateway/tls.key
             - --auth=sigv4
             - --credentials=/etc/shardstream/keys/keys.yaml
+            {{- with .Values.auth.kubernetesAudience }}
+            - {{ print "--kubernetes-audience=" . | quote }}
+            {{- end }}
             - --audit-log=-
             - --max-in-flight=268435456
             - --shutdown-timeout=30s

@@ -21,10 +21,10 @@ type denyEnv struct {
 	ledger string
 }
 
-func newDenyEnv(t *testing.T) *denyEnv {
+func newDenyEnv(t *testing.T, change ...func(*Config, *fakeBroker)) *denyEnv {
 	d := &denyEnv{}
 	d.keys.Store(new(credentials.Set))
-	d.env = newEnv(t, func(c *Config, _ *fakeBroker) { c.Credentials = d.keys.Load }).as("ADMIN")
+	d.env = newEnv(t, append(change, func(c *Config, _ *fakeBroker) { c.Credentials = d.keys.Load })...).as("ADMIN")
 	d.giveDan("")
 	d.id = d.create("orders", 1)
 	d.ledger = d.createQueue("orders")

@@ -358,6 +358,11 @@ func (f *fakeBroker) applyLocked(c *pb.Command) (*pb.CommandResult, *pb.Metadata
 		return f.reshardLocked(op.Reshard)
 	case *pb.Command_UpdateStream:
 		return f.updateLocked(op.UpdateStream)
+	case *pb.Command_SetPolicy:
+		if op.SetPolicy.Consumer == nil {
+			s := f.editStreamLocked(op.SetPolicy.StreamId, func(s *pb.Stream) { s.Policy = op.SetPolicy.Policy })
+			return &pb.CommandResult{}, &pb.MetadataEvent{Streams: []*pb.Stream{s}}
+		}
 	}
 	return refusal(stream.Invalid), nil
 }

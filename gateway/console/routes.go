@@ -49,5 +49,6 @@ func (s *Console) routes() []route {
 		{pattern: "POST support/{part}", name: "CollectSupport", serve: collectSupport, unrestricted: true},
 
 		// Create and change
+		{pattern: "GET policy-warnings", name: "ListPolicyWarnings", serve: listPolicyWarnings},
 	}
 }

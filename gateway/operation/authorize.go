@@ -118,10 +118,13 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	action := "kinesis:" + string(cmp.Or(n.association, c.Op))
 	request := policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN, Reads: handsOutRecords[c.Op]}
 	decision := policy.None
-	if text != "" {
-		decision = c.policies.of(text).Evaluate(request)
+	if text != "" || inherited != "" {
+		request.TLS, request.Source, request.ResourceAccount, request.Now = c.IsTLS(), c.From.Addr(), ours, c.Clock.Now()
 	}
-	if request.Stream = about.Stream; inherited != "" && c.policies.of(inherited).Evaluate(request) == policy.Deny {
+	if text != "" {
+		decision = c.policies.use(c.Log, n.holder(), text).Evaluate(request)
+	}
+	if request.Stream = about.Stream; inherited != "" && c.policies.use(c.Log, holder{stream: n.Name}, inherited).Evaluate(request) == policy.Deny {
 		decision = policy.Deny
 	}
 	own, same := c.who.Allows(action, about), account == ours
@@ -165,8 +168,10 @@ func (c *Call) mayList(n mention, account string) bool {
 type policyCache struct {
 	damaged func(text string, err error)
 
-	mu   sync.Mutex // protects docs
+	mu   sync.Mutex // protects docs and warned
 	docs map[string]*policy.Document
+	// warned has the latest policy of each resource about which use has logged a warning.
+	warned map[holder]string
 }
 
 const maxPolicies = 10_000

@@ -40,7 +40,8 @@ var creators = map[kinesis.Op]kinesis.Op{
 
 // keepDenies refuses a deletion that would end a Deny, unless the caller may delete that policy anyway.
 // A Deny counts if it names the caller. A Deny for others counts if the caller can create the resource
-// again, and would then have given them a right that it lacks itself.
+// again, and would then have given them a right that it lacks itself. A Deny counts even if its condition
+// does not hold for this call, because the condition may hold for the next call.
 func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
 	ours := m.Cluster.AccountId
 	user, account := c.who.Principal(ours)
@@ -53,7 +54,9 @@ func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
 		opens := func(op kinesis.Op) bool {
 			return d.HasDenyOf(policy.Request{Action: "kinesis:" + string(op)}) && c.authorizeOp(op, m, n) != nil
 		}
-		recreates := c.authorizeOp(creators[c.Op], m, mention{Address: n.Address}) == nil
+		// A condition that stops the creation now may let it pass later, or from another address.
+		parent := mention{Address: n.Address}
+		recreates := c.authorizeOp(creators[c.Op], m, parent) == nil || c.Op != kinesis.DeleteStream && c.hasConditions(m, parent)
 		if d.HasDenyFor(user, account) || recreates && slices.ContainsFunc(kinesis.Actions(), opens) {
 			return kinesis.DenyWouldEnd(user, c.Op, deleted.resource(c.Region(), ours).ARN, n.resource(c.Region(), ours).ARN)
 		}

@@ -34,7 +34,7 @@ func (c *Call) reauthorize(m *metadata.View, n mention) *kinesis.Error {
 	}
 	c.who, c.reauthorized = who, nil
 	denied := c.authorize(m, n)
-	if denied == nil {
+	if denied == nil && !c.hasConditions(m, n) { // a condition on the time can change its result
 		c.reauthorized = m
 	}
 	return denied

@@ -131,7 +131,10 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
-	return nil, setPolicy(c, r, *in.Policy)
+	if failure = setPolicy(c, r, *in.Policy); failure == nil {
+		c.LogPolicyWarnings(r.arn, *in.Policy)
+	}
+	return nil, failure
 }
 
 // queueActions returns the actions that a queue's policy may name.

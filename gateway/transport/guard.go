@@ -39,6 +39,7 @@ type peer struct {
 	net.Conn
 	guard   *guard
 	source  string                 // see sourceOf
+	hasTLS  bool                   // the listener has put TLS on top of the connection
 	key     atomic.Pointer[string] // the access key of the latest valid signature; nil while unproven
 	inBody  atomic.Bool            // a handler is reading an HTTP/1.1 body
 	pending context.Context        // ends when the connection is proven or closed

@@ -70,6 +70,10 @@ func (c *Request) Host() string {
 	return string(host)
 }
 
+// IsTLS reports whether the request came over TLS that this server ends. It trusts no header, and not the
+// scheme of an HTTP/2 request. It returns false without authentication, where no policy needs the answer.
+func (c *Request) IsTLS() bool { return c.peer != nil && c.peer.hasTLS }
+
 type Reply struct {
 	Status      int
 	ContentType string // "" for none

@@ -193,6 +193,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	q := &quickConn{Conn: &boundedConn{Conn: tcp.Quiet(c), release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
 	if g != nil {
 		q.peer = g.add(q.Conn)
+		q.peer.hasTLS = l.tls != nil
 		q.Conn = q.peer
 	}
 	if l.tls != nil {

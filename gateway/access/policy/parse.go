@@ -47,7 +47,27 @@ func Parse(text string) (*Document, error) {
 		}
 		d.statements = append(d.statements, s)
 	}
+	d.warnings = warningsOf(d.statements)
 	return d, nil
+}
+
+// maxWarnings limits the warnings of a policy, so that they fit into one line of the log.
+const maxWarnings = 10
+
+func warningsOf(statements []statement) (all []string) {
+	for i, s := range statements {
+		effect := "never allows"
+		if s.deny {
+			effect = "denies as if that part were true"
+		}
+		for _, cause := range s.condition.unknown {
+			all = append(all, fmt.Sprintf("statement %d: %s, so the statement %s", i+1, cause, effect))
+		}
+	}
+	if more := len(all) - maxWarnings; more > 0 {
+		return append(slices.Clone(all[:maxWarnings]), fmt.Sprintf("and %d more", more))
+	}
+	return all
 }
 
 func parseStatement(raw json.RawMessage) (s statement, err error) {
@@ -94,22 +114,10 @@ func parseStatement(raw json.RawMessage) (s statement, err error) {
 			return s, fmt.Errorf("the Resource %q is not an ARN", r)
 		}
 	}
-	return s, parseCondition(m, &s)
-}
-
-// parseCondition sets s.conditional if the statement has a Condition other than {}. A null is a
-// condition whose value got lost.
-func parseCondition(m map[string]json.RawMessage, s *statement) error {
-	raw, there := m["Condition"]
-	if !there {
-		return nil
+	if raw, there := m["Condition"]; there {
+		s.condition, err = parseCondition(raw)
 	}
-	var condition map[string]map[string]any
-	if err := json.Unmarshal(raw, &condition); err != nil {
-		return errors.New("the Condition must be an object of objects")
-	}
-	s.conditional = condition == nil || len(condition) > 0
-	return nil
+	return s, err
 }
 
 func parsePrincipals(raw json.RawMessage) (p principals, err error) {

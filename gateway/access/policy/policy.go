@@ -1,15 +1,17 @@
 // Package policy parses and evaluates resource policies, which PutResourcePolicy sets.
 //
 // It supports this part of IAM's language: Effect, Principal and NotPrincipal, Action and
-// NotAction, Resource and NotResource, and the wildcards * and ? in actions and resources.
-// It does not evaluate conditions. To be safe, an Allow with a Condition never allows
-// anything, and a Deny with a Condition counts as if it had none.
+// NotAction, Resource and NotResource, the wildcards * and ? in actions and resources, and
+// Condition with the operators in operators.go and the keys in keys.go. If a part of a condition
+// cannot be evaluated, an Allow never allows anything, and a Deny counts as if it lacked that part.
 package policy
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"shardstream/stream"
 )
@@ -26,6 +28,13 @@ type Request struct {
 	Stream string
 	// Reads means that the call hands out records. A Deny of GetRecords or GetShardIterator then applies too.
 	Reads bool
+
+	// Only conditions use these fields.
+	TLS             bool       // the request reached the gateway over TLS
+	Source          netip.Addr // the other end of the connection; zero if that is not TCP
+	ResourceAccount string     // the account that owns Resource
+	Now             time.Time  // the cluster's time
+	TokenIssued     time.Time  // when STS issued the caller's temporary credentials; zero for an access key
 }
 
 type Decision int
@@ -39,11 +48,14 @@ const (
 )
 
 // Document is a parsed policy. It is immutable.
-type Document struct{ statements []statement }
+type Document struct {
+	statements []statement
+	warnings   []string
+}
 
 type statement struct {
 	deny        bool
-	conditional bool
+	condition   condition
 	principals  principals
 	notPrincip  bool // the statement applies to all callers except principals
 	actions     []string
@@ -70,27 +82,35 @@ func (d *Document) Evaluate(r Request) Decision {
 	for i := range d.statements {
 		s := &d.statements[i]
 		who := s.names(r)
-		if who == None || !s.isAbout(r) {
+		if who == None || !s.isAbout(r) || !s.condition.lets(r, s.deny) {
 			continue
 		}
-		switch {
-		case s.deny:
+		if s.deny {
 			return Deny
-		case !s.conditional:
-			decision = max(decision, who)
 		}
+		decision = max(decision, who)
 	}
 	return decision
 }
 
-// HasDenyFor reports whether a Deny names a caller, for any action and resource.
+// Warnings returns one line for each part of a condition that cannot be evaluated, with the cause and
+// the effect. The lines quote the policy's text with Go's escapes. The caller must not change them.
+func (d *Document) Warnings() []string { return d.warnings }
+
+// HasConditions reports whether the decision for a caller, an action and a resource can differ between requests.
+func (d *Document) HasConditions() bool {
+	return slices.ContainsFunc(d.statements, func(s statement) bool { return len(s.condition.clauses) > 0 })
+}
+
+// HasDenyFor reports whether a Deny names a caller, for any action and resource, and under any condition.
 func (d *Document) HasDenyFor(principal, account string) bool {
 	return slices.ContainsFunc(d.statements, func(s statement) bool {
 		return s.deny && s.names(Request{Principal: principal, Account: account}) != None
 	})
 }
 
-// HasDenyOf reports whether a Deny covers the action of a request, for any caller and resource.
+// HasDenyOf reports whether a Deny covers the action of a request, for any caller and resource, and under
+// any condition.
 func (d *Document) HasDenyOf(r Request) bool {
 	return slices.ContainsFunc(d.statements, func(s statement) bool { return s.deny && s.coversAction(r) })
 }

@@ -111,6 +111,35 @@ test("forms change a stream's encryption, policy, record size and protection", a
   await isActive("Off. Brokers store");
 });
 
+test("the console warns of a condition that gateways can't evaluate", async (t) => {
+  const server = await startWithKey(t, {}, "--stream=orders");
+  const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400, 401, 403] });
+  await signIn(page);
+  const warning = page.locator(".notice", { hasText: "can't evaluate" });
+  const policy = (Effect, Condition) => ({
+    Policy: JSON.stringify({ Statement: { Effect, Principal: "*", Action: "*", Resource: "*", Condition } }),
+  });
+
+  await change(page, "Add policy", policy("Allow", { StringEquals: { "<b>aws:SourceVpc</b>": "vpc-1" } }));
+  await warning.getByText(/:stream\/orders$/).waitFor();
+  await warning.getByText('"<b>aws:SourceVpc</b>" is not supported, so the statement never allows').waitFor();
+  assert.equal(await warning.locator("b").count(), 0);
+  await screenshot(page, "policy-warning");
+
+  await change(page, "Change policy", policy("Allow", { Bool: { "aws:SecureTransport": "true" } }));
+  await warning.waitFor({ state: "detached" });
+
+  // This Deny also hides the stream and its settings from the operator.
+  await change(page, "Change policy", policy("Deny", { IpAddress: { "aws:SourceIp": "10.0.0.0/33" } }));
+  await page.reload();
+  await page.getByText("lacks this right").first().waitFor();
+  await warning.getByText('"10.0.0.0/33" is not valid for IpAddress').waitFor();
+  await page.evaluate(() => location.assign("#/"));
+  await page.getByRole("heading", { name: "Streams", exact: true }).waitFor();
+  await warning.getByText(/:stream\/orders$/).waitFor();
+  await screenshot(page, "policy-warning-list");
+});
+
 test("the form that deletes a stream links to its channels and queues", async (t) => {
   const server = await startDev(t, "--stream", "photos:1", "--queues-on-provisioned");
   await queueWithDeadLetters(server, 0);

@@ -19,8 +19,20 @@ import {
   useSetting,
 } from "./load";
 import type { Reader, Stream, Tags } from "./model";
+import { PolicyWarnings, usePolicyWarnings } from "./PolicyWarnings";
 
-export function Settings({ stream: name }: { stream: string }) {
+export function Settings({ stream }: { stream: string }) {
+  const warnings = usePolicyWarnings();
+  // The warnings come first and stand alone, because such a policy may deny the calls of all cards.
+  return (
+    <>
+      <PolicyWarnings poll={warnings} stream={stream} />
+      <Cards name={stream} onPolicyChange={warnings.refresh} />
+    </>
+  );
+}
+
+function Cards({ name, onPolicyChange }: { name: string; onPolicyChange: () => void }) {
   const summary = useSetting(name, () => loadStream(name), inTransition);
   const tags = useSetting(name, () => loadTags(name));
   return (
@@ -37,7 +49,7 @@ export function Settings({ stream: name }: { stream: string }) {
               <div class="stack">
                 <CapacityCard stream={stream} onChange={summary.refresh} />
                 <EncryptionCard stream={stream} onChange={summary.refresh} />
-                <PolicyCard stream={stream} />
+                <PolicyCard stream={stream} onChange={onPolicyChange} />
               </div>
               <div class="stack">
                 <TagsCard stream={stream} poll={tags} />
@@ -116,15 +128,17 @@ function EncryptionCard({ stream, onChange }: { stream: Stream; onChange: () => 
   );
 }
 
-function PolicyCard({ stream }: { stream: Stream }) {
+function PolicyCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
   const { accessKey } = useSession();
   const poll = useSetting(stream.arn, () => loadPolicy(stream.arn));
+  function changed() {
+    poll.refresh();
+    onChange();
+  }
   const actions = poll.data !== undefined && (
     <>
-      <FormButton small form={forms.setPolicy(stream, poll.data)} onDone={poll.refresh} />
-      {poll.data && (
-        <FormButton small text="Remove" form={forms.removePolicy(stream)} onDone={poll.refresh} />
-      )}
+      <FormButton small form={forms.setPolicy(stream, poll.data)} onDone={changed} />
+      {poll.data && <FormButton small text="Remove" form={forms.removePolicy(stream)} onDone={changed} />}
     </>
   );
   return (

@@ -16,6 +16,7 @@ import { usePoll, type Poll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
+import { PolicyWarnings, usePolicyWarnings } from "../manage/PolicyWarnings";
 import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 import { useSizes, type Size } from "./sizes";
@@ -46,6 +47,7 @@ export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams");
   const load = usePoll<{ streams: Record<string, StreamLoad> }>("load");
   const lag = usePoll<{ consumers: Consumer[] }>("consumers", 15_000);
+  const warnings = usePolicyWarnings();
   const { sizes } = useSizes();
   const consumers = lag.data && !lag.error ? lag.data.consumers : [];
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
@@ -58,6 +60,7 @@ export function StreamList() {
           onDone={({ name }) => location.assign(streamHref(name))}
         />
       </PageHeader>
+      <PolicyWarnings poll={warnings} />
       <Loaded poll={list}>
         {({ streams }) =>
           streams.length === 0 ? (

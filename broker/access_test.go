@@ -30,14 +30,14 @@ import (
 )
 
 // openWithTLS opens a cluster of one broker that listens on all three ports.
-func openWithTLS(t *testing.T, a *certs.Authority) *Broker {
+func openWithTLS(t *testing.T, a *certs.Authority, change ...func(*Config)) *Broker {
 	grpcPort, grpcErr := net.Listen("tcp", "127.0.0.1:0")
 	raftPort, raftErr := net.Listen("tcp", "127.0.0.1:0")
 	must(t, errors.Join(grpcErr, raftErr))
-	b := open(t, t.TempDir(), func(c *Config) {
+	b := open(t, t.TempDir(), append(change, func(c *Config) {
 		c.Lone, c.BootstrapExpect, c.TLS = false, 1, a.Identity(mtls.Broker, mtls.Require)
 		c.GRPCListener, c.RaftListener, c.GossipBind = grpcPort, raftPort, "127.0.0.1:0"
-	})
+	})...)
 	t.Cleanup(func() { closeBroker(t, b) })
 	return b
 }

@@ -114,7 +114,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		b.clock.Wall = cfg.wall
 	}
 	b.data, b.cluster, b.push = &shards.Data{Stopped: b.stopped}, &clusterService{stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli()}, &shards.Replication{}
-	b.cluster.acknowledgeTwo = cfg.AcknowledgeTwo
+	b.cluster.acknowledgeTwo, b.cluster.gossipKeys = cfg.AcknowledgeTwo, cfg.GossipKeys
 	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
 	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted}
 	defer func() {

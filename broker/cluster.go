@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/broker/controller"
 	"shardstream/broker/link"
+	"shardstream/broker/member"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/internal/mtls"
@@ -38,11 +41,12 @@ const (
 // metadata and this node's state.
 type clusterService struct {
 	pb.UnimplementedClusterServer
-	meta    *raftfsm.Node
-	control *link.Control
-	records *recordlog.Log
-	host    *shards.Host
-	syncs   *syncTimes
+	meta       *raftfsm.Node
+	control    *link.Control
+	records    *recordlog.Log
+	host       *shards.Host
+	syncs      *syncTimes
+	gossipKeys *member.Keys // nil if gossip is not encrypted
 	// answered returns how long ago the raft leader answered a beat; nil on a lone node.
 	answered    func() time.Duration
 	incarnation uint64
@@ -96,7 +100,13 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 	ctx := out.Context()
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
+	var state *metadata.State
+	var sent [][]byte // the secrets of the last session keys
+	withKeys := req.GetWithSessionKeys() && s.mayHaveSessionKeys(ctx)
 	send := func(e *pb.MetadataEvent) error {
+		if secrets := s.sessionSecrets(state); withKeys && !slices.EqualFunc(secrets, sent, bytes.Equal) {
+			e.SessionKeys, sent = sessionKeys(secrets), secrets
+		}
 		e.ClusterMs, e.Leaderless = s.control.Clock.ClusterMs(), s.leaderless()
 		return out.Send(e)
 	}
@@ -104,8 +114,8 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 	var seen *metadata.State
 	stopping, left := false, lastEvents
 	for {
-		state, changed := s.meta.Watch()
-		if state != seen {
+		var changed <-chan struct{}
+		if state, changed = s.meta.Watch(); state != seen {
 			for _, e := range metadata.WatchDiff(req, seen, state) {
 				select {
 				case <-s.stopped:

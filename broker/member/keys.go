@@ -56,6 +56,9 @@ func parseKeys(contents [][]byte) (*[][]byte, error) {
 	return &keys, nil
 }
 
+// Current returns the keys, the encrypting key first.
+func (k *Keys) Current() [][]byte { return *k.file.Current() }
+
 // Watch follows changes of the file until ctx ends.
 func (k *Keys) Watch(ctx context.Context, logger *slog.Logger) { k.file.Watch(ctx, logger, k.install) }
 

@@ -39,8 +39,9 @@ type Mirror struct {
 	current atomic.Pointer[shown]
 	// restored points to the view that requests saw when the mirror detected a restore from a backup.
 	// An older view of the same cluster may replace only this view.
-	restored atomic.Pointer[metadata.View]
-	indexes  indexReader
+	restored    atomic.Pointer[metadata.View]
+	indexes     indexReader
+	sessionKeys atomic.Pointer[[][]byte]
 
 	pending    step          // the events received since the last complete step
 	silence    time.Duration // how long the watched broker may send nothing; at least cfg.Silence
@@ -85,6 +86,15 @@ func (r *Mirror) Close() {
 }
 
 func (r *Mirror) Load() *metadata.View { return r.current.Load().View }
+
+// SessionKeys returns the keys of temporary credentials, the signing key first. It returns nil until a
+// broker has sent them.
+func (r *Mirror) SessionKeys() [][]byte {
+	if keys := r.sessionKeys.Load(); keys != nil {
+		return *keys
+	}
+	return nil
+}
 
 // Await waits until the metadata satisfies ok, and returns it. If ctx ends first, the error has
 // Kind Timeout.

@@ -98,7 +98,7 @@ func (r *Mirror) watchOnce(ctx context.Context, opened func()) (received bool, e
 		}
 		return err
 	}
-	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true})
+	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true, WithSessionKeys: true})
 	if err != nil {
 		return false, reason(err)
 	}
@@ -116,6 +116,9 @@ func (r *Mirror) watchOnce(ctx context.Context, opened func()) (received bool, e
 		}
 		if e.ClusterMs != 0 {
 			r.Clock.set(e.ClusterMs, e.Leaderless)
+		}
+		if keys := e.SessionKeys; len(keys) > 0 {
+			r.sessionKeys.Store(&keys)
 		}
 		before := r.Load()
 		if m := r.apply(e); m != nil {

@@ -167,9 +167,10 @@ type WatchMetadataRequest struct {
 	WithDeleted bool `protobuf:"varint,1,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
 	// The receiver accepts gaps in the numbers of a stream's shards. Without this flag, it
 	// gets a stand-in for each forgotten shard, as older releases need.
-	WithGaps      bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WithGaps        bool `protobuf:"varint,2,opt,name=with_gaps,json=withGaps,proto3" json:"with_gaps,omitempty"`
+	WithSessionKeys bool `protobuf:"varint,3,opt,name=with_session_keys,json=withSessionKeys,proto3" json:"with_session_keys,omitempty"` // only gateways get them
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchMetadataRequest) Reset() {
@@ -216,6 +217,13 @@ func (x *WatchMetadataRequest) GetWithGaps() bool {
 	return false
 }
 
+func (x *WatchMetadataRequest) GetWithSessionKeys() bool {
+	if x != nil {
+		return x.WithSessionKeys
+	}
+	return false
+}
+
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
 // broker sends an event at least every 100 ms.
 type MetadataEvent struct {
@@ -231,7 +239,10 @@ type MetadataEvent struct {
 	ClusterMs      int64                  `protobuf:"varint,9,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`                       // the cluster's time when this was sent, Unix ms; 0 from older brokers
 	// The raft leader has not answered this broker lately. The broker may be cut off
 	// from the others, and its metadata may be old.
-	Leaderless    bool `protobuf:"varint,10,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
+	Leaderless bool `protobuf:"varint,10,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
+	// The keys of temporary credentials, the signing key first. Absent if they have not
+	// changed. They are no part of the metadata.
+	SessionKeys   [][]byte `protobuf:"bytes,11,rep,name=session_keys,json=sessionKeys,proto3" json:"session_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -334,6 +345,13 @@ func (x *MetadataEvent) GetLeaderless() bool {
 		return x.Leaderless
 	}
 	return false
+}
+
+func (x *MetadataEvent) GetSessionKeys() [][]byte {
+	if x != nil {
+		return x.SessionKeys
+	}
+	return nil
 }
 
 type ReadIndexRequest struct {
@@ -1828,10 +1846,11 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"V\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x82\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
 	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12\x1b\n" +
-	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\"\x81\x03\n" +
+	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12*\n" +
+	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\"\xa4\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +
@@ -1846,7 +1865,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"leaderless\x18\n" +
 	" \x01(\bR\n" +
-	"leaderless\"\x12\n" +
+	"leaderless\x12!\n" +
+	"\fsession_keys\x18\v \x03(\fR\vsessionKeys\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x9c\x01\n" +

@@ -20,13 +20,13 @@ import (
 )
 
 // Decode decodes a file of one document into a struct, and refuses unknown members. The file must
-// have the member list, with or without a value.
-func Decode(text []byte, list string, into any) error {
+// have the member list or one of the others, with or without a value.
+func Decode(text []byte, list string, into any, others ...string) error {
 	members, err := Read(text)
 	if err == nil {
 		err = decodeStruct(members, reflect.ValueOf(into).Elem())
 	}
-	if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == list }) {
+	if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == list || slices.Contains(others, m.Name) }) {
 		return fmt.Errorf("there is no list %q in the file; for an empty list, write %[1]s: []", list)
 	}
 	return err
@@ -99,10 +99,12 @@ func decode(m Member, into reflect.Value) error {
 	return nil
 }
 
+// decodeStruct treats the fields of an embedded struct like the struct's own.
 func decodeStruct(members []Member, into reflect.Value) error {
-	names := make([]string, into.NumField())
+	fields := reflect.VisibleFields(into.Type())
+	names := make([]string, len(fields))
 	for i := range names {
-		names[i], _, _ = strings.Cut(into.Type().Field(i).Tag.Get("yaml"), ",")
+		names[i], _, _ = strings.Cut(fields[i].Tag.Get("yaml"), ",")
 	}
 	for _, m := range members {
 		i := slices.Index(names, m.Name)
@@ -110,7 +112,7 @@ func decodeStruct(members []Member, into reflect.Value) error {
 			known := slices.DeleteFunc(names, func(name string) bool { return name == "" })
 			return m.Errorf("%s is not a known member here: want one of %s", m.Name, strings.Join(known, ", "))
 		}
-		if err := decode(m, into.Field(i)); err != nil {
+		if err := decode(m, into.FieldByIndex(fields[i].Index)); err != nil {
 			return err
 		}
 	}
@@ -121,6 +123,8 @@ func decodeText(text string, into reflect.Value) (err error) {
 	switch to := into.Addr().Interface().(type) {
 	case *bool:
 		*to, err = values.Bool(text)
+	case *time.Duration:
+		*to, err = values.Duration(text)
 	case *time.Time:
 		*to, err = values.Instant(text, time.UTC) // the same time for all gateways
 	case *uint32:

@@ -53,7 +53,7 @@ func TestCloudWatchAndSTS(t *testing.T) {
 		{"NOTHING", "sts", form(who), 200, "user/nothing</Arn>"},
 		{"OTHER", "sts", form(who), 200, "<Arn>arn:aws:iam::222222222222:role/other</Arn><UserId>OTHER</UserId><Account>222222222222<"},
 		{"UNKNOWN", "sts", form(who), 403, "<Code>InvalidClientTokenId<"},
-		{"ADMIN", "sts", form("Action=AssumeRole"), 400, "only GetCallerIdentity"},
+		{"ADMIN", "sts", form("Action=GetSessionToken"), 400, "only GetCallerIdentity"},
 	} {
 		e.sign = func(r *http.Request) {
 			e.signWith(r, signing{access: c.key, secret: "s", at: e.clock.now(), service: c.service, region: "eu-west-1"})

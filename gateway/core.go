@@ -47,6 +47,9 @@ func (g *Gateway) startCore() *core {
 		c.tasks.Go(func() { c.console.SampleTraffic(draining) })
 	}
 	c.tasks.Go(func() { c.service.FollowTenants(draining) })
+	if c.service.Issuers != nil {
+		c.tasks.Go(func() { c.service.Issuers.Run(draining) })
+	}
 	if cfg.DeliverJobs > 0 {
 		c.tasks.Go(func() { rounds.Run(draining, c.service, g.destinations) })
 		c.tasks.Go(func() { mappings.Run(draining, c.service, g.destinations) })

@@ -26,6 +26,8 @@ const testAccount = "123456789012"
 // fakeBroker is an in-memory cluster with simplified metadata rules. Tests
 // inject faults through its hooks.
 type fakeBroker struct {
+	sessionKeys [][]byte
+
 	destinations func() *destination.Set // for the gateway; nil if there are none
 
 	pb.ClusterClient // nil, because gateways never call the other methods
@@ -186,7 +188,7 @@ func (f *fakeBroker) WatchMetadata(ctx context.Context, _ *pb.WatchMetadataReque
 	}
 	f.watchers[w] = true
 	w.events <- &pb.MetadataEvent{Index: f.index, Reset_: true, Cluster: f.cluster, Brokers: f.nodes, More: true, ClusterMs: f.now().UnixMilli()}
-	e := &pb.MetadataEvent{Index: f.index}
+	e := &pb.MetadataEvent{Index: f.index, SessionKeys: f.sessionKeys}
 	for _, id := range slices.Sorted(maps.Keys(f.streams)) {
 		e.Streams = append(e.Streams, f.streams[id])
 		e.Shards = append(e.Shards, f.shards[id]...)

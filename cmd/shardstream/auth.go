@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/alecthomas/kong"
@@ -14,10 +15,11 @@ import (
 )
 
 type authFlags struct {
-	Auth        string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
-	Credentials string `placeholder:"FILE" help:"YAML file with access keys and their permissions. Changes take effect within seconds."`
-	AuthRegion  string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
-	Insecure    bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
+	Auth               string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
+	Credentials        string `placeholder:"FILE" help:"YAML file with access keys, roles and their permissions. Changes take effect within seconds."`
+	AuthRegion         string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
+	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience. The identities of --credentials give them rights."`
+	Insecure           bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
 }
 
 // open returns a function for the latest valid content of the credentials file. It
@@ -28,18 +30,25 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 		return nil, usagef("--credentials %s has no effect without --auth sigv4: give --auth sigv4 too", f.Credentials)
 	case f.Auth == "none" && f.AuthRegion != "":
 		return nil, usagef("--auth-region %s: give --auth sigv4 too", f.AuthRegion)
+	case f.Auth == "none" && f.KubernetesAudience != "":
+		return nil, usagef("--kubernetes-audience %s: give --auth sigv4 too", f.KubernetesAudience)
 	case f.Auth == "none":
 		return nil, nil
 	case f.Credentials == "":
 		return nil, usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
 	}
-	file, err := reload.Open(credentialsParser(f.Credentials), f.Credentials)
+	file, err := reload.Open(credentialsParser(f.Credentials, f.KubernetesAudience), f.Credentials)
 	if err != nil {
 		return nil, usagef("--credentials %s: %w", f.Credentials, err)
 	}
+	for _, c := range file.Current().Issuers {
+		if err := c.CheckFiles(); err != nil {
+			return nil, usagef("--credentials %s: issuer %s: %w", f.Credentials, c.URL, err)
+		}
+	}
 	warn := func(s *credentials.Set) {
 		logGaps(e, f.Credentials, s.Gaps)
-		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 {
+		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 && s.Len() > 0 {
 			e.log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
 		}
 	}
@@ -50,13 +59,13 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 
 // credentialsParser returns a function that parses the first content of a credentials file, and then
 // each change.
-func credentialsParser(path string) func([][]byte) (*credentials.Set, error) {
+func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credentials.Set, error) {
 	var inUse *credentials.Set
 	var itsFile os.FileInfo
 	return func(contents [][]byte) (s *credentials.Set, err error) {
 		file, _ := os.Stat(path) // after an error, SameFile is false
 		if inUse == nil {
-			s, err = credentials.Parse(contents[0])
+			s, err = credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience}.Parse(contents[0])
 		} else {
 			s, err = inUse.Next(contents[0], os.SameFile(file, itsFile))
 		}

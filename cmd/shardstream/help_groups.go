@@ -86,7 +86,7 @@ const (
 // serverGroups returns a server's own groups, and then those that dev, broker and gateway share.
 func serverGroups(own ...helpGroup) []helpGroup {
 	return append(own, []helpGroup{
-		{"Access and TLS", "auth credentials auth-region tls* gossip-key-file insecure cors-origin audit-log"},
+		{"Access and TLS", "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
 		{"Console and monitoring", "console* http-listen pprof grpc-listen"},
 		{"Streams and queues", "account-id keep-deleted queues-on-provisioned on-demand-*"},
 		{"Channels and mappings", "function delivery-* deliver* iceberg-* schemas"},

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"shardstream/gateway/access/issuer"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 )
@@ -45,6 +46,7 @@ var codes = map[string]struct {
 	status int
 	code   string
 }{
+	issuer.CodeExpired:                        {http.StatusBadRequest, "ExpiredTokenException"},
 	kinesis.CodeAccessDenied:                  {http.StatusForbidden, "AccessDenied"},
 	kinesis.CodeExpiredToken:                  {http.StatusForbidden, "ExpiredToken"},
 	kinesis.CodeIncompleteSignature:           {http.StatusBadRequest, "IncompleteSignature"},
@@ -53,6 +55,7 @@ var codes = map[string]struct {
 	kinesis.CodeMissingAuthenticationToken:    {http.StatusForbidden, "MissingAuthenticationToken"},
 	kinesis.CodeProvisionedThroughputExceeded: {http.StatusBadRequest, "Throttling"},
 	kinesis.CodeUnrecognizedClient:            {http.StatusForbidden, "InvalidClientTokenId"},
+	kinesis.CodeValidation:                    {http.StatusBadRequest, "ValidationError"},
 }
 
 // Translate returns an error's status and code in the query protocol, and which side is at fault.

@@ -17,6 +17,8 @@ type API struct {
 	Prefix     string // of IAM actions, with the colon
 	Service    string // the name in a signature's credential scope
 	Operations map[string]Class
+	// Unsigned names an operation that needs no signature. Serve must authenticate its caller.
+	Unsigned string
 	// Claims reports whether a request is for this API. The body may not have arrived yet.
 	Claims func(*transport.Request) bool
 	// Operation returns the name of a request's operation. The caller is not authenticated yet.
@@ -84,7 +86,7 @@ func (c *Call) answerAPI() transport.Reply {
 		name = "none" // clients must not create metric series
 	}
 	c.Op, c.class, c.Out = kinesis.Op(c.api.Prefix+name), class, transport.GetBuffer(0)
-	c.Deadline = time.Now().Add(c.Config.RequestTimeout)
+	c.Deadline, c.unsigned = time.Now().Add(c.Config.RequestTimeout), name == c.api.Unsigned
 	failure := c.run(c.api.Serve)
 	answer := c.api.Reply(c, failure)
 	code, status := "ok", http.StatusOK

@@ -21,7 +21,7 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	line := func() audit.Line { return c.auditLine(op, outcome) }
 	key := ""
 	if c.who != nil {
-		key = c.who.AccessKey
+		key = c.who.Owner
 		if c.noteUse(key) && c.Audit != nil {
 			c.Audit.Add(audit.KeyUsed, key, line)
 		}
@@ -59,6 +59,12 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 		line.User, _ = c.who.Principal(m.Cluster.GetAccountId())
 	} else {
 		line.Key = c.claimedKey()
+	}
+	if line.Subject = c.subject; c.RoleSession() != nil {
+		line.Subject = c.RoleSession().Subject
+	}
+	if c.issued != nil {
+		line.Issued = c.issued.AccessKey
 	}
 	all := appendStreams(nil, c.streamName, c.streamARN)
 	if c.input != nil && m.Cluster != nil {
@@ -107,7 +113,7 @@ type keyUse struct {
 	audited atomic.Int64 // Unix ms
 }
 
-// noteUse sets the metric of an access key's last use, and reports whether an audit line is due.
+// noteUse sets the metric of the last use of an access key or a role, and reports whether an audit line is due.
 func (s *Service) noteUse(key string) bool {
 	known, ok := s.keyUses.Load(key)
 	if !ok {
@@ -124,7 +130,7 @@ func (s *Service) noteUse(key string) bool {
 func (s *Service) forgetRemovedKeys() {
 	set := s.Config.Credentials()
 	for key := range s.keyUses.Range {
-		if key := key.(string); set.Find([]byte(key)) == nil {
+		if key := key.(string); !set.HasOwner(key) {
 			s.Metrics.KeyLastUsed.DeleteLabelValues(key)
 			s.keyUses.Delete(key)
 		}

@@ -20,21 +20,25 @@ var sessionToken = regexp.MustCompile(`(?im)(^x-amz-security-token:|[&\n]x-amz-s
 // authenticate verifies the request's signature and sets c.who. Without
 // Config.Credentials it accepts every request.
 func (c *Call) authenticate() *kinesis.Error {
-	if c.Config.Credentials == nil {
+	if c.Config.Credentials == nil || c.unsigned {
 		return nil
 	}
-	set, now := c.Config.Credentials(), c.Clock.Now()
+	now, tooEarly := c.Clock.Now(), false
 	scope := sigv4.Scope{Service: c.api.signingService(), Region: c.Config.SigningRegion}
 	r := sigv4.Request{Method: c.Method, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
-	refusal := scope.Verify(&r, func(accessKey []byte) *sigv4.Secret {
-		if c.who = set.Find(accessKey); c.who == nil {
+	refusal := scope.Verify(&r, func(accessKey, token []byte) *sigv4.Secret {
+		if c.who = c.find(accessKey, token); c.who == nil {
+			tooEarly = credentials.MayBeSession(accessKey, token) && c.Config.Credentials().HasRoles() && c.Mirror.SessionKeys() == nil
 			return nil
 		}
 		return &c.who.Secret
 	}, now)
 	if refusal == nil {
-		c.Prove(c.who.AccessKey)
+		c.Prove(c.who.Owner)
 		return nil
+	}
+	if tooEarly {
+		return noSessionKeys
 	}
 	if refusal.Reason == sigv4.Missing && c.ForSite {
 		return c.resumeSession()
@@ -52,19 +56,19 @@ func (s *Service) Screen(c *transport.Request) string {
 	var who *credentials.Credential
 	if c.ForSite {
 		if who = s.sessionOf(c); who != nil {
-			return who.AccessKey
+			return who.Owner
 		}
 	}
 	scope := sigv4.Scope{Service: s.apiOf(c).signingService(), Region: s.Config.SigningRegion}
-	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey []byte) *sigv4.Secret {
-		if who = s.Config.Credentials().Find(accessKey); who == nil {
+	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey, token []byte) *sigv4.Secret {
+		if who = s.find(accessKey, token); who == nil {
 			return nil
 		}
 		return &who.Secret
 	}, s.Clock.Now()) {
 		return ""
 	}
-	return who.AccessKey
+	return who.Owner
 }
 
 // refusals maps each reason for refusing a signature to AWS's error.

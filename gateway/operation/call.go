@@ -51,6 +51,7 @@ type Call struct {
 	class  Class
 	// inSession means that a session of the console has authenticated the call. It has no signature.
 	inSession bool
+	unsigned  bool // the operation is API.Unsigned
 	// reauthorized is the metadata by which a long call has last found that who still has its rights.
 	reauthorized *metadata.View
 
@@ -61,6 +62,8 @@ type Call struct {
 	resourceKind          string
 	resources             []string // of another API
 	isReplay              bool
+	subject               string                  // of a token with a valid signature
+	issued                *credentials.Credential // the session that the call has started
 
 	// waiting is nil until the first call of Context. Most puts never need it,
 	// because they wait only for their Append.

@@ -1,10 +1,16 @@
 package operation
 
 import (
+	"time"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
+
+// longestPoll is the largest WaitTimeSeconds. A call may outlast its session by this time, because an SDK
+// renews credentials only between calls.
+const longestPoll = 20 * time.Second
 
 // Reauthorize refuses a long poll whose caller has lost its access key or its right to the queue
 // since the call began.
@@ -21,12 +27,16 @@ func (c *Call) reauthorize(m *metadata.View, n mention) *kinesis.Error {
 	if c.who == nil {
 		return nil
 	}
-	who := c.Config.Credentials().Find([]byte(c.who.AccessKey))
+	who := c.find([]byte(c.who.AccessKey), []byte(c.who.Secret.Token))
 	if who == nil || who.Secret.Key != c.who.Secret.Key {
 		return kinesis.UnrecognizedClient()
 	}
 	now := c.Clock.Now()
-	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), now); refusal != nil {
+	admitted := now
+	if who.Session != nil {
+		admitted = now.Add(-longestPoll)
+	}
+	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), admitted); refusal != nil {
 		return refusals[refusal.Reason](refusal, now)
 	}
 	if who == c.who && m == c.reauthorized {

@@ -61,7 +61,7 @@ func (c *Call) refuseReplay() *kinesis.Error {
 		return nil
 	}
 	now := time.Duration(c.Clock.NowMs()) * time.Millisecond
-	first, seen := c.signatures.note(signer{c.who.AccessKey, c.Op}, xxhash.Sum64(claim.Signature[:]), now)
+	first, seen := c.signatures.note(signer{c.who.Owner, c.Op}, xxhash.Sum64(claim.Signature[:]), now)
 	if seen && (c.isUnique(claim) || now-first > twinDelay) {
 		c.who, c.isReplay = nil, true // a replay does not prove who sent it
 		return replayed
@@ -72,16 +72,16 @@ func (c *Call) refuseReplay() *kinesis.Error {
 // KeepSignatures makes s refuse replays of the calls that previous has seen. s must not serve yet.
 func (s *Service) KeepSignatures(previous *Service) { s.signatures = previous.signatures }
 
-// signatures remembers when signatures first arrived. Each access key and operation has its own
-// memory, so that other calls can't push a signature out.
+// signatures remembers when signatures first arrived. Each access key or role has its own memory
+// for each operation, so that other calls can't push a signature out.
 type signatures struct {
 	mu       sync.Mutex
 	bySigner throttle.Table[signer, arrivals, *arrivals]
 }
 
 type signer struct {
-	accessKey string
-	op        kinesis.Op
+	owner string
+	op    kinesis.Op
 }
 
 // maxArrivals is the size at which arrivals.newer replaces arrivals.older.

@@ -15,6 +15,7 @@ import (
 	"shardstream/admin/support"
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/issuer"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
@@ -220,6 +221,7 @@ type Service struct {
 	Clock   *mirror.Clock // the cluster's time
 	Metrics *metrics.Metrics
 	Keys    *kms.Keys
+	Issuers *issuer.Verifier // nil without Config.Credentials
 	// Draining is canceled when the gateway starts to shut down or to reset. That ends all
 	// subscriptions.
 	Draining context.Context
@@ -240,7 +242,7 @@ type Service struct {
 
 	signatures *signatures
 	Audit      *audit.Log // nil without an audit log
-	keyUses    sync.Map   // *keyUse by access key
+	keyUses    sync.Map   // *keyUse by Credential.Owner
 
 	meters  quota.Meters
 	elapsed func() time.Duration // the meters' clock
@@ -273,6 +275,9 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 	})
 	s.Clock = &s.Mirror.Clock
 	m.ExportSkew(s.Clock.Skew)
+	if cfg.Credentials != nil {
+		s.Issuers = &issuer.Verifier{Trusted: func() []issuer.Config { return cfg.Credentials().Issuers }, Now: s.Clock.Now, Log: s.Log}
+	}
 	if cfg.AuditStream != "" {
 		cfg.Audit = (&auditStream{Service: s}).write
 	}

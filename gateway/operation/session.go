@@ -19,7 +19,8 @@ import (
 // A session replaces the signature in a browser's calls of the console. Gateways store nothing about
 // sessions. A call needs both of a session's parts:
 //
-//   - The cookie, ACCESS-KEY:EXPIRY:MAC, which the page's scripts cannot read.
+//   - The cookie, ACCESS-KEY:EXPIRY:MAC, which the page's scripts cannot read. For temporary credentials
+//     of a role, :TOKEN follows.
 //   - The proof, a random text that the page stores and sends in a header. Browsers send a cookie to
 //     all ports of a host, but keep the storage of each port apart.
 //
@@ -60,7 +61,11 @@ func (c *Call) StartSession(proofHash string) (string, *kinesis.Error) {
 func sessionValue(who *credentials.Credential, tokenKey []byte, expiry int64, proofHash string) string {
 	mac := hmac.New(sha256.New, []byte(who.Secret.Key))
 	fmt.Fprintf(mac, "console session %x %q %q %d %q", tokenKey, who.AccessKey, who.Secret.Token, expiry, proofHash)
-	return fmt.Sprintf("%s:%d:%x", who.AccessKey, expiry, mac.Sum(nil))
+	value := fmt.Sprintf("%s:%d:%x", who.AccessKey, expiry, mac.Sum(nil))
+	if who.Session != nil {
+		value += ":" + who.Secret.Token
+	}
+	return value
 }
 
 // sessionOf returns the access key of a request's session, or nil if it has no valid session.
@@ -70,9 +75,10 @@ func (s *Service) sessionOf(r *transport.Request) *credentials.Credential {
 		return nil
 	}
 	accessKey, rest, _ := strings.Cut(cookie.Value, ":")
-	ms, _, _ := strings.Cut(rest, ":")
+	ms, rest, _ := strings.Cut(rest, ":")
+	_, token, _ := strings.Cut(rest, ":")
 	expiry, err := strconv.ParseInt(ms, 10, 64)
-	who, now := s.Config.Credentials().Find([]byte(accessKey)), s.Clock.Now()
+	who, now := s.find([]byte(accessKey), []byte(token)), s.Clock.Now()
 	if err != nil || who == nil || s.Clock.NowMs() >= expiry || who.Secret.Admit([]byte(who.Secret.Token), now) != nil {
 		return nil
 	}
@@ -92,6 +98,6 @@ func (c *Call) resumeSession() *kinesis.Error {
 		return notSignedIn
 	}
 	c.inSession = true
-	c.Prove(c.who.AccessKey)
+	c.Prove(c.who.Owner)
 	return nil
 }

@@ -51,6 +51,8 @@ type Line struct {
 	Key       string        `json:"key,omitempty"`
 	Proven    *bool         `json:"proven,omitempty"`
 	User      string        `json:"user,omitempty"`
+	Subject   string        `json:"subject,omitempty"`
+	Issued    string        `json:"issued,omitempty"`
 	Address   string        `json:"address,omitempty"`
 	Operation string        `json:"operation,omitempty"`
 	Resource  string        `json:"resource,omitempty"`
@@ -149,7 +151,7 @@ func (l *Log) admit(e Event, provenKey string) bool {
 
 func (l *Log) encode(e Event, line Line) entry {
 	line.Time, line.Event, line.Gateway = l.cfg.Now().UTC().Format("2006-01-02T15:04:05.000Z"), e, l.cfg.Gateway
-	for _, field := range []*string{&line.Key, &line.User, &line.Resource} {
+	for _, field := range []*string{&line.Key, &line.User, &line.Subject, &line.Resource} {
 		if len(*field) > maxField {
 			*field = (*field)[:maxField] + "..."
 		}

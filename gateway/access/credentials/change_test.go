@@ -15,8 +15,8 @@ func mustParse(t *testing.T, text string) *Set {
 	return s
 }
 
-// rights returns what the key k may do, of some examples.
-func rights(s *Set) string {
+// rightsOf returns what the key k may do, of some examples.
+func rightsOf(s *Set) string {
 	c := s.Find([]byte("k"))
 	if c == nil {
 		return "no key"
@@ -62,13 +62,13 @@ func TestMemberWithoutValueIsNeverItsDefault(t *testing.T) {
 					t.Errorf("%s: %v", text, err)
 					continue
 				}
-				if _, err := Parse(text); rights(s) != want || (err != nil) != (want == "no key") {
-					t.Errorf("%s: rights %q, want %q; at the start: %v", text, rights(s), want, err)
+				if _, err := Parse(text); rightsOf(s) != want || (err != nil) != (want == "no key") {
+					t.Errorf("%s: rights %q, want %q; at the start: %v", text, rightsOf(s), want, err)
 				}
 			}
 		}
 	}
-	if got := rights(mustParse(t, keyK+"---\n")); got != all {
+	if got := rightsOf(mustParse(t, keyK+"---\n")); got != all {
 		t.Errorf("absent members give %q", got)
 	}
 	for text, want := range map[string]string{
@@ -104,7 +104,7 @@ func TestRemovalsTakeEffect(t *testing.T) {
 		for _, inPlace := range []bool{false, true} {
 			if s, err := previous.Next([]byte(strings.Replace(text, removed, "", 1)), inPlace); err != nil {
 				t.Errorf("without %q: %v", removed, err)
-			} else if got := rights(s); got != want {
+			} else if got := rightsOf(s); got != want {
 				t.Errorf("without %q: %q, want %q", removed, got, want)
 			}
 		}
@@ -129,15 +129,15 @@ func TestCutOffFileGivesNoRight(t *testing.T) {
 				if previous == slow {
 					slow = s
 				}
-				for right := range strings.FieldsSeq(strings.TrimPrefix(rights(s), "no key")) {
-					if !strings.Contains(rights(whole), right) {
+				for right := range strings.FieldsSeq(strings.TrimPrefix(rightsOf(s), "no key")) {
+					if !strings.Contains(rightsOf(whole), right) {
 						t.Fatalf("%q gives the right %q", changed[:end], right)
 					}
 				}
 			}
 		}
-		if rights(slow) != rights(whole) || len(slow.Gaps) > 0 {
-			t.Errorf("the finished file gives %q, %v", rights(slow), slow.Gaps)
+		if rightsOf(slow) != rightsOf(whole) || len(slow.Gaps) > 0 {
+			t.Errorf("the finished file gives %q, %v", rightsOf(slow), slow.Gaps)
 		}
 		if s, err := whole.Next([]byte(keyK+"# complete\n"), true); err != nil || !s.Find([]byte("k")).IsUnrestricted(account) {
 			t.Errorf("a comment at the end does not lift the limits: %v", err)

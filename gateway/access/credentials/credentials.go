@@ -1,40 +1,64 @@
-// Package credentials parses credentials files, which list access keys and their permissions.
+// Package credentials parses credentials files, which list access keys and roles with their
+// permissions, and derives the temporary credentials of roles.
 package credentials
 
 import (
 	"slices"
 	"strings"
 
+	"shardstream/gateway/access/issuer"
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/access/sigv4"
 )
 
-// Set is the content of a credentials file. It is immutable.
+// Set is the content of a credentials file. Only its cache changes.
 type Set struct {
 	Tenants quota.Tenants
-	// Gaps lists what the file lacks. A key that lacks a value is disabled.
-	Gaps  []error
-	byKey map[string]*Credential
+	Issuers []issuer.Config
+	// Gaps lists what the file lacks. A key, an issuer or a role that lacks a value is disabled.
+	Gaps     []error
+	byKey    map[string]*Credential
+	roles    map[string]*role // by name
+	sessions sessionCache
+	settings Settings
 
 	// Next compares a changed file with these.
-	text     []byte
-	previous []byte           // the text that text has replaced
-	entries  map[string]entry // by access key
+	text       []byte
+	previous   []byte                   // the text that text has replaced
+	entries    map[string]entry         // by access key
+	identities map[string]identityEntry // by role
 }
 
-// Find returns the credential of an access key, nil if there is none.
+// Find returns the credential of an access key of the file, nil if there is none.
 func (s *Set) Find(accessKey []byte) *Credential { return s.byKey[string(accessKey)] }
 
 func (s *Set) Len() int { return len(s.byKey) }
+
+func (s *Set) HasRoles() bool { return len(s.roles) > 0 }
+
+// HasOwner reports whether the file has the access key or the role of a Credential.Owner.
+func (s *Set) HasOwner(owner string) bool {
+	return s.byKey[owner] != nil || strings.HasPrefix(owner, rolePrefix) && s.roles[owner[len(rolePrefix):]] != nil
+}
 
 // Credential is an access key with its permissions.
 type Credential struct {
 	AccessKey string
 	Secret    sigv4.Secret
-	Tenant    string // name of the tenant whose rates the key shares; "" if none
+	Session   *Session // nil for a key of the file
+	rights
 
-	user    string   // name or ARN
+	user string // name or ARN; "" for a session
+}
+
+// rights are the same for keys and roles.
+type rights struct {
+	// Owner is the access key, or role/NAME. Limits and metrics use it, because a caller can start any
+	// number of sessions.
+	Owner  string
+	Tenant string // name of the tenant whose rates the key shares; "" if none
+
 	actions []string // SERVICE:PATTERN; nil allows all
 	streams []string // patterns of names or ARNs; nil allows all
 	leases  []string // patterns of applications' names; see HasLeases
@@ -53,6 +77,9 @@ type Resource struct {
 // Principal returns the caller's ARN and account. A user without an ARN in the credentials file
 // belongs to the given account.
 func (c *Credential) Principal(account string) (arn, of string) {
+	if c.Session != nil {
+		return "arn:aws:sts::" + account + ":assumed-role/" + c.Session.Role + "/" + c.Session.Name, account
+	}
 	if !c.hasARN() {
 		return "arn:aws:iam::" + account + ":user/" + c.user, account
 	}
@@ -79,7 +106,7 @@ func (c *Credential) IsUnrestricted(account string) bool {
 }
 
 // AllowsAction reports whether the credential's list of actions allows an action.
-func (c *Credential) AllowsAction(action string) bool {
+func (c *rights) AllowsAction(action string) bool {
 	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.Grants(p, action) })
 }
 

@@ -5,20 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
-	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
-	"shardstream/gateway/kinesis"
 	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
 
-// file is a credentials file in YAML. Only access-key and secret-key are required:
+// file is a credentials file in YAML. A key needs only access-key and secret-key:
 //
 //	keys:
 //	  - access-key: AKIDORDERS
@@ -33,11 +29,22 @@ import (
 //	    tenant: team-a                   # default: none
 //	tenants:
 //	  - {name: team-a, streams: [team-a-*], quotas: {shards: 100}}
+//	issuers:
+//	  - {url: "https://idp.example.org", audience: shardstream}  # optional: ca-file or jwks-file
+//	identities:
+//	  - role: orders-writer
+//	    issuer: "https://idp.example.org"
+//	    subjects: ["shop:*"]
+//	    keys: [AKIDORDERS]               # may call AssumeRole; default: none
+//	    max-session: 1h
+//	    streams: [orders]                # and the other rights of a key
 //
 // A member without a value never gets its default. A list is then empty, and any other member is a gap.
 type file struct {
-	Keys    []entry       `yaml:"keys"`
-	Tenants []tenantEntry `yaml:"tenants"`
+	Keys       []entry         `yaml:"keys"`
+	Tenants    []tenantEntry   `yaml:"tenants"`
+	Issuers    []issuerEntry   `yaml:"issuers"`
+	Identities []identityEntry `yaml:"identities"`
 }
 
 type entry struct {
@@ -46,19 +53,13 @@ type entry struct {
 	SessionToken yaml.Node `yaml:"session-token"`
 	Expires      yaml.Node `yaml:"expires"`
 	User         yaml.Node `yaml:"user"`
-	Tenant       yaml.Node `yaml:"tenant"`
-	Actions      yaml.Node `yaml:"actions"`
-	Streams      yaml.Node `yaml:"streams"`
-	Leases       yaml.Node `yaml:"leases"`
-	Roles        yaml.Node `yaml:"roles"`
+	rightsEntry
 }
 
-// limits returns the optional members by their names.
 func (e *entry) limits() map[string]*yaml.Node {
-	return map[string]*yaml.Node{
-		"session-token": &e.SessionToken, "expires": &e.Expires, "user": &e.User, "tenant": &e.Tenant,
-		"actions": &e.Actions, "streams": &e.Streams, "leases": &e.Leases, "roles": &e.Roles,
-	}
+	all := e.rightsEntry.limits()
+	all["session-token"], all["expires"], all["user"] = &e.SessionToken, &e.Expires, &e.User
+	return all
 }
 
 type tenantEntry struct {
@@ -72,31 +73,38 @@ type gap struct{ error }
 
 func gapf(format string, args ...any) error { return gap{fmt.Errorf(format, args...)} }
 
-const actionPrefix = "kinesis:"
-
 var (
 	accessKeyForm = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
 	userForm      = regexp.MustCompile(`^[A-Za-z0-9_+=,.@/-]{1,128}$`)
 	userARNForm   = regexp.MustCompile(`^arn:[a-z-]+:(iam|sts)::[0-9]{12}:[A-Za-z0-9_+=,.@/-]{1,512}$`)
-	streamForm    = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,128}$`)
-	leaseForm     = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,255}$`)
-	roleForm      = regexp.MustCompile(`^(arn:[^:]+:iam::[^:]+:role/)?[A-Za-z0-9_+=,.@/*?-]{1,512}$`)
-	streamARNForm = regexp.MustCompile(`^arn:[^:]+:[^:]+:[^:]*:[^:]*:.+$`)
 )
+
+// Settings has what the meaning of a file depends on.
+type Settings struct {
+	Dir string // relative paths begin here
+	// KubernetesAudience adds issuer.OwnCluster with this audience to a file that lacks that issuer.
+	KubernetesAudience string
+}
+
+// Parse is Settings.Parse without settings.
+func Parse(text []byte) (*Set, error) { return Settings{}.Parse(text) }
 
 // Parse parses the credentials file with which a gateway starts. Unlike Set.Next, it refuses gaps.
 // Its errors have one line and contain no secrets.
-func Parse(text []byte) (*Set, error) {
-	s, err := new(Set).Next(text, false)
+func (settings Settings) Parse(text []byte) (*Set, error) {
+	s, err := (&Set{settings: settings}).Next(text, false)
 	if err == nil && len(s.Gaps) > 0 {
 		return nil, s.Gaps[0]
 	}
 	return s, err
 }
 
-// set returns the keys and tenants of a decoded file.
-func (f *file) set() (*Set, error) {
-	s := &Set{byKey: make(map[string]*Credential), entries: make(map[string]entry)}
+// set returns the content of a decoded file.
+func (f *file) set(settings Settings) (*Set, error) {
+	s := &Set{
+		settings: settings, byKey: make(map[string]*Credential), entries: make(map[string]entry),
+		roles: make(map[string]*role), identities: make(map[string]identityEntry),
+	}
 	if err := s.setTenants(f.Tenants); err != nil {
 		return nil, err
 	}
@@ -111,14 +119,24 @@ func (f *file) set() (*Set, error) {
 			err = c.checkUnused()
 		}
 		if err != nil {
-			err = fmt.Errorf("key %d: %w", i+1, err)
-			if !errors.As(err, new(gap)) {
+			if err := s.noteGap(fmt.Errorf("key %d: %w", i+1, err)); err != nil {
 				return nil, err
 			}
-			s.Gaps = append(s.Gaps, err)
 		}
 	}
+	if err := cmp.Or(s.setIssuers(f.Issuers), s.setRoles(f.Identities)); err != nil {
+		return nil, err
+	}
 	return s, nil
+}
+
+// noteGap adds a gap to s.Gaps. It returns any other error.
+func (s *Set) noteGap(err error) error {
+	if !errors.As(err, new(gap)) {
+		return err
+	}
+	s.Gaps = append(s.Gaps, err)
+	return nil
 }
 
 func (s *Set) setTenants(entries []tenantEntry) (err error) {
@@ -149,28 +167,21 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	case e.SecretKey == "":
 		return nil, gapf("secret-key of %s is missing", e.AccessKey)
 	}
-	for _, name := range []string{"session-token", "expires", "user", "tenant"} {
+	for _, name := range []string{"session-token", "expires", "user"} {
 		if yamlfile.IsBlank(*e.limits()[name]) {
 			return nil, gapf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey)
 		}
 	}
-	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey}
+	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey, rights: rights{Owner: e.AccessKey}}
 	c.Secret.Key = e.SecretKey
 	var expires string
 	if err := cmp.Or(
 		yamlfile.Value("session-token", e.SessionToken, &c.Secret.Token), yamlfile.Value("expires", e.Expires, &expires),
-		yamlfile.Value("user", e.User, &c.user), yamlfile.Value("tenant", e.Tenant, &c.Tenant),
-		yamlfile.List("actions", e.Actions, &c.actions), yamlfile.List("streams", e.Streams, &c.streams),
-		yamlfile.List("leases", e.Leases, &c.leases), yamlfile.List("roles", e.Roles, &c.roles),
+		yamlfile.Value("user", e.User, &c.user),
 	); err != nil {
 		return nil, err
 	}
-	for i, a := range c.actions {
-		if !strings.Contains(a, ":") && a != "*" {
-			c.actions[i] = actionPrefix + a
-		}
-	}
-	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), c.checkUser(), c.checkLists(), c.joinTenant(tenants))
+	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), c.checkUser(), c.set(&e.rightsEntry, tenants))
 }
 
 func (c *Credential) setExpires(text string, line int) (err error) {
@@ -194,80 +205,4 @@ func (c *Credential) checkUser() error {
 		return fmt.Errorf("user %q of %s must be letters, digits and _+=,.@/-", c.user, c.AccessKey)
 	}
 	return nil
-}
-
-func (c *Credential) checkLists() error {
-	for _, a := range c.actions {
-		if !isAction(a) {
-			return fmt.Errorf("action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", a, c.AccessKey)
-		}
-	}
-	for _, p := range c.streams {
-		if !streamForm.MatchString(p) && !streamARNForm.MatchString(p) {
-			return fmt.Errorf("stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, c.AccessKey)
-		}
-	}
-	for _, p := range c.leases {
-		if !leaseForm.MatchString(p) {
-			return fmt.Errorf("leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, c.AccessKey)
-		}
-	}
-	for _, p := range c.roles {
-		if !roleForm.MatchString(p) {
-			return fmt.Errorf("role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, c.AccessKey)
-		}
-	}
-	return nil
-}
-
-// joinTenant gives a key without a list of streams the streams of its tenant.
-func (c *Credential) joinTenant(tenants *quota.Tenants) error {
-	switch t := tenants.ByName[c.Tenant]; {
-	case c.Tenant == "":
-	case t == nil:
-		return gapf("tenant %q of %s is not in the list \"tenants\"", c.Tenant, c.AccessKey)
-	case c.streams == nil && t.Patterns == nil:
-		return gapf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", c.AccessKey, t.Name)
-	case c.streams == nil:
-		c.streams = t.Patterns
-	}
-	return nil
-}
-
-// checkUnused reports leases and roles that the key's actions make useless. The key still works.
-func (c *Credential) checkUnused() error {
-	switch {
-	case len(c.actions) == 0:
-	case len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction):
-		return gapf("%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases", c.AccessKey)
-	case len(c.roles) > 0 && !c.AllowsAction(passRole):
-		return gapf("%s has roles but no action for them; add %s to its actions, or remove its roles", c.AccessKey, passRole)
-	}
-	return nil
-}
-
-// leaseActions lists the actions to which a list of leases applies.
-var leaseActions = []string{
-	"cloudwatch:PutMetricData",
-	"dynamodb:BatchWriteItem", "dynamodb:CreateTable", "dynamodb:DeleteItem", "dynamodb:DeleteTable",
-	"dynamodb:DescribeContinuousBackups", "dynamodb:DescribeTable", "dynamodb:DescribeTimeToLive", "dynamodb:GetItem",
-	"dynamodb:ListTables", "dynamodb:ListTagsOfResource", "dynamodb:PutItem", "dynamodb:Query", "dynamodb:Scan",
-	"dynamodb:TagResource", "dynamodb:TransactWriteItems", "dynamodb:UntagResource", "dynamodb:UpdateContinuousBackups",
-	"dynamodb:UpdateItem", "dynamodb:UpdateTable", "dynamodb:UpdateTimeToLive",
-}
-
-// mappingActions lists the actions for event source mappings.
-var mappingActions = []string{
-	"lambda:CreateEventSourceMapping", "lambda:DeleteEventSourceMapping", "lambda:GetEventSourceMapping", "lambda:ListEventSourceMappings",
-	"lambda:ListTags", "lambda:TagResource", "lambda:UntagResource", "lambda:UpdateEventSourceMapping",
-}
-
-// isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
-func isAction(pattern string) bool {
-	if slices.ContainsFunc(slices.Concat(leaseActions, mappingActions, []string{passRole}), func(action string) bool { return policy.MatchAction(pattern, action) }) {
-		return true
-	}
-	return slices.ContainsFunc(kinesis.Actions(), func(op kinesis.Op) bool {
-		return policy.MatchAction(pattern, actionPrefix+string(op))
-	})
 }

@@ -55,8 +55,8 @@ func hashOf(body []byte) string {
 }
 
 // one returns a find function for Verify that knows a single access key.
-func one(accessKey string, s *Secret) func([]byte) *Secret {
-	return func(b []byte) *Secret {
+func one(accessKey string, s *Secret) func(_, _ []byte) *Secret {
+	return func(b, _ []byte) *Secret {
 		if string(b) != accessKey {
 			return nil
 		}

@@ -50,18 +50,18 @@ type Scope struct {
 
 // Verify checks the signature of a request. It returns nil if the signature is valid, else the first
 // failure in AWS's order of checks. find returns the secret of an access key, nil if there is none.
-// find must not keep its argument.
-func (s Scope) Verify(r *Request, find func(accessKey []byte) *Secret, now time.Time) *Refusal {
+// find must not keep its arguments.
+func (s Scope) Verify(r *Request, find func(accessKey, token []byte) *Secret, now time.Time) *Refusal {
 	return s.check(r, find, now, true)
 }
 
 // Plausible reports whether a request passes the checks of Verify that do not need the body: time,
 // scope, access key and session token. That proves nothing about the sender.
-func (s Scope) Plausible(r *Request, find func(accessKey []byte) *Secret, now time.Time) bool {
+func (s Scope) Plausible(r *Request, find func(accessKey, token []byte) *Secret, now time.Time) bool {
 	return s.check(r, find, now, false) == nil
 }
 
-func (s Scope) check(r *Request, find func(accessKey []byte) *Secret, now time.Time, signature bool) *Refusal {
+func (s Scope) check(r *Request, find func(accessKey, token []byte) *Secret, now time.Time, signature bool) *Refusal {
 	w := works.Get().(*work)
 	defer works.Put(w)
 	w.reset()
@@ -71,7 +71,7 @@ func (s Scope) check(r *Request, find func(accessKey []byte) *Secret, now time.T
 	if refusal := s.judge(w, now.UTC().Truncate(time.Second)); refusal != nil {
 		return refusal
 	}
-	secret := find(w.accessKey)
+	secret := find(w.accessKey, w.token)
 	if secret == nil {
 		return &Refusal{Reason: UnknownKey}
 	}

@@ -1,0 +1,62 @@
+package issuer
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"os"
+
+	"shardstream/internal/values"
+)
+
+// OwnCluster is the URL that stands for the Kubernetes cluster in which the gateway runs. Clusters differ
+// in the name of their issuer, so the gateway asks the API server for the name.
+const OwnCluster = "https://kubernetes.default.svc"
+
+// Config describes an issuer that the operator trusts.
+type Config struct {
+	URL      string // equals the claim iss, unless it is OwnCluster
+	Audience string
+	CAFile   string // replaces the system's authorities
+	JWKSFile string // replaces discovery
+}
+
+// Check returns an error unless the gateway can get the issuer's keys safely.
+func (c Config) Check() error {
+	if c.JWKSFile != "" {
+		return nil // the URL is only a name
+	}
+	u, err := url.Parse(c.URL)
+	if err != nil || !isSafe(u) || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		return errors.New("url must have the form https://HOST/PATH; http works only on loopback")
+	}
+	return nil
+}
+
+// isSafe reports whether nobody on the network can change the answers of an address.
+func isSafe(u *url.URL) bool {
+	ip, _ := netip.ParseAddr(u.Hostname())
+	return u.Scheme == "https" && u.Host != "" || u.Scheme == "http" && (ip.IsLoopback() || u.Hostname() == "localhost")
+}
+
+// CheckFiles returns an error if one of the issuer's files is unusable.
+func (c Config) CheckFiles() (err error) {
+	if c.CAFile != "" {
+		_, err = readAuthorities(c.CAFile)
+	}
+	if c.JWKSFile != "" && err == nil {
+		_, err = readKeys(c.JWKSFile)
+	}
+	return err
+}
+
+func readAuthorities(path string) (*x509.CertPool, error) {
+	text, err := os.ReadFile(path)
+	pool := x509.NewCertPool()
+	if err == nil && !pool.AppendCertsFromPEM(values.TextOf(text)) {
+		err = fmt.Errorf("%s has no certificate in PEM", path)
+	}
+	return pool, err
+}

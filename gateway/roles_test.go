@@ -304,6 +304,19 @@ func TestChangedRolesReachIssuedCredentials(t *testing.T) {
 	}
 }
 
+func TestPolicyRevokesOlderSessions(t *testing.T) {
+	r := newRoleEnv(t)
+	old := r.using(r.pod())
+	r.clock.advance(time.Minute)
+	r.broker.editStream(r.broker.streamID("orders"), func(s *pb.Stream) {
+		s.Policy = `{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*","Condition":{
+			"ArnEquals":{"aws:PrincipalArn":"` + roleARNs + `writer"},"DateLessThan":{"aws:TokenIssueTime":"2026-11-24T08:00:30Z"}}}}`
+	})
+	if got := old.tryPut("orders") + " " + r.using(r.pod()).tryPut("orders") + " " + r.tryPut("orders"); got != kinesis.CodeAccessDenied+" ok ok" {
+		t.Errorf("an old session, a new session and a key get %s", got)
+	}
+}
+
 func TestSubscriptionEndsWithItsRole(t *testing.T) {
 	for name, revoke := range map[string]func(*roleEnv){
 		"removed": func(r *roleEnv) { r.edit("  - {role: writer", "#") },

@@ -120,6 +120,9 @@ func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
 	decision := policy.None
 	if text != "" || inherited != "" {
 		request.TLS, request.Source, request.ResourceAccount, request.Now = c.IsTLS(), c.From.Addr(), ours, c.Clock.Now()
+		if c.who.Session != nil {
+			request.TokenIssued = c.who.Session.Issued
+		}
 	}
 	if text != "" {
 		decision = c.policies.use(c.Log, n.holder(), text).Evaluate(request)

@@ -103,7 +103,7 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
 	const short = "keys:\n- access-key: A\n  secret-key: s\n"
 	path := filepath.Join(t.TempDir(), "keys.yaml")
-	parse := credentialsParser(path)
+	parse := credentialsParser(path, "")
 	isFree := func(text string) bool {
 		s, err := parse([][]byte{[]byte(text)})
 		must(t, err)

@@ -158,6 +158,7 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--auth", "sigv4"}, exitUsage, "--auth sigv4 needs --credentials FILE"},
 		{[]string{"--brokers", "a:1", "--credentials", empty}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth-region", "x"}, exitUsage, "give --auth sigv4 too"},
+		{[]string{"--brokers", "a:1", "--kubernetes-audience", "x"}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", empty}, exitUsage, "--credentials " + empty + ": there is no list \"keys\""},
 		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"}, exitUsage, "--credentials no/such: open no/such: no such file"},
 	} {

@@ -74,23 +74,20 @@ func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Iden
 		return id, unknownIssuer(claims.Iss)
 	}
 	header, known := signed.Signatures[0].Header, sources[i].last.Load()
-	verify := func() (*oidc.IDToken, error) {
-		config := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: []string{header.Algorithm}, Now: v.Now}
-		return oidc.NewVerifier(known.name, &oidc.StaticKeySet{PublicKeys: known.keysFor(header)}, config).Verify(ctx, token)
-	}
 	if !known.hasSigned(signed) { // the issuer may have a new key
 		known = sources[i].refresh(ctx, context.WithoutCancel(ctx), arrived)
 		switch {
 		case known.name != claims.Iss && known.name != "":
 			return id, unknownIssuer(claims.Iss)
-		case len(known.keysFor(header)) == 0 && (known.err != nil || !known.began.After(arrived)):
+		case len(known.keysFor(header)) == 0 && (known.err != nil || known.began.Before(arrived)):
 			return id, refuse(CodeUnreachable, "Couldn't retrieve verification key from your identity provider. The gateway's log has the reason.")
 		case !known.hasSigned(signed):
 			return id, refuse(CodeInvalid, "The web identity token provided could not be validated: no key of its issuer has made its signature.")
 		}
 	}
 	id = Identity{trusted[i], claims.Iss, claims.Sub}
-	proven, err := verify()
+	config := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: []string{header.Algorithm}, Now: v.Now}
+	proven, err := oidc.NewVerifier(known.name, &oidc.StaticKeySet{PublicKeys: known.keysFor(header)}, config).Verify(ctx, token)
 	switch expired, is := errors.AsType[*oidc.TokenExpiredError](err); {
 	case is && expired.Expiry.IsZero():
 		return id, refuse(CodeInvalid, "Missing a required claim: exp")

@@ -80,7 +80,7 @@ func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fe
 		return s.last.Load()
 	}
 	last := s.last.Load()
-	if last.began.After(since) || wait.For(fetching, time.Until(last.began.Add(minPause))) != nil {
+	if !last.began.Before(since) || wait.For(fetching, time.Until(last.began.Add(minPause))) != nil {
 		return last
 	}
 	next := &fetched{began: time.Now()}

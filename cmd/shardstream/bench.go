@@ -162,7 +162,7 @@ func (f *benchTarget) measureUnasked(e *env, run measurement) error {
 		}
 		target.Sign(f.Region, signer.Options().Credentials)
 	} else if f.Sign {
-		cfg, err := config.LoadDefaultConfig(e.ctx, config.WithRegion(f.Region))
+		cfg, err := sdk.LoadConfig(e.ctx, config.WithRegion(f.Region))
 		if err != nil {
 			return err
 		}

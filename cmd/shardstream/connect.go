@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"strings"
@@ -25,6 +26,7 @@ type endpointFlags struct {
 
 	from      origin // of Endpoint
 	alsoTried error  // why the command does not use the brokers
+	stderr    io.Writer
 }
 
 // AfterApply is called by kong.
@@ -34,6 +36,7 @@ func (f *endpointFlags) AfterApply(command *kong.Context) error {
 }
 
 func (f *endpointFlags) apply(p profile) (err error) {
+	f.stderr = p.command.Stderr
 	if _, replaces := p.overrides("region", p.Region); replaces {
 		f.Region = p.Region
 	}
@@ -57,7 +60,7 @@ func (f endpointFlags) isDefault() bool {
 }
 
 func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
-	target := sdk.Target{Region: f.Region, Profile: f.Profile}
+	target := sdk.Target{Region: f.Region, Profile: f.Profile, Warnings: f.stderr}
 	if f.Endpoint == "aws" {
 		return sdk.Connect(ctx, target)
 	}

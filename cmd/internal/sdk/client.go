@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -27,8 +29,9 @@ import (
 type Target struct {
 	Endpoint string // a URL, or "" for AWS
 	Region   string
-	Profile  string // in AWS's files; its key overrides that of the environment
-	Advice   string // ends the error if the client can't connect
+	Profile  string    // in AWS's files; its key overrides that of the environment
+	Advice   string    // ends the error if the client can't connect
+	Warnings io.Writer // may be nil
 }
 
 // Connect returns an SDK client. With a URL, the client signs with dummy credentials if none are
@@ -36,17 +39,17 @@ type Target struct {
 // failover or restart.
 func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 	own := t.Endpoint != ""
+	var connected atomic.Bool
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(t.Region),
 		// Calls return their errors. The SDK would also log harmless events, such as
 		// a connection that it could not reuse.
 		config.WithLogger(logging.Nop{}),
 		config.WithRetryer(func() aws.Retryer {
-			// Here 0 attempts means no limit. In StandardOptions it means 3.
-			return retry.AddWithMaxAttempts(retry.NewStandard(func(o *retry.StandardOptions) {
+			return retryer{retry.NewStandard(func(o *retry.StandardOptions) {
 				o.MaxBackoff = 2 * time.Second
 				o.RateLimiter = ratelimit.None
-			}), 0)
+			}), &connected}
 		}),
 	}
 	if own {
@@ -58,25 +61,45 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, append(options, ofProfile...)...)
+	cfg, err := LoadConfig(ctx, append(options, ofProfile...)...)
 	if err != nil {
 		return nil, err
 	}
 	if own {
 		if _, err := cfg.Credentials.Retrieve(ctx); err != nil {
 			// The metadata service is the last resort of a profile that has no key.
-			if t.Profile != "" && !strings.Contains(err.Error(), "IMDS") {
+			switch {
+			case strings.Contains(err.Error(), "IMDS"):
+			case ErrorCode(err) == "InvalidAction": // an older gateway has no roles
+			case t.Profile != "":
 				return nil, fmt.Errorf("profile %s: %w", t.Profile, err)
+			case t.Warnings != nil:
+				fmt.Fprintf(t.Warnings, "warning: cannot get credentials, so only a gateway without --auth will accept this command: %v\n", PlainError(err))
 			}
 			cfg.Credentials = credentials.NewStaticCredentialsProvider("shardstream", "shardstream", "")
 		}
 	}
+	connected.Store(true)
 	return kinesis.NewFromConfig(cfg, func(o *kinesis.Options) {
 		if own {
 			o.BaseEndpoint = aws.String(t.Endpoint)
 		}
 		o.HTTPClient = adviser{o.HTTPClient, t.Advice}
 	}), nil
+}
+
+// retryer limits the attempts only for the first credentials, so that the user soon hears of a wrong
+// setting. A later renewal must outlast a gateway's restart.
+type retryer struct {
+	aws.RetryerV2
+	connected *atomic.Bool
+}
+
+func (r retryer) MaxAttempts() int {
+	if r.connected.Load() {
+		return 0 // no limit
+	}
+	return r.RetryerV2.MaxAttempts()
 }
 
 // adviser is an HTTP client that marks the errors of connections that it can't open.

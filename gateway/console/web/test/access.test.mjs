@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -53,4 +54,51 @@ test("a user signs in, sees only the key's streams, and loses the session with t
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.getByLabel("Secret key").waitFor();
   assert.deepEqual(await page.context().cookies(), []);
+});
+
+test("a user signs in with the temporary credentials of a role, and loses the session with the role", async (t) => {
+  const dir = await mkdtemp(join(tmpdir(), "shardstream-keys-"));
+  const keys = join(dir, "keys.yaml");
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  await writeFile(join(dir, "jwks.json"), JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }));
+  const issuers = [{ url: "people", audience: "console", "jwks-file": "jwks.json" }];
+  const viewer = { role: "viewer", issuer: "people", subjects: ["*"], streams: ["orders"] };
+  await writeFile(keys, JSON.stringify({ issuers, identities: [viewer] }));
+  const server = await startDev(
+    t,
+    "--credentials",
+    keys,
+    "--auth=sigv4",
+    "--stream=orders",
+    "--stream=payroll",
+  );
+  t.after(() => rm(dir, { recursive: true }));
+  const page = await server.open("#/", { expectedStatuses: [401] });
+
+  const signed = [
+    { alg: "EdDSA" },
+    { iss: "people", aud: "console", sub: "1", exp: Date.now() / 1000 + 3600 },
+  ]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
+    .join(".");
+  const body = new URLSearchParams({
+    Action: "AssumeRoleWithWebIdentity",
+    Version: "2011-06-15",
+    RoleArn: "arn:aws:iam::000000000000:role/viewer",
+    RoleSessionName: "night-shift",
+    WebIdentityToken: `${signed}.${sign(null, Buffer.from(signed), privateKey).toString("base64url")}`,
+  });
+  const answer = await (await fetch(new URL("/", page.url()), { method: "POST", body })).text();
+  const member = (name) => answer.match(`<${name}>(.*?)<`)?.[1] ?? assert.fail(answer);
+  await page.getByLabel("Access key").fill(member("AccessKeyId"));
+  await page.getByText("My key is temporary").click();
+  await page.getByLabel("Session token").fill(member("SessionToken"));
+  await page.getByLabel("Secret key").fill(member("SecretAccessKey"));
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "orders" }).first().waitFor();
+  await page.getByText("viewer/night-shift").waitFor();
+  assert.equal(await page.getByText("payroll").count(), 0);
+
+  await writeFile(keys, JSON.stringify({ issuers, identities: [] }));
+  await page.getByLabel("Secret key").waitFor();
 });

@@ -38,7 +38,7 @@ export function SignedInUser() {
   return (
     <>
       <span class="muted truncated signed-in-user" title={`${user}, access key ${accessKey}`}>
-        {user.split("/").pop()}
+        {user.split(":assumed-role/")[1] ?? user.split("/").pop()}
       </span>
       <Button small onClick={signOut}>
         Sign out

@@ -5,9 +5,10 @@ import { signIn } from "./session";
 
 const explanations: Record<string, string> = {
   UnrecognizedClientException:
-    "The gateway does not know this access key, or the session token is missing or wrong.",
+    "The gateway does not know this access key or its role, or the session token is missing or wrong.",
   InvalidSignatureException: "The secret key is wrong, or a proxy changes the request's host or path.",
-  ExpiredTokenException: "This access key has expired. Ask your operator for a new key.",
+  ExpiredTokenException:
+    "This access key has expired. Assume the role again, or ask your operator for a new key.",
 };
 
 export function SignIn() {
@@ -26,7 +27,10 @@ export function SignIn() {
       <img src="icon.svg" alt="" width={36} height={36} />
       <div>
         <h1>Sign in to Shardstream</h1>
-        <p class="muted">Use an access key of this cluster. The console shows what that key may see.</p>
+        <p class="muted">
+          Use an access key of this cluster, or temporary credentials of a role. The console shows what they
+          may see.
+        </p>
       </div>
       {!isSecureContext && (
         <Notice tone="warn" title="This connection is not encrypted">

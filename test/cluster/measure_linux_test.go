@@ -14,6 +14,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/idp"
 	"shardstream/test/harness/proctest"
 )
 
@@ -199,6 +204,44 @@ func TestMeasureIdle(t *testing.T) {
 	time.Sleep(period) // the measured period
 	for i, n := range c.nodes {
 		t.Logf("%s (raft leader: %v): %.2f %% of a core", n.name, n.name == leader, 100*float64(n.processorTime(t)-before[i])/float64(period))
+	}
+}
+
+// TestMeasureTemporaryCredentials compares puts of 1 KiB that a role's session signs with those of a static key.
+// Both have the same rights. The two take turns, so that a change of the machine's speed hits both.
+func TestMeasureTemporaryCredentials(t *testing.T) {
+	const rounds, writers, puts = 20, 16, 400
+	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
+		t.Skip("run make bench-failover RUN=Temporary")
+	}
+	issuer, file := idp.Start(t), filepath.Join(t.TempDir(), "keys.yaml")
+	identities(t, file, issuer, "writer")
+	c := startCluster(t, 1, "--auth", "sigv4", "--credentials", file)
+	c.createStream(t, stream, 4)
+	keys := [2]aws.CredentialsProvider{credentials.NewStaticCredentialsProvider("writer", "s", ""), assumeWriter(t, c.endpoint, issuer)}
+	var wall, processor [2]time.Duration
+	k := c.client()
+	for turn := range 2 * rounds {
+		i := (turn + 1) / 2 % 2
+		began, before := time.Now(), c.gateway.processorTime(t)
+		var all sync.WaitGroup
+		for w := range writers {
+			all.Go(func() {
+				in := &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new(strconv.Itoa(w)), Data: make([]byte, 1024)}
+				for range puts {
+					if _, err := k.PutRecord(t.Context(), in, func(o *kinesis.Options) { o.Credentials = keys[i] }); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+c.gateway.processorTime(t)-before
+	}
+	for name, d := range map[string][2]time.Duration{"the gateway's processor time": processor, "wall time": wall} {
+		const n = rounds * writers * puts
+		t.Logf("%s for a put: %s with a static key, %s with a session: %.3f ×", name, d[0]/n, d[1]/n, float64(d[1])/float64(d[0]))
 	}
 }
 

@@ -73,7 +73,7 @@ func TestValues(t *testing.T) {
 		{"gateway: {" + annotated + "}", "ServiceAccount/shardstream-gateway", `"annotations":{"role":"a"}`, ""},
 		{"gateway: {" + annotated + "}", gateway, `"serviceAccountName":"shardstream-gateway"`, `"automountServiceAccountToken":true`},
 		{"gateway: {" + annotated + "}", gateway, `"checksum/service-account"`, ""},
-		{"backup: {enabled: true, s3: {url: 's3://b'}, " + annotated + "}", backup, `"serviceAccountName":"shardstream-backup"`, "envFrom"},
+		{"backup: {enabled: true, s3: {url: 's3://b'}, " + annotated + "}", backup, `"serviceAccount":"shardstream-backup","serviceAccountName":"shardstream-backup"`, "envFrom"},
 		{"{backup: {s3: {url: 's3://b'}, " + annotated + "}, restore: {enabled: true}}", "ServiceAccount/shardstream-backup", `"annotations":{"role":"a"}`, ""},
 		{"{backup: {s3: {url: 's3://b'}, " + annotated + "}, restore: {enabled: true}}", broker, `"serviceAccountName":"shardstream-backup"`, "envFrom"},
 		{"{backup: {claim: c}, broker: {" + annotated + "}, restore: {enabled: true}}", broker, `"serviceAccountName":"shardstream-broker"`, ""},

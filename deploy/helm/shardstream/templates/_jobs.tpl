@@ -49,7 +49,7 @@ restartPolicy: Never
 serviceAccountName: {{ .account }}
 {{- else }}
 {{- with .identity }}
-serviceAccountName: {{ quote . }}
+{{ include "shardstream.useAccount" . }}
 {{- end }}
 automountServiceAccountToken: false
 {{- end }}

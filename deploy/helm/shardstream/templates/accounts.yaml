@@ -37,6 +37,15 @@ namespace's default. Gateways that get a token never use the default, because ot
 {{- end }}
 
 {{/*
+Takes an account's name, and returns fields of a pod's spec. Kubernetes copies each field to the other. If
+Helm set only the first, it could not remove the name later, and pods would wait for a deleted account.
+*/}}
+{{- define "shardstream.useAccount" -}}
+serviceAccountName: {{ quote . }}
+serviceAccount: {{ quote . }}
+{{- end }}
+
+{{/*
 Takes the values of a role, and returns an annotation for its pods. A cloud reads the account's
 annotations only when it admits a pod, so a change must replace the pods.
 */}}

@@ -78,7 +78,7 @@ spec:
       terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
       {{- with and .Values.restore.enabled (include "shardstream.account" (list . "backup")) | default (include "shardstream.account" (list . "broker")) }}
-      serviceAccountName: {{ quote . }}
+      {{- include "shardstream.useAccount" . | nindent 6 }}
       {{- end }}
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker

@@ -61,7 +61,7 @@ spec:
       terminationGracePeriodSeconds: 45
       {{- include "shardstream.placement" (list . .Values.gateway) }}
       {{- with include "shardstream.account" (list . "gateway") }}
-      serviceAccountName: {{ quote . }}
+      {{- include "shardstream.useAccount" . | nindent 6 }}
       {{- end }}
       {{- if .Values.auth.kubernetesAudience }}
       # With this token, a gateway reads the issuer's public keys. By default, every service account may do that.

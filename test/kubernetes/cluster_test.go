@@ -78,15 +78,21 @@ func script(t *testing.T, log, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// version returns the tag of the chart's image.
+func version(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("../../cmd/shardstream/VERSION")
+	must(t, err)
+	return strings.TrimSpace(string(text))
+}
+
 // nodes has the first process of each node, by the node's name.
 type nodes map[string]*exec.Cmd
 
 // startKubernetes starts the control plane and three nodes. They end with this process.
 func startKubernetes(t *testing.T) nodes {
-	version, err := os.ReadFile("../../cmd/shardstream/VERSION")
-	must(t, err)
 	writeImage(t, "pause", "dev")
-	writeImage(t, "shardstream", strings.TrimSpace(string(version)))
+	writeImage(t, "shardstream", version(t))
 	must(t, script(t, "control.log", "control.sh").Run())
 	n := nodes{}
 	for _, name := range []string{"node1", "node2", "node3"} {

@@ -54,6 +54,7 @@ func TestScenarios(t *testing.T) {
 		{name: "two updates in a row", play: in.twoUpdates},
 		{name: "broken update", play: in.breakUpdate},
 		{name: "gateway rollout", play: func(t *testing.T) { in.update(t, "Deployment", "gateway") }},
+		{name: "pods without keys", play: in.signInPods},
 		{name: "pod loss", play: in.losePod},
 		{name: "node drain", play: in.drainNode},
 		{name: "node loss with a broker", play: func(t *testing.T) { in.loseNode(t, false) }},

@@ -14,7 +14,7 @@ mount --bind resolv.conf /etc/resolv.conf
 
 openssl genrsa -out accounts.key 2048
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout api.key -out api.crt \
-	-subj /CN=kubernetes -addext subjectAltName=IP:10.90.0.1,IP:10.96.0.1
+	-subj /CN=kubernetes -addext subjectAltName=IP:10.90.0.1,IP:10.96.0.1,DNS:kubernetes.default.svc
 echo admin,admin,admin,system:masters >tokens
 install -m 600 /dev/stdin kubeconfig <<END
 apiVersion: v1
@@ -50,7 +50,8 @@ gates=--feature-gates=MaxUnavailableStatefulSet=true,PodTopologyLabelsAdmission=
 start etcd --data-dir=etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379
 start kube-apiserver $gates --etcd-servers=http://127.0.0.1:2379 --advertise-address=10.90.0.1 --service-cluster-ip-range=10.96.0.0/16 \
 	--tls-cert-file=api.crt --tls-private-key-file=api.key --token-auth-file=tokens --authorization-mode=RBAC \
-	--service-account-issuer=https://kubernetes.default.svc --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key \
+	--service-account-issuer=https://kubernetes.default.svc.cluster.local \
+	--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key \
 	--kubelet-preferred-address-types=InternalIP
 until kubectl get --raw /readyz; do
 	kill -0 $! # the API server must still run

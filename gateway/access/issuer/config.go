@@ -42,12 +42,18 @@ func isSafe(u *url.URL) bool {
 }
 
 // CheckFiles returns an error if one of the issuer's files is unusable.
-func (c Config) CheckFiles() (err error) {
+func (c Config) CheckFiles() error {
 	if c.CAFile != "" {
-		_, err = readAuthorities(c.CAFile)
+		if _, err := readAuthorities(c.CAFile); err != nil {
+			return err
+		}
 	}
-	if c.JWKSFile != "" && err == nil {
-		_, err = readKeys(c.JWKSFile)
+	if c.JWKSFile == "" {
+		return nil
+	}
+	keys, err := readKeys(c.JWKSFile)
+	if err == nil && len(keys) == 0 {
+		return fmt.Errorf("%s has no valid public key for signatures with RSA, ECDSA or Ed25519", c.JWKSFile)
 	}
 	return err
 }

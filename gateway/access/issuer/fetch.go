@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -127,8 +128,8 @@ func readKeys(path string) ([]jose.JSONWebKey, error) {
 // parseKeys returns the public signing keys of a JWKS document. It skips all other keys, as RFC 7517 asks.
 func parseKeys(text []byte, from string) (keys []jose.JSONWebKey, err error) {
 	var set struct{ Keys []json.RawMessage }
-	if json.Unmarshal(text, &set) != nil || set.Keys == nil {
-		return nil, fmt.Errorf(`%s is no JSON Web Key Set, which has the form {"keys":[...]}`, from)
+	if err := json.Unmarshal(text, &set); err != nil || set.Keys == nil {
+		return nil, fmt.Errorf(`%s is no JSON Web Key Set: %w`, from, cmp.Or(err, errors.New(`want {"keys":[...]}`)))
 	}
 	for _, raw := range set.Keys {
 		var key jose.JSONWebKey

@@ -166,6 +166,18 @@ func TestKindsOfKeys(t *testing.T) {
 	}
 }
 
+func TestUnusableFiles(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	for text, want := range map[string]string{
+		`{"keys":[{"kty":"RSA"}]}`: "no valid public key", `{"keys":[],}`: "invalid character '}'", `{"kty":"RSA"}`: `want {"keys"`,
+	} {
+		write(t, path, []byte(text))
+		if got := fmt.Sprint(Config{JWKSFile: path}.CheckFiles(), Config{CAFile: path}.CheckFiles()); !strings.Contains(got, want) || !strings.HasSuffix(got, "no certificate in PEM") {
+			t.Errorf("%s: %s", text, got)
+		}
+	}
+}
+
 func TestDiscoveryCallsOnlySafeAddresses(t *testing.T) {
 	t.Parallel()
 	plain := idp.Start(t)

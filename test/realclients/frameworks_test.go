@@ -35,6 +35,7 @@ type framework struct {
 	producer        string // what writes each record to copyStream; "" if the program only reads
 	fromLatest      bool   // whether the consumer skips the records from before its start
 	serverFlags     []string
+	env             []string // added to the program's environment
 
 	// options returns more options for the JVM, and may be nil. It runs when both streams exist.
 	options func(*testing.T, *server) []string
@@ -156,6 +157,7 @@ func (f framework) run(t *testing.T) {
 	a.tellsEnds, a.valuesOnly = false, true
 	env := clientEnv("ENDPOINT="+s.endpoint, "STREAM="+sourceStream, "STREAM_ARN="+*proctest.AwaitActive(t, c, sourceStream).StreamARN,
 		"COPY="+copyStream, "RETRIEVAL="+f.retrieval, "APPLICATION="+a.name)
+	env = append(env, f.env...)
 	start := func() {
 		a.workers["w1"] = launch(t, f.module, env, func(line string) { a.recordEvent("w1", line) }, java(f.module, f.class, options...)...)
 	}

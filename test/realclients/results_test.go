@@ -73,6 +73,17 @@ func (r *row) needs(t *testing.T, component string) {
 	r.unavailable(t, strings.TrimSpace(string(why)))
 }
 
+// needsFile returns the path of a file that `make clients` installs, and skips the test if the file
+// is missing.
+func (r *row) needsFile(t *testing.T, path ...string) string {
+	t.Helper()
+	file := proctest.Repository(path...)
+	if _, err := os.Stat(file); err != nil {
+		r.unavailable(t, r.client+" is not installed; make clients installs it")
+	}
+	return file
+}
+
 func (tb *table) add(r row) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()

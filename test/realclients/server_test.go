@@ -76,21 +76,27 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 	return kinesis.New(options)
 }
 
+// metrics returns the server's metrics as text.
+func (s *server) metrics(t *testing.T) string {
+	t.Helper()
+	resp, err := (&http.Client{Timeout: proctest.MaxWait}).Get("http://" + s.admin + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
 // awaitBehindMetric waits until the server exports a MillisBehindLatest that a KCL has reported.
 func (s *server) awaitBehindMetric(t *testing.T) {
 	t.Helper()
 	series := regexp.MustCompile(`shardstream_client_behind_seconds\{application="application",shard="shardId-.*`)
 	proctest.Eventually(t, func() error {
-		resp, err := (&http.Client{Timeout: proctest.MaxWait}).Get("http://" + s.admin + "/metrics")
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
-		if err != nil {
-			return err
-		}
-		found := series.FindAll(text, -1)
+		found := series.FindAllString(s.metrics(t), -1)
 		if len(found) == 0 {
 			return fmt.Errorf("no metric matches %s", series)
 		}

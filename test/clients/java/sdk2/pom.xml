@@ -25,6 +25,13 @@
       <version>2.57.8</version>
     </dependency>
     <dependency>
+      <!-- The default chain needs this module to exchange a token. -->
+      <groupId>software.amazon.awssdk</groupId>
+      <artifactId>sts</artifactId>
+      <version>2.57.8</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
       <version>${slf4j.version}</version>

@@ -17,13 +17,10 @@ import org.apache.flink.streaming.connectors.kinesis.FlinkKinesisConsumer;
  * its standard input is closed, or with status 1 when the job fails.
  *
  * <p>The property source is KinesisStreamsSource, which needs STREAM_ARN, or FlinkKinesisConsumer, which uses enhanced
- * fan-out if RETRIEVAL is fanout.
+ * fan-out if RETRIEVAL is fanout. If ROLE is set, the connector assumes that role with the key of the environment.
  */
 public final class Job {
-    private static final Map<String, String> CLIENT = Map.of(
-            "aws.endpoint", System.getenv("ENDPOINT"),
-            "aws.region", "us-east-1",
-            "aws.credentials.provider", "ENV_VAR");
+    private static final Map<String, String> CLIENT = client();
 
     public static void main(String[] args) throws Exception {
         StreamExecutionEnvironment flink = StreamExecutionEnvironment.createLocalEnvironment(1, Configuration.fromMap(Map.of(
@@ -50,6 +47,22 @@ public final class Job {
         });
         System.in.readAllBytes(); // until it is closed
         Runtime.getRuntime().halt(0); // Flink's shutdown hooks would make the job fail
+    }
+
+    private static Map<String, String> client() {
+        Map<String, String> settings = new HashMap<>(Map.of(
+                "aws.endpoint", System.getenv("ENDPOINT"),
+                "aws.region", "us-east-1",
+                "aws.credentials.provider", "ENV_VAR"));
+        if (System.getenv("ROLE") != null) {
+            settings.putAll(Map.of(
+                    "aws.credentials.provider", "ASSUME_ROLE",
+                    "aws.credentials.provider.role.arn", System.getenv("ROLE"),
+                    "aws.credentials.provider.role.sessionName", "flink",
+                    "aws.credentials.provider.role.provider", "ENV_VAR",
+                    "aws.credentials.provider.role.stsEndpoint", System.getenv("ENDPOINT")));
+        }
+        return settings;
     }
 
     private static DataStream<String> source(StreamExecutionEnvironment flink) {

@@ -5,10 +5,11 @@ import software.amazon.kinesis.leases.LeaseManagementConfig;
 final class Tuning {
     /**
      * In KCL 3 one worker, the leader, assigns the leases by the load that the workers report. Here workers report every
-     * few seconds, and replace a dead leader as quickly.
+     * few seconds, and replace a dead leader as quickly. With the system property disableWorkerMetrics, a worker
+     * does not ask EC2's metadata service about its machine.
      */
     static LeaseManagementConfig shortTimes(LeaseManagementConfig c) {
-        c.workerUtilizationAwareAssignmentConfig()
+        c.workerUtilizationAwareAssignmentConfig().disableWorkerMetrics(Boolean.getBoolean("disableWorkerMetrics"))
                 .inMemoryWorkerMetricsCaptureFrequencyMillis(500).workerMetricsReporterFreqInMillis(2000);
         return c.leaseAssignmentIntervalMillis(4000L)
                 .dynamoDbLockBasedLeaderLeaseDurationInMillis(6000)

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -67,6 +68,9 @@ func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Iden
 	if err != nil || json.Unmarshal(signed.UnsafePayloadWithoutVerification(), &claims) != nil || claims.Iss == "" {
 		return id, refuse(CodeInvalid, "The ID Token provided is not a valid JWT. (You may see this error if you sent an Access Token)")
 	}
+	if name := lookalike(signed.UnsafePayloadWithoutVerification()); name != "" {
+		return id, refuse(CodeInvalid, "The web identity token provided could not be validated: its claim %q looks like a registered claim.", name)
+	}
 	trusted := v.Trusted()
 	sources := v.sourcesOf(trusted)
 	i := choose(sources, claims.Iss, preferred)
@@ -101,6 +105,21 @@ func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Iden
 		return id, refuse(CodeInvalid, "The claim sub must have 1 to %d characters.", maxSubject)
 	}
 	return id, nil
+}
+
+// lookalike returns a claim such as Sub, or "". Go's JSON ignores case, so a claim that a user of the
+// issuer may name could replace the subject, also in package oidc.
+func lookalike(payload []byte) string {
+	var claims map[string]json.RawMessage
+	_ = json.Unmarshal(payload, &claims) // Verify has checked the syntax
+	for name := range claims {
+		for _, registered := range []string{"iss", "sub", "aud", "exp", "nbf"} {
+			if name != registered && strings.EqualFold(name, registered) {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 // choose returns the index of the source with this name, else of a source whose name is still unknown, else -1.

@@ -19,7 +19,8 @@ import (
 // inPlace means that the file was overwritten instead of replaced, so its writer may not have finished.
 func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	var f file
-	if err := yamlfile.Decode(text, "keys", &f, "issuers", "identities"); err != nil {
+	limits, last, err := f.decode(text)
+	if err != nil {
 		return nil, err
 	}
 	previous := s.text
@@ -27,44 +28,59 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 		previous = s.previous // the same writer may have continued
 	}
 	var kept []string
-	list := lastList(text)
-	if inPlace && list != "tenants" && mayBeCutOff(text, previous) {
+	if inPlace && mayBeCutOff(text, previous, last) {
 		if endsWithinLine(text, previous) {
 			return nil, errors.New("the file seems to be cut off within its last line; if it is complete, end it with a line break")
 		}
-		if list == "keys" && len(f.Keys) > 0 {
-			last := &f.Keys[len(f.Keys)-1]
-			kept = keepLimits(last.limits(), new(s.entries[last.AccessKey]).limits())
-		} else if list == "identities" && len(f.Identities) > 0 {
-			last := &f.Identities[len(f.Identities)-1]
-			kept = keepLimits(last.limits(), new(s.identities[last.Role]).limits())
-		}
+		kept = keepLimits(limits[last], s.limits[last])
 	}
 	next, err := f.set(s.settings)
 	if err != nil {
 		return nil, err
 	}
-	next.text, next.previous = text, previous
+	next.text, next.previous, next.limits = text, previous, make(map[entryID]members)
 	if len(kept) > 0 {
-		next.Gaps = append(next.Gaps, fmt.Errorf("the file may be cut off, so its last key or role does not get the default for %s; if the file is complete, end it with a comment",
+		next.Gaps = append(next.Gaps, fmt.Errorf("the file may be cut off, so its last entry does not get the default for %s; if the file is complete, end it with a comment",
 			strings.Join(kept, " and ")))
 	}
-	if inPlace { // a slow writer may reach the other keys later
-		next.entries, next.identities = merged(s.entries, next.entries), merged(s.identities, next.identities)
+	if inPlace { // a slow writer may reach the other entries later
+		maps.Copy(next.limits, s.limits)
 	}
+	maps.Copy(next.limits, limits)
 	return next, nil
 }
 
-func merged[V any](older, newer map[string]V) map[string]V {
-	all := maps.Collect(maps.All(older))
-	maps.Copy(all, newer)
-	return all
-}
+// entryID identifies a key, an issuer or a role.
+type entryID struct{ list, name string }
 
-// lastList returns the name of the list with which a valid file ends.
-func lastList(text []byte) string {
-	members, _ := yamlfile.Read(text)
-	return members[len(members)-1].Name
+// members has the optional members of an entry, by their names.
+type members map[string]*yaml.Node
+
+func (m members) has(name string) bool { return m[name] != nil && !m[name].IsZero() }
+
+// decode returns the optional members of all entries, and the entry with which the file ends. last is zero
+// if the file ends with tenants or an empty list.
+func (f *file) decode(text []byte) (limits map[entryID]members, last entryID, err error) {
+	if err := yamlfile.Decode(text, "keys", f, "issuers", "identities"); err != nil {
+		return nil, last, err
+	}
+	lists, _ := yamlfile.Read(text)
+	limits = make(map[entryID]members)
+	add := func(id entryID, m members) {
+		if limits[id] = m; id.list == lists[len(lists)-1].Name {
+			last = id
+		}
+	}
+	for i, e := range f.Keys {
+		add(entryID{"keys", e.AccessKey}, f.Keys[i].limits())
+	}
+	for i, e := range f.Issuers {
+		add(entryID{"issuers", e.URL}, members{"ca-file": &f.Issuers[i].CAFile, "jwks-file": &f.Issuers[i].JWKSFile})
+	}
+	for i, e := range f.Identities {
+		add(entryID{"identities", e.Role}, f.Identities[i].limits())
+	}
+	return limits, last, nil
 }
 
 func lastLine(text []byte) string {
@@ -73,9 +89,11 @@ func lastLine(text []byte) string {
 }
 
 // mayBeCutOff reports whether text has a new end, after which its last entry could continue.
-func mayBeCutOff(text, previous []byte) bool {
-	last := lastLine(text)
-	return last != lastLine(previous) && !strings.HasPrefix(last, "#") && !strings.Contains(last, "}")
+func mayBeCutOff(text, previous []byte, last entryID) bool {
+	_, wasLast, _ := new(file).decode(previous)
+	line := lastLine(text)
+	isNew := line != lastLine(previous) || last != wasLast
+	return last != entryID{} && isNew && !strings.HasPrefix(line, "#") && !strings.Contains(line, "}")
 }
 
 // endsWithinLine reports whether text ends within a value of the previous file. The beginning of
@@ -98,17 +116,17 @@ func endsWithinLine(text, previous []byte) bool {
 
 // keepLimits gives an entry the limits that it has lost since the previous file, and returns their names.
 // It changes nothing if the entry has a new member, because a cut adds none.
-func keepLimits(now, before map[string]*yaml.Node) (kept []string) {
-	for name, n := range now {
-		if !n.IsZero() && before[name].IsZero() {
+func keepLimits(now, before members) (kept []string) {
+	for name := range now {
+		if now.has(name) && !before.has(name) {
 			return nil
 		}
 	}
-	hasTenant, hasStreams := !now["tenant"].IsZero(), !before["tenant"].IsZero() || !before["streams"].IsZero()
+	hasTenant, hasStreams := now.has("tenant"), before.has("tenant") || before.has("streams")
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		isGrant := name == "leases" || name == "roles"
 		switch {
-		case !now[name].IsZero() || before[name].IsZero():
+		case now.has(name) || !before.has(name):
 			continue
 		case name == "streams" && hasTenant, isGrant && hasStreams:
 			continue // the default is a limit too, and the operator may want it

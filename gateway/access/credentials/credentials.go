@@ -24,10 +24,9 @@ type Set struct {
 	settings Settings
 
 	// Next compares a changed file with these.
-	text       []byte
-	previous   []byte                   // the text that text has replaced
-	entries    map[string]entry         // by access key
-	identities map[string]identityEntry // by role
+	text     []byte
+	previous []byte // the text that text has replaced
+	limits   map[entryID]members
 }
 
 // Find returns the credential of an access key of the file, nil if there is none.

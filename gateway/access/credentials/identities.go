@@ -31,7 +31,7 @@ type identityEntry struct {
 	rightsEntry
 }
 
-func (e *identityEntry) limits() map[string]*yaml.Node {
+func (e *identityEntry) limits() members {
 	all := e.rightsEntry.limits()
 	all["max-session"] = &e.MaxSession
 	return all
@@ -75,7 +75,9 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 			return err
 		}
 	}
-	if audience := s.settings.KubernetesAudience; audience != "" && s.findIssuer(issuer.OwnCluster) < 0 {
+	// A disabled entry counts too, because its jwks-file may have stood for another cluster.
+	listed := slices.ContainsFunc(entries, func(e issuerEntry) bool { return e.URL == issuer.OwnCluster })
+	if audience := s.settings.KubernetesAudience; audience != "" && !listed {
 		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audience: audience})
 	}
 	return nil
@@ -107,11 +109,12 @@ func (e *issuerEntry) config(dir string) (issuer.Config, error) {
 
 // setRoles must run after the keys and the issuers are set.
 func (s *Set) setRoles(entries []identityEntry) error {
+	seen := make(map[string]bool)
 	for i, e := range entries {
-		if _, twice := s.identities[e.Role]; twice && e.Role != "" {
+		if seen[e.Role] && e.Role != "" {
 			return fmt.Errorf("identity %d: role %s occurs twice", i+1, e.Role)
 		}
-		s.identities[e.Role] = e
+		seen[e.Role] = true
 		r, err := e.role(s)
 		if err == nil {
 			s.roles[e.Role] = r

@@ -68,13 +68,27 @@ func TestRolesHaveTheRightsOfKeys(t *testing.T) {
 }
 
 func TestCutOffFileGivesARoleNoRight(t *testing.T) {
-	text := keyK + roleR + "    actions:\n      - PutRecord\n    streams:\n      - a-test\n"
+	// The file's last line also occurs in the role r.
+	text := keyK + roleR + "    actions:\n      - PutRecord\n    streams:\n      - a-test\n  - role: other\n    issuer: https://idp\n    subjects: [shop-app]\n"
 	whole, changed := mustParse(t, text), strings.Replace(text, "secret-key: s", "secret-key: new", 1)
 	for end := range len(changed) + 1 {
 		if s, err := whole.Next([]byte(changed[:end]), true); err == nil {
 			if got := rightsOf(assumed(s)); got != "no key" && got != "" && got != "put" {
 				t.Fatalf("%q gives the rights %q", changed[:end], got)
 			}
+		}
+	}
+}
+
+func TestAnIssuerKeepsItsKeys(t *testing.T) {
+	const cut = "identities: [{role: r, issuer: '" + issuer.OwnCluster + "', subjects: ['*']}]\nissuers:\n  - url: " + issuer.OwnCluster + "\n    audience: a\n"
+	whole, err := Settings{KubernetesAudience: "flag"}.Parse([]byte(cut + "    jwks-file: /remote.json\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{cut: "[{" + issuer.OwnCluster + " a  /remote.json}]", cut + "    jwks-file:\n": "[]"} {
+		if s, err := whole.Next([]byte(text), true); err != nil || fmt.Sprint(s.Issuers) != want || len(s.Gaps) == 0 {
+			t.Errorf("%s: %+v, %v", text, s, err)
 		}
 	}
 }

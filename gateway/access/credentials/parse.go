@@ -56,7 +56,7 @@ type entry struct {
 	rightsEntry
 }
 
-func (e *entry) limits() map[string]*yaml.Node {
+func (e *entry) limits() members {
 	all := e.rightsEntry.limits()
 	all["session-token"], all["expires"], all["user"] = &e.SessionToken, &e.Expires, &e.User
 	return all
@@ -101,18 +101,16 @@ func (settings Settings) Parse(text []byte) (*Set, error) {
 
 // set returns the content of a decoded file.
 func (f *file) set(settings Settings) (*Set, error) {
-	s := &Set{
-		settings: settings, byKey: make(map[string]*Credential), entries: make(map[string]entry),
-		roles: make(map[string]*role), identities: make(map[string]identityEntry),
-	}
+	s := &Set{settings: settings, byKey: make(map[string]*Credential), roles: make(map[string]*role)}
 	if err := s.setTenants(f.Tenants); err != nil {
 		return nil, err
 	}
+	seen := make(map[string]bool)
 	for i, e := range f.Keys {
-		if _, twice := s.entries[e.AccessKey]; twice && e.AccessKey != "" {
+		if seen[e.AccessKey] && e.AccessKey != "" {
 			return nil, fmt.Errorf("key %d: access-key %s occurs twice", i+1, e.AccessKey)
 		}
-		s.entries[e.AccessKey] = e
+		seen[e.AccessKey] = true
 		c, err := e.credential(&s.Tenants)
 		if err == nil {
 			s.byKey[c.AccessKey] = c

@@ -24,9 +24,8 @@ type rightsEntry struct {
 	Roles   yaml.Node `yaml:"roles"`
 }
 
-// limits returns the optional members by their names.
-func (e *rightsEntry) limits() map[string]*yaml.Node {
-	return map[string]*yaml.Node{"tenant": &e.Tenant, "actions": &e.Actions, "streams": &e.Streams, "leases": &e.Leases, "roles": &e.Roles}
+func (e *rightsEntry) limits() members {
+	return members{"tenant": &e.Tenant, "actions": &e.Actions, "streams": &e.Streams, "leases": &e.Leases, "roles": &e.Roles}
 }
 
 const actionPrefix = "kinesis:"

@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base32"
@@ -59,9 +60,7 @@ func (s *Set) Assume(n Session, life time.Duration, key []byte) (*Credential, er
 	if r == nil || n.Issuer != "" && n.Issuer != r.issuer.URL {
 		return nil, ErrNotTrusted
 	}
-	if n.Expires = n.Issued.Add(life); life == 0 {
-		n.Expires = n.Issued.Add(defaultSession)
-	}
+	n.Expires = n.Issued.Add(min(cmp.Or(life, defaultSession), r.maxSession))
 	token := base64.RawURLEncoding.EncodeToString(
 		fmt.Appendf(nil, tokenFormat, n.Role, n.Name, n.Issued.UnixMilli(), n.Expires.UnixMilli(), n.Issuer != "", n.Subject))
 	c := s.derive(token, key)

@@ -86,6 +86,9 @@ func parseClause(operatorName string, test entry) (clause, error) {
 			return nil, fmt.Errorf("the value %.80q has a policy variable", value)
 		}
 		if k.kind == kindARN {
+			if _, role, _ := strings.Cut(value, ":role/"); strings.Contains(role, "/") { // a Deny would never match
+				return nil, fmt.Errorf("the value %.80q has a role's path, which sessions lack", value)
+			}
 			value = stream.PlainARN(value)
 		}
 		m := op.compile(value)

@@ -216,6 +216,7 @@ func TestUnknownConditionsGiveNoRight(t *testing.T) {
 		`"ArnLike":{"aws:username":"*"}`:                                          "cannot test",
 		`"StringNotEquals":{"aws:username":"${aws:username}"}`:                    "policy variable",
 		`"Bool":{"aws:SecureTransport":"no"}`:                                     `value "no" is not valid`,
+		`"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/team/*"}`:             "a role's path",
 		`"Null":{"aws:username":1}`:                                               "not valid",
 		`"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*"}`:                         "not valid",
 		`"IpAddress":{"aws:SourceIp":["10.0.0.0/8","10.0.0.0/33"]}`:               "not valid",

@@ -190,7 +190,9 @@ func TestWebIdentity(t *testing.T) {
 
 	r.edit("requests-per-second: 1000", "requests-per-second: 2")
 	r.clock.advance(time.Minute)
-	if got := fmt.Sprint(pod.tryPut("orders"), r.using(r.pod()).tryPut("orders"), r.using(r.pod()).tryPut("orders")); got != "okok"+kinesis.CodeProvisionedThroughputExceeded {
+	second := r.using(r.pod())
+	got := []string{second.tryPut("orders"), pod.tryPut("orders"), r.exchange(r.issuer.Token(shopApp, r.fresh())).Error.Code}
+	if !slices.Equal(got, []string{"ok", kinesis.CodeProvisionedThroughputExceeded, "ThrottlingException"}) {
 		t.Errorf("sessions must share their tenant's rate: %s", got)
 	}
 	start, refused := r.auditLines("sts:AssumeRoleWithWebIdentity")[0], r.auditLines("PutRecord")[0]
@@ -199,7 +201,7 @@ func TestWebIdentity(t *testing.T) {
 			t.Errorf("audit line %+v", l)
 		}
 	}
-	if text := r.audit.String(); start.Issued != a.key().access || start.Resource != "role/writer" || strings.Contains(text, a.key().secret) || strings.Contains(text, "eyJ") {
+	if text := r.audit.String(); start.Event != audit.Control || start.Issued != a.key().access || start.Resource != "role/writer" || strings.Contains(text, a.key().secret) || strings.Contains(text, "eyJ") {
 		t.Errorf("audit log: %s", text)
 	}
 }
@@ -227,6 +229,8 @@ func TestRefusedTokens(t *testing.T) {
 		{"no audience", with(idp.Claims{"aud": nil}), nil, invalid, "Incorrect token audience"},
 		{"wrong subject", with(idp.Claims{"sub": "system:serviceaccount:shopping:app"}), nil, denied, `subject "system:serviceaccount:shopping:app"`},
 		{"the subject is a listed key", with(idp.Claims{"sub": "FLINK"}), nil, denied, "Not authorized"},
+		{"a claim that looks like sub", with(idp.Claims{"sub": "other", "ſub": shopApp}), nil, invalid, "looks like"},
+		{"a claim that looks like aud", with(idp.Claims{"aud": nil, "AUD": "shardstream"}), nil, invalid, "looks like"},
 		{"no subject", with(idp.Claims{"sub": nil}), nil, invalid, "sub"},
 		{"huge subject", with(idp.Claims{"sub": shopApp + strings.Repeat("x", 5000)}), nil, invalid, "sub"},
 		{"expired", with(idp.Claims{"exp": r.clock.now().Unix() - 1}), nil, "400 ExpiredTokenException", "Token expired"},
@@ -354,8 +358,13 @@ func TestSessionsExpire(t *testing.T) {
 		}
 	}
 	r.edit("2h", "1m")
-	if a := r.sts(flink, "AssumeRole", "DurationSeconds", "3600"); a.Result.Credentials.Expiration.Sub(r.clock.now()).Round(time.Second) != time.Minute {
+	a := r.sts(flink, "AssumeRole", "DurationSeconds", "3600")
+	if a.Result.Credentials.Expiration.Sub(r.clock.now()).Round(time.Second) != time.Minute {
 		t.Errorf("a role with short sessions must shorten the hour that SDKs ask for: %s", a.raw)
+	}
+	r.edit()
+	if r.clock.advance(2 * time.Minute); r.using(a.key()).tryPut("orders") != kinesis.CodeExpiredToken {
+		t.Error("a higher max-session revives a session")
 	}
 }
 
@@ -404,7 +413,7 @@ func TestAssumeRole(t *testing.T) {
 			t.Errorf("%s: %s", name, a.raw)
 		}
 	}
-	if l := r.auditLines("sts:AssumeRole")[0]; l.Event != audit.Change || l.Key != "FLINK" || l.Issued != session.access || l.Resource != "role/writer" {
+	if l := r.auditLines("sts:AssumeRole")[0]; l.Event != audit.Control || l.Key != "FLINK" || l.Issued != session.access || l.Resource != "role/writer" {
 		t.Errorf("audit line %+v", l)
 	}
 }

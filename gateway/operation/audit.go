@@ -34,6 +34,8 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 		if status != http.StatusOK {
 			c.Audit.Add(audit.Refused, key, line)
 		}
+	case c.issued != nil: // a caller without any right can repeat this, so it must not push out changes
+		c.Audit.Add(audit.Control, key, line)
 	case c.class == Change && status/100 != 4: // after a 5xx, the command may still be applied
 		c.Audit.Add(audit.Change, key, line)
 	default:

@@ -72,9 +72,13 @@ func (c *Call) Assume(a Assumption) (session *credentials.Credential, id issuer.
 	case err != nil:
 		return nil, id, kinesis.Validation("The requested DurationSeconds exceeds the MaxSessionDuration set for this role.")
 	}
-	if c.issued = session; c.who == nil {
-		c.who = session // for the audit log; the connection stays unproven
+	if c.who == nil {
+		c.who = session // for the quota and the audit log; the connection stays unproven
+		if failure := c.chargeRequest(); failure != nil {
+			return nil, id, failure
+		}
 	}
+	c.issued = session
 	return session, id, nil
 }
 

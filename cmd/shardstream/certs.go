@@ -214,7 +214,10 @@ must lose their access. After each step, copy all folders to their machines befo
 Examples:
   shardstream certs rotate add      # everyone also trusts a new authority and gossip key
   shardstream certs rotate use      # everyone uses new keys and certificates
-  shardstream certs rotate retire   # old certificates and the old gossip key stop working`
+  shardstream certs rotate retire   # old certificates and the old gossip key stop working
+
+The last step also ends older temporary credentials of roles. If you use roles, and the key of a gateway or a
+broker was stolen, rotate twice.`
 }
 
 func (r *certsRotateCmd) Run(e *env, c *certsCmd) error {

@@ -3,11 +3,13 @@
 package kubernetes
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -54,7 +56,25 @@ func (c *clients) readSecrets(t *testing.T) {
 
 // connect returns a client of the gateways' Service that does not retry.
 func (c *clients) connect(t *testing.T, protocol string) *kinesis.Client {
+	if protocol == "h2" {
+		return c.client(rewinding{c.transport(t, protocol)})
+	}
 	return c.client(c.transport(t, protocol))
+}
+
+// rewinding lets net/http send a request again that has crossed a GOAWAY. A server can't prevent that
+// crossing, and the GOAWAY promises that it has ignored the request.
+type rewinding struct{ next http.RoundTripper }
+
+func (w rewinding) RoundTrip(r *http.Request) (*http.Response, error) {
+	body, err := io.ReadAll(r.Body)
+	if err = errors.Join(err, r.Body.Close()); err != nil {
+		return nil, err
+	}
+	r = r.Clone(r.Context())
+	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	r.Body, _ = r.GetBody()
+	return w.next.RoundTrip(r)
 }
 
 func (c *clients) transport(t *testing.T, protocol string) *http.Transport {

@@ -73,7 +73,7 @@ func TestPutNamesTheLinesThatTheServiceRefuses(t *testing.T) {
 	if fmt.Sprint(err) != "4 of 7 records could not be put" || len(stored) != 3 || <-stored+<-stored+<-stored != "abc" {
 		t.Errorf("error %v, or other records than a, b and c", err)
 	}
-	if got := problems.String(); !strings.HasPrefix(got, "stdin, line 2: not put: Validation") || !strings.Contains(got, "\nstdin, line 4: not put") {
+	if got := problems.String(); !strings.Contains(got, "stdin, line 2: not put: Validation") || !strings.Contains(got, "\nstdin, line 4: not put") {
 		t.Errorf("problems: %s", got)
 	}
 

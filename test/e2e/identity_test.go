@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"shardstream/test/harness/idp"
@@ -50,4 +53,60 @@ identities: [{role: app, issuer: %[1]q, subjects: [shop], keys: [K]}]`, issuer.U
 	write("token", issuer.Token("shop"))
 	expect("queue list", 0, "no queues")
 	expect("queue list", 1, "cannot get credentials.*127.0.0.1:2: .*refused", "AWS_ENDPOINT_URL_STS=http://127.0.0.1:2")
+}
+
+// TestRunningCommandsOutlastAFailedRenewal lets the token expire under put, and the issuer fail under tail.
+func TestRunningCommandsOutlastAFailedRenewal(t *testing.T) {
+	t.Parallel()
+	issuer, dir := idp.Start(t), t.TempDir()
+	token, keys := filepath.Join(dir, "token"), filepath.Join(dir, "keys.yaml")
+	write := func(path, text string) {
+		if err := errors.Join(os.WriteFile(path+"~", []byte(text), 0o600), os.Rename(path+"~", path)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(token, issuer.Token("shop"))
+	write(keys, fmt.Sprintf("issuers: [{url: %q, audience: shardstream}]\nidentities: [{role: app, issuer: %[1]q, subjects: [shop], max-session: 1s}]", issuer.URL))
+	audit := filepath.Join(dir, "audit")
+	n := start(t, "--ephemeral", "--stream", "orders:1", "--auth", "sigv4", "--credentials", keys, "--audit-log", audit)
+	run := func(stdin io.Reader, args ...string) *proctest.Process {
+		cmd := exec.Command(program, args...)
+		cmd.Stdin, cmd.Env = stdin, proctest.ClientEnv("", "", "AWS_ENDPOINT_URL="+n.endpoint, "AWS_ENDPOINT_URL_STS="+n.endpoint,
+			"AWS_WEB_IDENTITY_TOKEN_FILE="+token, "AWS_ROLE_ARN=arn:aws:iam::000000000000:role/app")
+		return proctest.Start(t, args[0], filepath.Join(dir, args[0]), cmd)
+	}
+	lines, producer, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	put, tail := run(lines, "put", "orders"), run(nil, "tail", "orders", "--from", "trim-horizon")
+	await := func(path, want string) {
+		t.Helper()
+		proctest.Eventually(t, func() error {
+			if err := errors.Join(put.Err(), tail.Err()); err != nil {
+				t.Fatal(err)
+			}
+			if text, _ := os.ReadFile(path); !strings.Contains(string(text), want) {
+				return fmt.Errorf("want %s in %s", want, text)
+			}
+			return nil
+		})
+	}
+	fmt.Fprintln(producer, "first")
+	await(filepath.Join(dir, "tail"), "first\n")
+
+	issuer.Down.Store(true)
+	issuer.Rotate()
+	write(token, issuer.Token("shop"))
+	await(filepath.Join(dir, "tail"), "IDPCommunicationError")
+	issuer.Down.Store(false)
+
+	tail.Signal(t, syscall.SIGSTOP) // so that the next refusal is that of put
+	write(token, issuer.Token("shop", idp.Claims{"exp": 1, "sub": "expired"}))
+	fmt.Fprintln(producer, "second")
+	await(audit, `"subject":"expired"`)
+	write(token, issuer.Token("shop"))
+	tail.Signal(t, syscall.SIGCONT)
+	await(filepath.Join(dir, "tail"), "second\n")
 }

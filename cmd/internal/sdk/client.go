@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -39,18 +38,13 @@ type Target struct {
 // failover or restart.
 func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 	own := t.Endpoint != ""
-	var connected atomic.Bool
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(t.Region),
 		// Calls return their errors. The SDK would also log harmless events, such as
 		// a connection that it could not reuse.
 		config.WithLogger(logging.Nop{}),
-		config.WithRetryer(func() aws.Retryer {
-			return retryer{retry.NewStandard(func(o *retry.StandardOptions) {
-				o.MaxBackoff = 2 * time.Second
-				o.RateLimiter = ratelimit.None
-			}), &connected}
-		}),
+		// This is for STS. Its failures must reach the user, so it gets only a few attempts.
+		config.WithRetryer(newRetryer),
 	}
 	if own {
 		// Without credentials, the SDK would otherwise wait for EC2's metadata service,
@@ -79,27 +73,23 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 			cfg.Credentials = credentials.NewStaticCredentialsProvider("shardstream", "shardstream", "")
 		}
 	}
-	connected.Store(true)
 	return kinesis.NewFromConfig(cfg, func(o *kinesis.Options) {
 		if own {
 			o.BaseEndpoint = aws.String(t.Endpoint)
 		}
 		o.HTTPClient = adviser{o.HTTPClient, t.Advice}
+		o.Retryer = retry.AddWithMaxAttempts(newRetryer(), 0) // here 0 means no limit
 	}), nil
 }
 
-// retryer limits the attempts only for the first credentials, so that the user soon hears of a wrong
-// setting. A later renewal must outlast a gateway's restart.
-type retryer struct {
-	aws.RetryerV2
-	connected *atomic.Bool
+func newRetryer() aws.Retryer {
+	return retry.NewStandard(func(o *retry.StandardOptions) { o.MaxBackoff, o.RateLimiter = 2*time.Second, ratelimit.None })
 }
 
-func (r retryer) MaxAttempts() int {
-	if r.connected.Load() {
-		return 0 // no limit
-	}
-	return r.RetryerV2.MaxAttempts()
+// lacksCredentials reports whether a call was not sent because its credentials could not be renewed. The
+// SDK has no type for that error, and does not retry it.
+func lacksCredentials(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "get identity: ")
 }
 
 // adviser is an HTTP client that marks the errors of connections that it can't open.

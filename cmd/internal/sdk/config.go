@@ -8,27 +8,35 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
+	endpoints "github.com/aws/smithy-go/endpoints"
 )
 
 // LoadConfig is like config.LoadDefaultConfig, but roles are assumed at AWS_ENDPOINT_URL or the profile's
 // endpoint_url, as in the AWS CLI. The SDK reads these only after it has made its client of STS, and
 // would send a web identity's token to AWS.
 func LoadConfig(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
-	cfg, err := config.LoadDefaultConfig(ctx, options...)
-	if err != nil || cfg.BaseEndpoint == nil {
-		return cfg, err
-	}
-	atEndpoint := func(o *sts.Options) { o.BaseEndpoint = cmp.Or(o.BaseEndpoint, cfg.BaseEndpoint) }
-	return config.LoadDefaultConfig(ctx, append(options,
+	late := new(lateEndpoint)
+	resolveLate := func(o *sts.Options) { o.EndpointResolverV2 = late }
+	cfg, err := config.LoadDefaultConfig(ctx, append(options,
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
 			if client, ok := o.Client.(*sts.Client); ok {
-				o.Client = sts.New(client.Options(), atEndpoint)
+				o.Client = sts.New(client.Options(), resolveLate)
 			}
 		}),
 		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
 			if client, ok := o.Client.(*sts.Client); ok {
-				o.Client = sts.New(client.Options(), atEndpoint)
+				o.Client = sts.New(client.Options(), resolveLate)
 			}
 		}),
 	)...)
+	late.url = cfg.BaseEndpoint
+	return cfg, err
+}
+
+// lateEndpoint is the endpoint of a client of STS that has none of its own.
+type lateEndpoint struct{ url *string }
+
+func (l *lateEndpoint) ResolveEndpoint(ctx context.Context, p sts.EndpointParameters) (endpoints.Endpoint, error) {
+	p.Endpoint = cmp.Or(p.Endpoint, l.url)
+	return sts.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, p)
 }

@@ -255,6 +255,13 @@ func (p *Put) put(batch []queued) {
 			batch = slices.Delete(batch, i, i+1)
 			continue
 		}
+		if lacksCredentials(err) && ctx.Err() == nil {
+			if wait.For(ctx, time.Second) == nil {
+				continue
+			}
+			p.abort(batch, fmt.Errorf("got no credentials for %v (--give-up-after): %w", p.GiveUpAfter, PlainError(err)))
+			return
+		}
 		if err != nil {
 			// The SDK has retried until the time was up, or the error is permanent.
 			// Later records would fail for the same reason.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/alecthomas/kong"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/access/credentials"
 	"shardstream/internal/reload"
@@ -53,6 +54,15 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 		}
 	}
 	warn(file.Current())
+	e.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_credentials_file_faulty",
+		Help: "1 if the gateway can't use the changed file of --credentials, or has disabled entries of it.",
+	}, func() float64 {
+		if file.Stale() || len(file.Current().Gaps) > 0 {
+			return 1
+		}
+		return 0
+	}))
 	e.background(func(ctx context.Context) { file.Watch(ctx, e.log, warn) })
 	return file.Current, nil
 }

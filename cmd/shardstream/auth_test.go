@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -10,6 +11,8 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/test/harness/certs"
+
+	"shardstream/test/harness/proctest"
 )
 
 // TestCredentialsFile checks that an authenticated port needs no --insecure, and that the gateway
@@ -118,6 +121,22 @@ func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
 	must(t, os.Rename(path+".new", path))
 	if !isFree(short) {
 		t.Error("the key of a replaced file keeps its limit")
+	}
+}
+
+func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
+	t.Parallel()
+	flags := withKeys(t)
+	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --shutdown-delay 0"), flags...)...)
+	metrics := g.printed(`admin: +(http://\S+/metrics)`)
+	for _, c := range [][2]string{{"kyes: []", "1"}, {"keys: []", "0"}, {"keys: [{access-key: A}]", "1"}} {
+		writeFile(t, flags[len(flags)-1], c[0])
+		proctest.Eventually(t, func() error {
+			if _, text := statusOf(t, metrics); !strings.Contains(text, "\nshardstream_credentials_file_faulty "+c[1]) {
+				return errors.New(c[0] + ": want the value " + c[1])
+			}
+			return nil
+		})
 	}
 }
 

@@ -402,6 +402,14 @@ groups:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. After that, new connections fail."
           runbook_url: docs/alerts.md#shardstreamcertificateabouttoexpire
 
+      - alert: ShardstreamCredentialsFileFaulty
+        expr: shardstream_credentials_file_faulty > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} can't use all of its credentials file. Removed keys and roles may still work."
+          runbook_url: docs/alerts.md#shardstreamcredentialsfilefaulty
+
       - alert: ShardstreamPeersRefused
         expr: increase(shardstream_refused_peers_total[10m]) > 0
         # Ignore a single port scan, or a command that lacked --certs.

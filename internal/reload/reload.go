@@ -19,6 +19,7 @@ type Files[T any] struct {
 	paths   []string
 	parse   func(contents [][]byte) (*T, error)
 	current atomic.Pointer[T]
+	stale   atomic.Bool
 	inUse   [][]byte // the contents that current was parsed from; after Open, only Watch uses them
 }
 
@@ -33,6 +34,9 @@ func Open[T any](parse func(contents [][]byte) (*T, error), paths ...string) (*F
 
 // Current returns the latest valid value.
 func (f *Files[T]) Current() *T { return f.current.Load() }
+
+// Stale reports whether the files are unusable, so that Current is an earlier content.
+func (f *Files[T]) Stale() bool { return f.stale.Load() }
 
 // settleTime is how long a changed file must stay the same. A file that is still being written can
 // be valid, and lack a limit.
@@ -83,7 +87,7 @@ func (f *Files[T]) Watch(ctx context.Context, logger *slog.Logger, apply func(*T
 		case <-ticks:
 		}
 		changed, err := f.load()
-		if err != nil {
+		if f.stale.Store(err != nil); err != nil {
 			if err.Error() != logged {
 				logger.Error("a changed file can't be used; its previous content stays in use", "files", f.paths, "error", err)
 			}

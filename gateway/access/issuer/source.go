@@ -90,7 +90,9 @@ func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fe
 	switch {
 	case fetching.Err() != nil:
 	case next.err != nil && (last.err == nil || last.began.Truncate(refreshEvery) != next.began.Truncate(refreshEvery)):
-		s.log.Warn("cannot get an issuer's signing keys; the known keys stay in use", "issuer", s.config.URL, "known", len(next.keys), "error", next.err)
+		s.log.Warn("cannot get an issuer's signing keys", "issuer", s.config.URL, "keys_still_in_use", len(next.keys), "error", next.err)
+	case next.err == nil && len(next.keys) == 0 && (len(last.keys) > 0 || last.err != nil || last.began.IsZero()):
+		s.log.Warn("an issuer has no usable signing key, so its tokens are refused", "issuer", s.config.URL)
 	case next.err == nil && (last.err != nil || keyIDs(last.keys) != keyIDs(next.keys) || last.began.IsZero()):
 		s.log.Info("got an issuer's signing keys", "issuer", s.config.URL, "name", next.name, "keys", keyIDs(next.keys))
 	}

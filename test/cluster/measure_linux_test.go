@@ -210,7 +210,7 @@ func TestMeasureIdle(t *testing.T) {
 // TestMeasureTemporaryCredentials compares puts of 1 KiB that a role's session signs with those of a static key.
 // Both have the same rights. The two take turns, so that a change of the machine's speed hits both.
 func TestMeasureTemporaryCredentials(t *testing.T) {
-	const rounds, writers, puts = 20, 16, 400
+	const rounds, writers, puts = 400, 16, 20
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
 		t.Skip("run make bench-failover RUN=Temporary")
 	}

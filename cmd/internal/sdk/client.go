@@ -86,8 +86,8 @@ func newRetryer() aws.Retryer {
 	return retry.NewStandard(func(o *retry.StandardOptions) { o.MaxBackoff, o.RateLimiter = 2*time.Second, ratelimit.None })
 }
 
-// lacksCredentials reports whether a call was not sent because its credentials could not be renewed. The
-// SDK has no type for that error, and does not retry it.
+// lacksCredentials reports whether a call's last attempt was not sent, because its credentials could not be
+// renewed. The SDK has no type for that error, and does not retry a refusal by STS.
 func lacksCredentials(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "get identity: ")
 }

@@ -151,7 +151,7 @@ func (e *identityEntry) role(s *Set) (*role, error) {
 	return r, r.set(&e.rightsEntry, &s.Tenants)
 }
 
-// trust gives the role its issuer, and reports what keeps callers from assuming the role. The role
+// trust sets the role's issuer, and returns what keeps callers from assuming the role. The role
 // still works for its other callers.
 func (r *role) trust(e *identityEntry, s *Set) error {
 	i := s.findIssuer(e.Issuer)

@@ -114,7 +114,7 @@ func endsWithinLine(text, previous []byte) bool {
 	return within
 }
 
-// keepLimits gives an entry the limits that it has lost since the previous file, and returns their names.
+// keepLimits restores the limits that an entry has lost since the previous file, and returns their names.
 // It changes nothing if the entry has a new member, because a cut adds none.
 func keepLimits(now, before members) (kept []string) {
 	for name := range now {

@@ -1,0 +1,222 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/internal/mtls"
+	"shardstream/internal/text"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func (x *examiner) nodes() {
+	led := x.answers[x.v.Raft().Leader]
+	for _, b := range x.v.Meta.Brokers {
+		n := x.v.Nodes[b.NodeId]
+		name, at := "broker "+b.NodeId, b.GrpcAddress
+		switch {
+		case b.State == pb.BrokerState_BROKER_STATE_GONE:
+			continue
+		case !n.Answers() && b.Maintenance: // reported below
+		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
+			x.find(Warning, "start it again when its maintenance is over", "%s was stopped on purpose", name)
+		case hasExpired(n.Problem): // see expiredPeers
+		case !n.Answers():
+			x.find(Warning, "start it, or look at its log and its network", "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
+		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
+		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
+			x.find(Warning, "it comes back by itself; if it does not within a minute, look at its log", "%s answers, but is fenced%s", name, reason(b))
+		case b.State == pb.BrokerState_BROKER_STATE_STOPPING:
+			x.find(Warning, "", "%s is stopping", name)
+		case b.State == pb.BrokerState_BROKER_STATE_DRAINING:
+			x.draining(b.NodeId)
+		}
+		if b.Maintenance {
+			x.maintenance(b)
+		}
+		if n.Problem == OlderRelease {
+			x.find(Note, "finish the upgrade; until then, use 'shardstream cluster status'", "%s runs, but %s", name, n.Problem)
+		}
+		if n.Status == nil {
+			continue
+		}
+		if id := x.v.Meta.Cluster.GetId(); n.Status.ClusterId != id {
+			x.find(Critical, "stop it: two brokers use one address", "%s at %s belongs to another cluster, %s", name, at, n.Status.ClusterId)
+		}
+		if led && x.live[b.NodeId] && n.Status.Raft.GetLeaderNode() == "" {
+			// A broker that is cut off never learns that it is fenced, so its metadata looks healthy.
+			x.find(Warning, "look at its network, and ask another broker with --broker", "%s does not hear the metadata's leader, so this report may be outdated", name)
+		}
+		if n.Status.DiskFull {
+			where := ""
+			if n.Status.DiskFolder != "" {
+				where = " at " + n.Status.DiskFolder
+			}
+			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
+				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
+		}
+		if n.Status.DiskStalled {
+			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
+		}
+		x.metadataCheck(name, n.Status.MetadataCheck)
+		x.disk(b.NodeId, time.Duration(n.Status.FsyncNs))
+		x.clock(name, time.Duration(n.Status.ClockAheadMs)*time.Millisecond)
+	}
+	for _, m := range x.v.Members() {
+		if x.brokers[m.NodeId] == nil && m.State == "alive" {
+			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
+		}
+	}
+}
+
+func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
+	switch others := strings.Join(c.GetDiffersFrom(), ", "); {
+	case c.GetOutvoted():
+		x.find(Critical, "stop it, move its data directory away, and start it with an empty one (docs/recovery.md)",
+			"the metadata of %s differs from that of %s at raft index %d, so it leads nothing", name, others, c.Index)
+	case others != "":
+		x.find(Critical, "start all voters with the same release; their majority then shows which broker is wrong (docs/recovery.md)",
+			"the metadata of %s differs from that of %s at raft index %d, and no majority of the voters agrees", name, others, c.Index)
+	}
+}
+
+// hasExpired reports whether a call to a broker has failed because of that broker's certificate.
+func hasExpired(problem string) bool { return strings.Contains(problem, " expired at ") }
+
+// expiredPeers reports brokers that run, but can't be asked. This finding comes first, because the
+// later ones take these brokers for dead.
+func (x *examiner) expiredPeers() {
+	for _, node := range sortedKeys(x.v.Nodes) {
+		if problem := x.v.Nodes[node].Problem; hasExpired(problem) {
+			x.find(Critical, "renew it, and do not restart the broker; then run this command again, because the findings below take the broker for dead",
+				"broker %s runs, but refuses new connections: %s", node, problem)
+		}
+	}
+}
+
+// certificates reports certificates that expire soon, and an unfinished move to TLS.
+func (x *examiner) certificates() {
+	var open []string
+	moving := false
+	for _, b := range x.v.Meta.Brokers {
+		s := x.v.Nodes[b.NodeId].Status
+		if s != nil && s.TlsMode != string(mtls.Require) {
+			open = append(open, b.NodeId)
+		}
+		if s.GetTlsMode() != "" {
+			moving = true
+			x.expiry(Warning, "broker "+b.NodeId, time.UnixMilli(s.CertificateExpiryMs))
+		}
+	}
+	if moving && len(open) > 0 {
+		x.find(Note, "finish the move to TLS with --tls-mode require (docs/tls.md)", "anyone can still call %s without a certificate", strings.Join(open, ", "))
+	}
+	if x.v.TLS != nil {
+		x.expiry(Note, "this command (--certs)", x.v.TLS.Expiry())
+	}
+}
+
+// expiryWarning is how long before its expiry a certificate causes a finding. The alert
+// ShardstreamCertificateExpires uses the same time.
+const expiryWarning = 14 * 24 * time.Hour
+
+func (x *examiner) expiry(s Severity, holder string, at time.Time) {
+	const do = "run 'shardstream certs renew' and copy the new files; no restart is needed"
+	switch left := time.Until(at); {
+	case left < 0:
+		x.find(Critical, do, "the certificate of %s expired at %s: new connections fail", holder, at.UTC().Format(time.RFC3339))
+	case left < expiryWarning:
+		x.find(s, do, "the certificate of %s expires at %s", holder, at.UTC().Format(time.RFC3339))
+	}
+}
+
+// slowSync is the median time of a sync at which a disk causes a finding. A spinning disk needs about
+// 10 ms.
+const slowSync = 50 * time.Millisecond
+
+// disk reports a slow disk. The finding is only a note, because no record is at risk, and because
+// rolling updates wait for a healthy cluster: a slow disk must not block them.
+func (x *examiner) disk(node string, sync time.Duration) {
+	if sync < slowSync {
+		return
+	}
+	var others []time.Duration
+	for name, n := range x.v.Nodes {
+		if ns := n.Status.GetFsyncNs(); ns > 0 && name != node {
+			others = append(others, time.Duration(ns))
+		}
+	}
+	comparison := ""
+	if len(others) > 0 {
+		comparison = fmt.Sprintf(" (%v on the fastest other broker)", slices.Min(others).Round(10*time.Microsecond))
+	}
+	effect := ", and puts wait for it"
+	if x.v.Nodes[node].Status.AcknowledgeTwo {
+		effect = ""
+	}
+	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/alerts.md",
+		"the disk of broker %s is slow%s: an fsync takes %v%s", node, effect, sync.Round(time.Millisecond), comparison)
+}
+
+// clockLimit is the offset from the cluster's time at which a broker's clock causes a warning.
+// Arrival times stay within a second of the cluster's time regardless.
+const clockLimit = 5 * time.Second
+
+// clock reports a broker whose clock is far from the cluster's time.
+func (x *examiner) clock(name string, ahead time.Duration) {
+	if ahead.Abs() < clockLimit {
+		return
+	}
+	where := "ahead of"
+	if ahead < 0 {
+		where = "behind"
+	}
+	x.find(Warning, "synchronise the machine's time (chronyc tracking, timedatectl)", "the clock of %s is %v %s the cluster's time", name, ahead.Abs().Round(time.Second), where)
+}
+
+// limits checks that all brokers enforce shard limits, or none. Otherwise the limits
+// of a shard depend on which broker leads it.
+func (x *examiner) limits() {
+	var with, without []string
+	for _, b := range x.v.Meta.Brokers {
+		switch {
+		case !x.live[b.NodeId]:
+		case b.ShardLimits:
+			with = append(with, b.NodeId)
+		default:
+			without = append(without, b.NodeId)
+		}
+	}
+	if len(with) > 0 && len(without) > 0 {
+		x.find(Warning, "start all brokers with the same --shard-limits", "brokers %s enforce shard limits, and %s do not",
+			strings.Join(with, ", "), strings.Join(without, ", "))
+	}
+}
+
+func (x *examiner) draining(node string) {
+	m := Drain(x.v, node)
+	switch {
+	case m.Done:
+		x.find(Note, "shardstream cluster remove "+node+", or undrain it", "broker %s is drained: it has no replicas", node)
+	case len(m.Blocked) > 0:
+		x.find(Warning, "", "the drain of broker %s can't finish: %s", node, strings.Join(m.Blocked, "; "))
+	default:
+		x.find(Note, "", "broker %s is being drained: %s", node, m)
+	}
+}
+
+func fenced(b *pb.Broker) string {
+	if b.State == pb.BrokerState_BROKER_STATE_FENCED {
+		return "; it is fenced" + reason(b)
+	}
+	return ""
+}
+
+func reason(b *pb.Broker) string {
+	if b.Reason == "" {
+		return ""
+	}
+	return " (" + b.Reason + ")"
+}

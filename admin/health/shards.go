@@ -1,0 +1,279 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// group collects shards with the same problem and the same remedy.
+type group struct {
+	names []string // of the first three shards
+	count int
+}
+
+// groups holds the groups of one problem. The key is what differs between their
+// remedies, such as the names of the brokers to start.
+type groups map[string]*group
+
+func (g groups) add(key, name string) {
+	if g[key] == nil {
+		g[key] = &group{}
+	}
+	g[key].count++
+	if len(g[key].names) < 3 {
+		g[key].names = append(g[key].names, name)
+	}
+}
+
+func (g *group) String() string {
+	s := strings.Join(g.names, ", ")
+	if more := g.count - len(g.names); more > 0 {
+		s += fmt.Sprintf(" and %d more", more)
+	}
+	return s
+}
+
+// shards reports the problems of shards, grouped by remedy, so that a dead node with ten thousand
+// shards does not cause ten thousand lines.
+func (x *examiner) shards() {
+	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
+	alone := groups{}
+	for _, name := range x.v.Meta.AllNames() {
+		s := x.v.Meta.StreamByName(name)
+		for _, shard := range s.Shards {
+			isOffline := metadata.IsOffline(shard)
+			if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
+				continue
+			}
+			if x.h.Shards.Total++; isOffline {
+				x.h.Shards.Offline++
+			}
+			name := x.v.shardTitle(shard)
+			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
+			switch {
+			case metadata.AwaitsCopy(shard):
+				unfinished.add("finish the recovery: "+RecoverCommand(x.fencedNodes()), name)
+				continue
+			case !metadata.IsFormed(shard): // a recovery has opened the shard
+				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
+				continue
+			case lacksShare(shard): // see shares
+				continue
+			case isOffline && len(p.electable) == 0:
+				lost.add(strings.Join(p.inSync, ", "), name)
+			case isOffline && shard.Spare > 0:
+				alone.add(x.secondCopy(shard, p.electable), name)
+			case isOffline:
+				offline.add(strings.Join(p.electable, ", "), name)
+			case !x.answers[leader]:
+				leaderSilent.add(leader, name)
+			}
+			if metadata.Stranded(shard) {
+				x.h.Shards.BelowMinInSync++
+				do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
+				if metadata.IsLedger(s.Stream) {
+					do = "start or add a broker: calls continue once the ledger has a second replica"
+				}
+				stranded.add(do, name)
+			} else if leader != "" && live < int(shard.MinInSync) {
+				x.h.Shards.BelowMinInSync++
+				waiting.add(someOf(min(int(shard.MinInSync)-live, len(p.silent)), p.silent), name)
+			}
+			if metadata.IsUnderReplicated(shard, x.live) {
+				x.h.Shards.UnderReplicated++
+				do := "nothing: the cluster repairs it by itself, see who is catching up"
+				if x.liveNodes() < int(shard.ReplicationFactor) {
+					do = fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, x.liveNodes(), choose(x.liveNodes(), "is", "are"))
+				} else if i := slices.IndexFunc(shard.Replicas, func(r *pb.Replica) bool { return x.v.Nodes[r.NodeId].isFull() }); i >= 0 {
+					do = "free disk space on broker " + shard.Replicas[i].NodeId + "; then its replicas catch up"
+				} else if down := x.downHolders(shard); len(down) > 0 {
+					do = "start " + someOf(len(down), down)
+					if !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
+						do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
+					}
+				}
+				if len(p.electable) > 0 && (!isOffline || len(p.electable) > int(shard.Spare)) { // otherwise there is nothing to copy from
+					under.add(do, name)
+				}
+			}
+		}
+	}
+	for _, do := range sortedKeys(unfinished) {
+		t := unfinished[do]
+		x.find(Critical, do, "%s %s offline since the cluster's recovery: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+	}
+	for _, key := range sortedKeys(offline) {
+		t := offline[key]
+		do := "start any of these brokers, whose disks have all of its records: " + key
+		if !strings.Contains(key, ",") {
+			do = "start broker " + key + ": only its disk has all of its records"
+		}
+		x.find(Critical, do, "%s %s offline, puts and reads of %s fail: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), choose(t.count, "it", "them"), t)
+	}
+	for _, do := range sortedKeys(alone) {
+		t := alone[do]
+		x.find(Critical, do, "%s %s offline, because with --acknowledge two, one copy alone may lack acknowledged records: %s",
+			text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+	}
+	for _, key := range sortedKeys(lost) {
+		t := lost[key]
+		x.find(Critical, "bring back the disks of "+key+", or see what can be saved with: shardstream cluster recover",
+			"%s %s offline, and no copy is sound: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+	}
+	for _, key := range sortedKeys(waiting) {
+		t := waiting[key]
+		do := "start " + key
+		if key == "" {
+			do = "add a broker, or wait until a replica has caught up"
+		}
+		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
+	}
+	for _, do := range sortedKeys(stranded) {
+		t := stranded[do]
+		x.find(Critical, do,
+			"%s %s no puts, because only one broker has the records, and others can't copy a shard with records missing: %s",
+			text.Plural(t.count, "shard"), choose(t.count, "accepts", "accept"), t)
+	}
+	for _, key := range sortedKeys(leaderSilent) {
+		t := leaderSilent[key]
+		do := "wait some seconds: another broker takes over"
+		if x.noMajority {
+			do = "start voters until the metadata has a majority, or start broker " + key
+		}
+		x.find(Critical, do, "the leader of %s, broker %s, does not answer: %s", text.Plural(t.count, "shard"), key, t)
+	}
+	for _, do := range sortedKeys(under) {
+		t := under[do]
+		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
+	}
+}
+
+func (x *examiner) fencedNodes() (nodes []string) {
+	for _, b := range x.v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
+			nodes = append(nodes, b.NodeId)
+		}
+	}
+	return nodes
+}
+
+// downHolders returns the sorted nodes that have a replica of the shard and do not answer.
+func (x *examiner) downHolders(shard *pb.Shard) (nodes []string) {
+	for _, r := range shard.Replicas {
+		if !x.answers[r.NodeId] {
+			nodes = append(nodes, r.NodeId)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+func (x *examiner) liveNodes() (n int) {
+	for _, live := range x.live {
+		if live {
+			n++
+		}
+	}
+	return n
+}
+
+// shardPlace has the nodes of a shard's in-sync set, sorted by name.
+type shardPlace struct {
+	inSync    []string
+	electable []string // nodes with a sound copy
+	silent    []string // nodes that are not live or have lost their disk
+}
+
+func (x *examiner) placeOf(shard *pb.Shard) (p shardPlace) {
+	for _, r := range shard.Replicas {
+		if !slices.Contains(shard.InSync, r.Id) {
+			continue
+		}
+		p.inSync = append(p.inSync, r.NodeId)
+		if r.State == pb.ReplicaState_REPLICA_STATE_CREATED {
+			p.electable = append(p.electable, r.NodeId)
+		}
+		if !x.live[r.NodeId] || r.State == pb.ReplicaState_REPLICA_STATE_LOST {
+			p.silent = append(p.silent, r.NodeId)
+		}
+	}
+	slices.Sort(p.inSync)
+	slices.Sort(p.electable)
+	slices.Sort(p.silent)
+	return p
+}
+
+// barred reports replicas that left the in-sync set because they stalled, and until
+// when their leaders keep them out.
+func (x *examiner) barred() {
+	barred, until := groups{}, make(map[string]time.Duration)
+	leaders := x.v.Leaders()
+	for _, name := range x.v.Meta.AllNames() {
+		s := x.v.Meta.StreamByName(name)
+		for _, shard := range s.Shards {
+			for _, f := range leaders[shard.Leader].GetFollowers() {
+				if f.BarredMs > 0 && !slices.Contains(shard.InSync, f.ReplicaId) {
+					barred.add(f.NodeId, x.v.shardTitle(shard))
+					until[f.NodeId] = max(until[f.NodeId], time.Duration(f.BarredMs)*time.Millisecond)
+				}
+			}
+		}
+	}
+	for _, node := range sortedKeys(barred) {
+		t, cause := barred[node], "puts had to wait for broker "+node
+		if n := x.v.Nodes[node]; n != nil && n.Status.GetAcknowledgeTwo() {
+			cause = "broker " + node + " fell behind"
+		}
+		x.find(Warning, "look at its disk and its network; it returns earlier if puts need it",
+			"%s: leaders keep %s of it out of the in-sync sets until %s: %s",
+			cause, text.Plural(t.count, "replica"), time.Now().Add(until[node]).UTC().Format("15:04:05 UTC"), t)
+	}
+}
+
+// progress reports replicas that are catching up or damaged, and a rebalance in progress.
+func (x *examiner) progress() {
+	behind := make(map[string]*CatchUp)
+	damaged := make(map[string]int)
+	for _, node := range sortedKeys(x.v.Nodes) {
+		for _, r := range x.v.Nodes[node].Status.GetReplicas() {
+			if r.Damaged {
+				damaged[node]++
+			}
+			for _, f := range r.Followers {
+				if !f.CatchingUp {
+					continue
+				}
+				c := behind[f.NodeId]
+				if c == nil {
+					c = &CatchUp{Node: f.NodeId}
+					behind[f.NodeId] = c
+				}
+				c.Replicas++
+				c.Remaining += f.RemainingBytes
+				c.Total += f.TotalBytes
+			}
+		}
+	}
+	for _, node := range sortedKeys(behind) {
+		c := behind[node]
+		x.h.CatchUp = append(x.h.CatchUp, *c)
+		x.find(Note, "", "broker %s is catching up: %s, %s of %s left", node, text.Plural(c.Replicas, "replica"), text.Bytes(c.Remaining), text.Bytes(c.Total))
+	}
+	if m := Rebalance(x.v); !m.Done {
+		x.find(Note, "", "replicas are being rebalanced: %s", m)
+	}
+	for _, node := range sortedKeys(damaged) {
+		do := "nothing: sound copies on other brokers replace them"
+		if len(x.v.Meta.Brokers) == 1 {
+			do = "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
+		}
+		x.find(Warning, do,
+			"broker %s has stored records that failed their checksums, in %s", node, text.Plural(damaged[node], "replica"))
+	}
+}

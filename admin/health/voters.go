@@ -1,0 +1,87 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"shardstream/internal/text"
+	"shardstream/placement"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// raft checks that the metadata can change. If it can't, no shard fails over, no stream is created
+// and no node joins.
+func (x *examiner) raft() {
+	raft := x.v.Raft()
+	servers := make(map[string]int)
+	for _, s := range raft.Servers {
+		servers[s.NodeId]++
+	}
+	var voters, silent, lost []string
+	for _, s := range raft.Servers {
+		if !s.Voter {
+			continue
+		}
+		voters = append(voters, s.NodeId)
+		switch {
+		case servers[s.NodeId] > 1:
+			// A node that lost its disk rejoins raft as a new server (I18). s is the old server, which
+			// never votes again.
+			servers[s.NodeId]--
+			silent, lost = append(silent, s.NodeId), append(lost, s.NodeId)
+		case !x.answers[s.NodeId]:
+			silent = append(silent, s.NodeId)
+		}
+	}
+	if raft.Wait != "" {
+		x.find(Note, "", "a change of the metadata's voters waits: %s", raft.Wait)
+	}
+	if len(lost) > 0 {
+		slices.Sort(lost)
+		x.find(Warning, "nothing: another voter takes its place within about a minute",
+			"the disk of %s is gone, and with it a voter of the metadata", strings.Join(lost, ", "))
+	}
+	slices.Sort(silent)
+	need := len(voters)/2 + 1
+	answering := len(voters) - len(silent)
+	switch {
+	case !slices.ContainsFunc(x.v.Meta.Brokers, func(b *pb.Broker) bool { return x.answers[b.NodeId] }):
+		x.noMajority = true
+		x.find(Critical, "start the brokers; if they run, look at the network between them and this machine", "no broker answers")
+	case len(voters) == 0:
+	case answering < need:
+		x.noMajority = true
+		startable := slices.DeleteFunc(slices.Clone(silent), func(n string) bool { return slices.Contains(lost, n) })
+		do := "start " + someOf(min(need-answering, len(startable)), startable)
+		if len(startable) < need-answering {
+			do = "bring back the lost disk of " + strings.Join(lost, ", ")
+		}
+		do += "; only if the disks are lost for good, continue from the disks that are left: " + RecoverCommand(startable)
+		x.find(Critical, do,
+			"the metadata has no majority: %d of %d voters answer, %d are needed; nothing fails over and no stream can be changed until then", answering, len(voters), need)
+	case raft.Leader == "" || !x.answers[raft.Leader]:
+		x.find(Critical, "wait some seconds; if this lasts, look at the voters' logs: "+strings.Join(voters, ", "),
+			"the metadata has no leader: one is being elected")
+	case len(voters) < x.wantedVoters():
+		x.find(Warning, "nothing: another broker gets a vote within about a minute of being well",
+			"the metadata has %s, and should have %d", text.Plural(len(voters), "voter"), x.wantedVoters())
+	case len(silent) > len(lost) && answering == need:
+		x.find(Warning, "", "%s %s %s not answer, and the metadata can't lose another voter",
+			choose(len(silent), "voter", "voters"), strings.Join(silent, ", "), choose(len(silent), "does", "do"))
+	}
+}
+
+// wantedVoters returns how many voters the cluster should have.
+func (x *examiner) wantedVoters() int {
+	staying, draining := 0, 0
+	for _, b := range x.v.Meta.Brokers {
+		switch {
+		case b.State == pb.BrokerState_BROKER_STATE_GONE:
+		case b.Draining:
+			draining++
+		default:
+			staying++
+		}
+	}
+	return placement.WantedVoters(staying, draining)
+}

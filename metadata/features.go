@@ -48,10 +48,12 @@ const (
 	// the copies of its archive. It also adds scalings to equal ranges, the lease store's time to live, ForgetShards,
 	// a shard's spare, groups of brokers, and event source mappings.
 	FeatureCopies = 11
+	// FeatureVerdicts is the feature level at which a verdict on a replica ends with its reason.
+	FeatureVerdicts = 12
 )
 
 // FeatureLevel is the feature level of this release.
-const FeatureLevel = FeatureCopies
+const FeatureLevel = FeatureVerdicts
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {

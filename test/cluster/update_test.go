@@ -15,7 +15,7 @@ import (
 
 // previousLevel is the feature level of the previous release. A cluster refuses that release only if
 // the program under test has a higher level.
-const previousLevel = metadata.FeatureChannels
+const previousLevel = metadata.FeatureCopies
 
 // previousRelease returns the binary of the previous release, or skips the test.
 func previousRelease(t *testing.T) string {

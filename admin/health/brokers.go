@@ -21,15 +21,15 @@ func (x *examiner) nodes() {
 			continue
 		case !n.Answers() && b.Maintenance: // reported below
 		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
-			x.find(Warning, "start it again when its maintenance is over", "%s was stopped on purpose", name)
+			x.find(Warning, x.orRetire("start it again when its maintenance is over", b), "%s was stopped on purpose", name)
 		case hasExpired(n.Problem): // see expiredPeers
 		case !n.Answers():
-			x.find(Warning, "start it, or look at its log and its network", "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
+			x.find(Warning, x.orRetire("start it, or look at its log and its network", b), "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
 		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
 			x.find(Warning, "it comes back by itself; if it does not within a minute, look at its log", "%s answers, but is fenced%s", name, reason(b))
 		case b.State == pb.BrokerState_BROKER_STATE_STOPPING:
-			x.find(Warning, "", "%s is stopping", name)
+			x.find(Warning, "start it again when it has stopped", "%s is stopping", name)
 		case b.State == pb.BrokerState_BROKER_STATE_DRAINING:
 			x.draining(b.NodeId)
 		}
@@ -69,6 +69,26 @@ func (x *examiner) nodes() {
 			x.find(Warning, "look at its log", "broker %s is up (gossip at %s), but has not joined the cluster yet", m.NodeId, m.Address)
 		}
 	}
+}
+
+// orRetire extends the remedy for a broker that is down by the next step that replaces the broker.
+func (x *examiner) orRetire(start string, b *pb.Broker) string {
+	if x.noMajority { // no command can change the metadata
+		return start
+	}
+	remove := "shardstream cluster remove " + b.NodeId
+	drain := "shardstream cluster drain " + b.NodeId + " --wait"
+	switch m := Drain(x.v, b.NodeId); {
+	case m.Done && b.Draining:
+		return "it is drained, so finish its replacement: " + remove
+	case b.Draining:
+		return start + "; or wait for its drain (" + m.String() + "), and then run: " + remove
+	case m.Done && b.State == pb.BrokerState_BROKER_STATE_FENCED:
+		return start + "; it has no replicas, so if it will not return: " + remove
+	case len(m.Blocked) > 0:
+		return start + "; if it will not return, add a broker, and run: " + drain
+	}
+	return start + "; if it will not return: " + drain
 }
 
 func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
@@ -201,7 +221,7 @@ func (x *examiner) draining(node string) {
 	case m.Done:
 		x.find(Note, "shardstream cluster remove "+node+", or undrain it", "broker %s is drained: it has no replicas", node)
 	case len(m.Blocked) > 0:
-		x.find(Warning, "", "the drain of broker %s can't finish: %s", node, strings.Join(m.Blocked, "; "))
+		x.find(Warning, "remove the obstacle, or cancel the drain: shardstream cluster undrain "+node, "the drain of broker %s can't finish: %s", node, strings.Join(m.Blocked, "; "))
 	default:
 		x.find(Note, "", "broker %s is being drained: %s", node, m)
 	}

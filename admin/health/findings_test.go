@@ -312,6 +312,11 @@ func TestFindings(t *testing.T) {
 				}
 				t.Errorf("want %q and %+v, got %+v", c.want, c.counts, h.Shards)
 			}
+			for _, f := range h.Findings {
+				if f.Severity != health.Note && f.Do == "" {
+					t.Errorf("%q has no remedy", f.What)
+				}
+			}
 			if h.Healthy() == slices.ContainsFunc(c.want, func(w string) bool { return !strings.HasPrefix(w, "note") }) {
 				t.Errorf("healthy: %v", h.Healthy())
 			}

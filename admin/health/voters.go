@@ -42,6 +42,7 @@ func (x *examiner) raft() {
 			"the disk of %s is gone, and with it a voter of the metadata", strings.Join(lost, ", "))
 	}
 	slices.Sort(silent)
+	startable := slices.DeleteFunc(slices.Clone(silent), func(n string) bool { return slices.Contains(lost, n) })
 	need := len(voters)/2 + 1
 	answering := len(voters) - len(silent)
 	switch {
@@ -51,7 +52,6 @@ func (x *examiner) raft() {
 	case len(voters) == 0:
 	case answering < need:
 		x.noMajority = true
-		startable := slices.DeleteFunc(slices.Clone(silent), func(n string) bool { return slices.Contains(lost, n) })
 		do := "start " + someOf(min(need-answering, len(startable)), startable)
 		if len(startable) < need-answering {
 			do = "bring back the lost disk of " + strings.Join(lost, ", ")
@@ -66,7 +66,7 @@ func (x *examiner) raft() {
 		x.find(Warning, "nothing: another broker gets a vote within about a minute of being well",
 			"the metadata has %s, and should have %d", text.Plural(len(voters), "voter"), x.wantedVoters())
 	case len(silent) > len(lost) && answering == need:
-		x.find(Warning, "", "%s %s %s not answer, and the metadata can't lose another voter",
+		x.find(Warning, "stop no other broker until you have started or replaced "+someOf(len(startable), startable), "%s %s %s not answer, and the metadata can't lose another voter",
 			choose(len(silent), "voter", "voters"), strings.Join(silent, ", "), choose(len(silent), "does", "do"))
 	}
 }

@@ -828,6 +828,7 @@ type ArchiveStatus struct {
 	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`                                   // the other brokers have seen the node's newest stamp
 	Waiting       string                 `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                                  // why the node postpones its uploads, although nothing has failed
 	OtherClusters []string               `protobuf:"bytes,6,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"` // ids of the other clusters that have lately written to the location
+	ReadProblem   string                 `protobuf:"bytes,7,opt,name=read_problem,json=readProblem,proto3" json:"read_problem,omitempty"`       // why a reader has not got archived records within the last minute
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +903,13 @@ func (x *ArchiveStatus) GetOtherClusters() []string {
 		return x.OtherClusters
 	}
 	return nil
+}
+
+func (x *ArchiveStatus) GetReadProblem() string {
+	if x != nil {
+		return x.ReadProblem
+	}
+	return ""
 }
 
 // LagTotals is the raft leader's latest measurement of all consumers.
@@ -1910,14 +1918,15 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x04busy\x18\x03 \x01(\rR\x04busy\x12\x18\n" +
 	"\acalming\x18\x04 \x01(\rR\acalming\x12\x14\n" +
 	"\x05large\x18\x05 \x01(\rR\x05large\x12\"\n" +
-	"\rgathers_in_ms\x18\x06 \x01(\x03R\vgathersInMs\"\xbb\x01\n" +
+	"\rgathers_in_ms\x18\x06 \x01(\x03R\vgathersInMs\"\xde\x01\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\x12\x1a\n" +
 	"\blocation\x18\x03 \x01(\tR\blocation\x12\x16\n" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\tR\awaiting\x12%\n" +
-	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\"w\n" +
+	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\x12!\n" +
+	"\fread_problem\x18\a \x01(\tR\vreadProblem\"w\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +

@@ -53,12 +53,16 @@ func (s *script) config(fs *vfs.Mem) Config {
 	return cfg
 }
 
-func (s *script) run(fs *vfs.Mem) (err error) {
+func (s *script) run(fs *vfs.Mem) error {
 	l, err := Open(s.config(fs))
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, l.Close()) }()
+	return errors.Join(s.write(l), l.Close())
+}
+
+// write fills an empty log with every kind of write.
+func (s *script) write(l *Log) error {
 	keys := []stream.ReplicaKey{key(1), key(2), key(3)}
 	if err := l.Create(keys); err != nil {
 		return err

@@ -29,6 +29,7 @@ type Mem struct {
 	dead            bool // Kill was called
 	ignoreSync      bool
 	onSync, onWrite func()
+	failIf          func(op, name string) error
 }
 
 // memNode is a file or a directory.
@@ -102,6 +103,25 @@ func (m *Mem) FailWrite(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failWrite, m.failErr = m.writes+n, unix.EIO
+}
+
+// FailIf sets a function that decides whether an operation fails. op is open, read, stat, list, mkdir,
+// rename, remove, truncate, write or sync. Writes and syncs fail as with FailWrite and FailSync. The
+// function must not use the file system.
+func (m *Mem) FailIf(f func(op, name string) error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failIf = f
+}
+
+// faultLocked returns the error that FailIf's function has for an operation. Every operation must call it.
+func (m *Mem) faultLocked(op, name string) error {
+	if m.failIf != nil {
+		if err := m.failIf(op, name); err != nil {
+			return &fs.PathError{Op: op, Path: name, Err: err}
+		}
+	}
+	return nil
 }
 
 // OnSync sets a function that each Sync and SyncDir calls first. The function may use the file
@@ -338,6 +358,9 @@ func notExist(op, name string) error {
 func (m *Mem) Open(name string, mode Mode) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("open", name); err != nil {
+		return nil, err
+	}
 	if m.dead {
 		return nil, unix.EIO
 	}
@@ -353,12 +376,15 @@ func (m *Mem) Open(name string, mode Mode) (File, error) {
 	if n.children != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: unix.EISDIR}
 	}
-	return &memFile{m, n, mode}, nil
+	return &memFile{m, n, mode, name}, nil
 }
 
 func (m *Mem) List(name string) ([]Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("list", name); err != nil {
+		return nil, err
+	}
 	dir := m.find(name)
 	if dir == nil || dir.children == nil {
 		return nil, notExist("list", name)
@@ -373,6 +399,9 @@ func (m *Mem) List(name string) ([]Entry, error) {
 func (m *Mem) Stat(name string) (Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("stat", name); err != nil {
+		return Entry{}, err
+	}
 	n := m.find(name)
 	if n == nil {
 		return Entry{}, notExist("stat", name)
@@ -383,6 +412,9 @@ func (m *Mem) Stat(name string) (Entry, error) {
 func (m *Mem) Mkdir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("mkdir", name); err != nil {
+		return err
+	}
 	if m.dead {
 		return unix.EIO
 	}
@@ -403,6 +435,9 @@ func (m *Mem) Mkdir(name string) error {
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("rename", from); err != nil {
+		return err
+	}
 	if m.dead {
 		return unix.EIO
 	}
@@ -431,6 +466,9 @@ func (m *Mem) Rename(from, to string) error {
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("remove", name); err != nil {
+		return err
+	}
 	if m.dead {
 		return unix.EIO
 	}
@@ -450,7 +488,7 @@ func (m *Mem) fullLocked() bool { return m.capacity > 0 && m.used >= m.capacity 
 
 // countSync counts a Sync or SyncDir. It returns whether to skip the sync, and
 // any injected error.
-func (m *Mem) countSync() (skip bool, err error) {
+func (m *Mem) countSync(name string) (skip bool, err error) {
 	if m.dead {
 		return true, unix.EIO
 	}
@@ -458,7 +496,7 @@ func (m *Mem) countSync() (skip bool, err error) {
 	if m.failSync == m.syncs {
 		return true, m.failErr
 	}
-	return m.ignoreSync, nil
+	return m.ignoreSync, m.faultLocked("sync", name)
 }
 
 // call runs a hook without the lock, so that the hook can use the file system.
@@ -475,7 +513,7 @@ func (m *Mem) SyncDir(name string) error {
 	m.call(&m.onSync)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if skip, err := m.countSync(); skip || err != nil {
+	if skip, err := m.countSync(name); skip || err != nil {
 		return err
 	}
 	dir := m.find(name)
@@ -498,9 +536,12 @@ func (m *Mem) SyncDir(name string) error {
 	return nil
 }
 
-func (m *Mem) Free(string) (int64, error) {
+func (m *Mem) Free(dir string) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("stat", dir); err != nil {
+		return 0, err
+	}
 	if m.capacity == 0 {
 		return 1 << 50, nil
 	}
@@ -511,11 +552,15 @@ type memFile struct {
 	fs   *Mem
 	node *memNode
 	mode Mode
+	name string // at the time of Open
 }
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
+	if err := f.fs.faultLocked("read", f.name); err != nil {
+		return 0, err
+	}
 	if f.fs.dead {
 		return 0, unix.EIO
 	}
@@ -562,10 +607,13 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if f.mode&(Write|Create) == 0 {
 		return 0, unix.EBADF
 	}
-	var failed error
+	failed := m.faultLocked("write", f.name)
 	m.writes++
 	if m.failWrite == m.writes {
-		p, failed = p[:len(p)/2], m.failErr
+		failed = m.failErr
+	}
+	if failed != nil {
+		p = p[:len(p)/2]
 	}
 	end := off + int64(len(p))
 	if grow := end - int64(len(n.data)); grow > 0 && failed == nil && m.capacity > 0 && m.used+grow > m.capacity {
@@ -589,6 +637,9 @@ func (f *memFile) Truncate(size int64) error {
 	m, n := f.fs, f.node
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.faultLocked("truncate", f.name); err != nil {
+		return err
+	}
 	if m.dead {
 		return unix.EIO
 	}
@@ -609,6 +660,9 @@ func (f *memFile) Truncate(size int64) error {
 func (f *memFile) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
+	if err := f.fs.faultLocked("stat", f.name); err != nil {
+		return 0, err
+	}
 	return int64(len(f.node.data)), nil
 }
 
@@ -616,7 +670,7 @@ func (f *memFile) Sync() error {
 	f.fs.call(&f.fs.onSync)
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	skip, err := f.fs.countSync()
+	skip, err := f.fs.countSync(f.name)
 	n := f.node
 	if err != nil && !f.fs.dead {
 		for b := range n.old {

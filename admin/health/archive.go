@@ -14,7 +14,11 @@ import (
 const maxArchiveDelay = 15 * time.Minute
 
 func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
-	if s.GetProblem() != "" {
+	if s.GetReadProblem() != "" {
+		x.find(Critical, "repair the bucket, or restore the object; only if it is lost for good: shardstream archive give-up",
+			"readers wait for the archive at %s: %s", name, s.ReadProblem)
+	}
+	if s.GetProblem() != s.GetReadProblem() {
 		x.find(Warning, "repair the bucket or the broker's flags; meanwhile, disks can fill up and readers of archived records can wait",
 			"the archive fails at %s: %s", name, s.Problem)
 	} else if s.GetWaiting() != "" {

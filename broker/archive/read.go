@@ -175,7 +175,7 @@ func (a *Archive) readError(p part, err error) error {
 		return nil
 	}
 	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) && !errors.Is(err, context.Canceled) {
-		a.fail(&a.readFailure, fmt.Errorf("can't read %s: %w", a.title(p.id), err))
+		a.fail(&a.readFailure, failedRead{fmt.Errorf("can't read %s: %w", a.title(p.id), err), p.id, len(p.shard.GetRecoveries())})
 	}
 	return stream.Errorf(stream.Unavailable, "archive.Read", "the archive does not return the records of shard %s now: %v", p.id, err)
 }

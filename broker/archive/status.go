@@ -6,18 +6,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Status returns nil if neither the node nor the cluster uses an archive.
 func (a *Archive) Status() *pb.ArchiveStatus {
 	doubt := a.doubt.Load()
-	s := &pb.ArchiveStatus{Location: a.cfg.Location, Shared: doubt == nil}
+	s := &pb.ArchiveStatus{Location: a.cfg.Location, Shared: doubt == nil, ReadProblem: a.readProblem()}
 	if f := a.roundFailure.Load(); f != nil {
 		s.Problem = f.err.Error()
 	} else if f := a.rival.Load(); f != nil && time.Since(f.at) < rivalMemory {
 		s.Problem = f.err.Error()
-	} else if f := a.readFailure.Load(); f != nil && time.Since(f.at) < failureMemory {
-		s.Problem = f.err.Error()
+	} else if s.ReadProblem != "" {
+		s.Problem = s.ReadProblem
 	} else if f := a.sweepFailure.Load(); f != nil {
 		s.Problem = f.err.Error()
 	} else if a.cfg.Bucket == nil {
@@ -33,6 +34,27 @@ func (a *Archive) Status() *pb.ArchiveStatus {
 		s.OtherClusters = *others
 	}
 	return s
+}
+
+// failedRead is the error in Archive.readFailure.
+type failedRead struct {
+	error
+	shard      stream.ShardID
+	recoveries int // of the shard, at the time of the read
+}
+
+// readProblem returns why a recent read has failed, or "". The problem ends when an operator gives up
+// records of the shard.
+func (a *Archive) readProblem() string {
+	f := a.readFailure.Load()
+	if f == nil || time.Since(f.at) >= failureMemory {
+		return ""
+	}
+	if read := f.err.(failedRead); len(a.shardOf(read.shard).GetRecoveries()) != read.recoveries {
+		a.readFailure.CompareAndSwap(f, nil)
+		return ""
+	}
+	return f.err.Error()
 }
 
 func (a *Archive) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(a, ch) }

@@ -69,6 +69,7 @@ func TestArchiveGiveUp(t *testing.T) {
 		}
 		return err
 	})
+	d.advised(t, "readers wait for the archive at broker node-1", "archive give-up")
 
 	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
 	if out := d.run("archive", "check", "--read", "--broker", d.brokers()); !strings.Contains(out, "Given up earlier: 1 record") {
@@ -95,6 +96,7 @@ func TestArchiveGiveUp(t *testing.T) {
 		return nil
 	})
 	d.run("backup", t.TempDir(), "--broker", d.brokers(), "--verify")
+	d.awaitHealthy(t)
 }
 
 // playArchive archives closed shards while brokers are killed. Their records must then survive a lost

@@ -63,7 +63,7 @@ func TestMaintenance(t *testing.T) {
 	c.awaitFinding(t, "no other broker replaces it", "maintenance leave "+n.name)
 	n.startAndWait(t)
 	c.awaitFinding(t, n.name+" is in maintenance", "when the work is done")
-	c.repeat(t, "maintenance", "leave", n.name, "--wait", "--interval", "50ms")
+	c.follow(t, n.name+" is in maintenance", "cluster maintenance leave")
 	next.awaitRestartCheck(t, http.StatusOK, `"safe":true`)
 	l.NoErrors(t)
 	c.verify(t, l)

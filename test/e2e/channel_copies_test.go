@@ -45,7 +45,15 @@ func TestChannelBesideCopyOfItsNode(t *testing.T) {
 	twin := startIn(t, copied, flags...)
 	deliver(twin, "3", true)
 	deliver(original, "4", true)
-	run(original, "", "channel", "update", "raw", "--clear-warning")
+	const advice = "channel update raw --clear-warning"
+	advised := func() bool {
+		return strings.Contains(succeeds(t, "cluster", "status", "--broker", original.operator), advice)
+	}
+	before := advised()
+	run(original, "", strings.Fields(advice)...)
+	if after := advised(); !before || after {
+		t.Errorf("cluster status advises %q before the command: %v, and after it: %v", advice, before, after)
+	}
 	deliver(original, "5", false)
 
 	var got []string

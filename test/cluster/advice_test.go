@@ -1,0 +1,199 @@
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+// advised waits for a finding that contains what and advises the command. It returns the command's
+// arguments as the finding has them.
+func (c *cluster) advised(t *testing.T, what, command string) (args []string) {
+	t.Helper()
+	line := regexp.MustCompile("shardstream (" + command + "[^;,'`)]*)")
+	c.awaitStatus(t, func(s status) error {
+		for _, f := range s.Findings {
+			if m := line.FindStringSubmatch(f.Do); m != nil && strings.Contains(f.What, what) {
+				args = strings.Fields(m[1])
+				return nil
+			}
+		}
+		return fmt.Errorf("no finding %q advises %q: %+v", what, command, s.Findings)
+	})
+	return args
+}
+
+// awaitNoFinding waits until no finding contains what.
+func (c *cluster) awaitNoFinding(t *testing.T, what string) {
+	t.Helper()
+	c.awaitStatus(t, func(s status) error {
+		for _, f := range s.Findings {
+			if strings.Contains(f.What, what) {
+				return fmt.Errorf("the finding remains: %+v", f)
+			}
+		}
+		return nil
+	})
+}
+
+// obey runs an advised command until it succeeds. If the command asks for a confirmation, obey types it.
+func (c *cluster) obey(t *testing.T, args []string) {
+	t.Helper()
+	question, answer := regexp.MustCompile(`Type (\S+) to confirm: $`), ""
+	proctest.Eventually(t, func() error {
+		out, errs, code := proctest.Command(program, strings.NewReader(answer), slices.Concat(args, []string{"--broker", c.brokers()})...)
+		if code == 0 {
+			return nil
+		}
+		if m := question.FindStringSubmatch(strings.TrimRight(out, "\n")); m != nil {
+			answer = m[1] + "\n"
+		}
+		return fmt.Errorf("%v: status %d: %s%s", args, code, out, errs)
+	})
+}
+
+// follow runs the command that a finding advises, and waits for the end of that finding.
+func (c *cluster) follow(t *testing.T, what, command string) {
+	t.Helper()
+	c.obey(t, c.advised(t, what, command))
+	c.awaitNoFinding(t, what)
+}
+
+// TestAdviceReplacesBrokers changes a cluster's brokers only with the commands that its status names.
+func TestAdviceReplacesBrokers(t *testing.T) {
+	t.Parallel()
+	c := startZones(t, "aab")
+	l := c.createWithLoad(t, 2, 0)
+	l.writable(t, "before")
+	c.flags = []string{"--zone", "c"}
+	c.grow(t)
+	c.advised(t, "moving to the groups", "cluster rebalance")
+	c.follow(t, "several replicas in one zone", "cluster rebalance")
+	c.awaitNoFinding(t, "moving to the groups")
+
+	dead := c.nodes[2] // alone in its zone, so it has a replica of each shard
+	c.awaitHealthy(t)
+	dead.Kill(t)
+	what := "broker " + dead.name + " at "
+	c.obey(t, c.advised(t, what, "cluster drain"))
+	c.follow(t, what, "cluster remove")
+
+	unused := c.grow(t)
+	c.repeat(t, "drain", unused.name, "--wait")
+	c.follow(t, "is drained", "cluster remove")
+	c.awaitHealthy(t)
+	c.verify(t, l)
+}
+
+func TestAdviceCancelsABlockedDrain(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.createStream(t, stream, 1)
+	c.flags = []string{"--disk-reserve", "1000TiB"}
+	c.grow(t)
+	c.repeat(t, "drain", "node-1")
+	c.follow(t, "the drain of broker node-1 can't finish", "cluster undrain")
+}
+
+func TestAdviceRenewsCertificates(t *testing.T) {
+	t.Parallel()
+	a := newAuthority(t)
+	a.run(t, "issue", "broker", "node-1", "--days", "1")
+	c := startUnchecked(t, "--certs", a.copy(t, "node-1"))
+	c.certs = c.flags[1]
+	a.run(t, c.advised(t, "the certificate of broker node-1 expires", "certs renew")[1:]...)
+	a.copy(t, "node-1")
+	c.awaitNoFinding(t, "certificate")
+}
+
+// startUnchecked starts a cluster of one broker without a gateway. The cluster need not be healthy.
+func startUnchecked(t *testing.T, flags ...string) *cluster {
+	c := &cluster{dir: t.TempDir(), flags: flags}
+	n := c.add(t)
+	n.args = c.args(n, 1)
+	n.startAndWait(t)
+	return c
+}
+
+func TestAdviceUnitesArchives(t *testing.T) {
+	t.Parallel()
+	right := []string{"--archive", t.TempDir(), "--archive-after", "1s"}
+	c := startUnchecked(t, right...)
+	c.flags = []string{"--archive", t.TempDir(), "--archive-after", "1s"}
+	n := c.grow(t)
+	check := c.advised(t, "different locations of the archive", "archive check")
+	n.args = append(n.args, right...)
+	n.restart(t, program)
+	c.obey(t, check)
+	c.awaitNoFinding(t, "archive")
+}
+
+// TestAdviceContinuesWithOneCopy loses two of a shard's three disks, while the metadata keeps its majority.
+func TestAdviceContinuesWithOneCopy(t *testing.T) {
+	t.Parallel()
+	c := startClusterOf(t, 3, []string{"--acknowledge", "two"}, patientGateway...)
+	l := c.createWithLoad(t, 1, 0)
+	c.awaitTwo(t)
+	l.writable(t, "before")
+	c.awaitReplicated(t)
+	for _, n := range c.nodes {
+		n.Signal(t, syscall.SIGSTOP)
+	}
+	for _, n := range c.nodes {
+		n.Kill(t)
+	}
+	for _, n := range c.nodes[:2] {
+		for _, folder := range []string{"journal", "shards"} {
+			if err := os.RemoveAll(filepath.Join(c.dir, n.name, folder)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, n := range c.nodes {
+		n.start(t)
+	}
+	c.follow(t, "offline", "cluster recover")
+	c.awaitHealthy(t)
+	c.verify(t, l)
+}
+
+// TestAdviceCompletesARestore starts a restored cluster in which one broker lacks its share.
+func TestAdviceCompletesARestore(t *testing.T) {
+	t.Parallel()
+	d := &disaster{cluster: startCluster(t, 3, patientGateway...), t: t}
+	d.load = d.createWithLoad(t, 3, 0)
+	d.load.writable(t, "before")
+	location, forgotten := t.TempDir(), d.nodes[2]
+	d.run("backup", location, "--broker", d.brokers())
+	d.lose(d.nodes...)
+	restore := func(n *broker, flags ...string) string {
+		defer n.start(t)
+		return d.run(append([]string{"restore", location, "--nodes", "node-1,node-2,node-3", "--node-id", n.name, "--data-dir", d.dataDir(n)}, flags...)...)
+	}
+	_, flags, _ := strings.Cut(restore(d.nodes[0]), "and add: ")
+	restore(d.nodes[1], strings.Fields(flags)...)
+	forgotten.start(t)
+
+	const what = "its share of the restore"
+	d.advised(t, what, "restore")
+	d.lose(forgotten)
+	restore(forgotten, strings.Fields(flags)...)
+	forgotten.awaitReady(t)
+	d.follow(t, what, "cluster recover")
+	d.awaitHealthy(t)
+	proctest.Eventually(t, func() error { // the gateway must first find the restored cluster
+		reads, err := history.ReadAll(t.Context(), d.client(), stream)
+		if want := len(d.load.History.Acknowledgements()); err != nil || len(reads) < want {
+			return fmt.Errorf("read %d of %d records: %v", len(reads), want, err)
+		}
+		return nil
+	})
+}

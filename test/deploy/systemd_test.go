@@ -65,8 +65,13 @@ func checkUnit(t *testing.T, name, text, settings string) (problems []string) {
 	if stop, err := time.ParseDuration(service["TimeoutStopSec"]); err != nil || stop < cmd.shutdownTimeout(t)+5*time.Second {
 		bad("TimeoutStopSec=%s (%v) is not above --shutdown-timeout", service["TimeoutStopSec"], err)
 	}
-	if service["Type"] != "exec" || service["Restart"] != "on-failure" || service["RestartPreventExitStatus"] != "2" || service["LimitNOFILE"] == "" {
-		bad("want Type=exec, Restart=on-failure but for status 2, and LimitNOFILE")
+	if service["Type"] != "exec" || service["LimitNOFILE"] == "" {
+		bad("want Type=exec and LimitNOFILE")
+	}
+	// A server ends unasked with 0 (a stray SIGTERM or SIGHUP), 1 (a failed disk), 2 (a panic, no memory,
+	// SIGABRT, SIGQUIT) or by SIGKILL, and can do so any number of times.
+	if service["Restart"] != "always" || service["RestartPreventExitStatus"] != "" || u["Unit"]["StartLimitIntervalSec"] != "0" {
+		bad("can stay down")
 	}
 	if dir := cmd.flags["data-dir"]; name == "broker" && !strings.HasPrefix(dir, "/var/lib/"+service["StateDirectory"]+"/") {
 		bad("the data directory %s is not in StateDirectory=%s", dir, service["StateDirectory"])
@@ -102,7 +107,9 @@ func TestSystemd(t *testing.T) {
 			{"files for the group", "UMask=0077", "UMask=0027", "other users"},
 			{"insecure by a variable", "Type=exec", "Type=exec\nEnvironment=SHARDSTREAM_INSECURE=true", "can override"},
 			{"a repeated setting", "Type=exec", "Type=exec\nType=exec", "twice"},
-			{"restarts after a usage error", "RestartPreventExitStatus=2\n", "", "status 2"},
+			{"no restart after a panic", "Type=exec", "Type=exec\nRestartPreventExitStatus=2", "stay down"},
+			{"no restart after a stray signal", "Restart=always", "Restart=on-failure", "stay down"},
+			{"a limit of restarts", "StartLimitIntervalSec=0\n", "", "stay down"},
 		})
 		breakIt(t, settings, func(settings string) []string { return checkUnit(t, name, text, settings) }, []mistake{
 			{"a key that is no flag", name + ":", name + ":\n  colour: blue", "colour"},

@@ -312,7 +312,7 @@ func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {
 			}
 		}
 		e.measure(t.Context())
-		expect(6)
+		expect(7)
 		list, _ := w.Measure(t.Context(), Filter{})
 		list[0].Shards = nil
 		if got := FromTotals(e.Totals())[0]; !reflect.DeepEqual(got, list[0]) {

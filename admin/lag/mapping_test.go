@@ -89,6 +89,9 @@ func TestProgressOfMapping(t *testing.T) {
 	m.ModifiedMs, want.Unattended = 0, true
 	check("without a gateway", "boom")
 
+	for s := range w.Meta.All {
+		s.RetentionHours = 24
+	}
 	e, registry := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return w.Cluster }}, prometheus.NewPedanticRegistry()
 	registry.MustRegister(e)
 	e.measure(t.Context())
@@ -102,6 +105,9 @@ func TestProgressOfMapping(t *testing.T) {
 		if got := exported["shardstream_"+name]; got != want {
 			t.Errorf("%s is %v, want %v", name, got, want)
 		}
+	}
+	if got, want := exported["shardstream_consumer_retention_used_ratio"]*24*3600, exported["shardstream_consumer_lag_seconds"]; !(want > 0 && got > want-0.01 && got < want+0.01) {
+		t.Errorf("the oldest record has used %v s of a day's retention, want %v", got, want)
 	}
 	totals := FromTotals(e.Totals())
 	if NameFunctions(w.Meta, totals); *totals[0].Mapping != (MappingState{Function: "charge", Enabled: true}) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -29,6 +30,7 @@ var (
 	labels      = []string{"consumer", "stream", "kind"}
 	descSeconds = prometheus.NewDesc("shardstream_consumer_lag_seconds", "Age of the oldest record that the consumer has not finished; 0 if there is none.", labels, nil)
 	descRecords = prometheus.NewDesc("shardstream_consumer_lag_records", "Records that the consumer has not finished.", labels, nil)
+	descUsed    = prometheus.NewDesc("shardstream_consumer_retention_used_ratio", "Share of the retention that the oldest unfinished record has used. The record expires at 1.", labels, nil)
 	descUnknown = prometheus.NewDesc("shardstream_consumer_unknown_shards", "Shards in which the consumer's lag is unknown.", labels, nil)
 	descPartial = prometheus.NewDesc("shardstream_consumer_list_incomplete", "1 if consumers are missing, because the lease store did not answer or because there are too many.", nil, nil)
 
@@ -85,7 +87,8 @@ func (e *Exporter) measure(ctx context.Context) {
 			m.metrics = append(m.metrics, metric)
 		}
 	}
-	list, err := e.Cluster().Measure(ctx, Filter{})
+	cluster := e.Cluster()
+	list, err := cluster.Measure(ctx, Filter{})
 	var partial float64
 	if err != nil || len(list) > maxExported {
 		partial, m.problem = 1, cmp.Or(err, errTooMany).Error()
@@ -103,6 +106,9 @@ func (e *Exporter) measure(ctx context.Context) {
 		if n.Lag != nil {
 			add(descSeconds, n.Lag.Seconds, labels...)
 			add(descRecords, float64(n.Lag.Records), labels...)
+			if s := cluster.Meta.StreamByName(n.Stream); s != nil {
+				add(descUsed, metadata.RetentionUsed(cluster.Meta.Cluster, s.Stream, int64(n.Lag.Seconds*1000), time.Now().UnixMilli()), labels...)
+			}
 			behind = append(behind, worst(shardLags(n), maxShardsEach)...)
 		}
 		if n.Mapping != nil && n.Mapping.Progress != nil {
@@ -157,7 +163,7 @@ func (e *Exporter) fresh() *measurement {
 
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descSeconds, descRecords, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
+		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
 	} {
 		out <- d
 	}

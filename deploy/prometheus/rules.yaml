@@ -256,6 +256,47 @@ groups:
           summary: "Gateway {{ $labels.instance }} has lost its connection to the brokers' metadata {{ $value | humanize }} times within 10 minutes."
           runbook_url: docs/alerts.md#shardstreammetadatawatchbreaks
 
+  # Only the raft leader exports these series. The range bridges a change of the leader.
+  # Queues have their own alerts.
+  - name: shardstream-consumers
+    rules:
+      - alert: ShardstreamConsumerBehind
+        # The retention period is at least a day.
+        expr: max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_lag_seconds{kind!="queue"}[5m])) > 6 * 3600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} has stopped or is slow: it is {{ $value | humanizeDuration }} behind."
+          runbook_url: docs/alerts.md#shardstreamconsumerbehind
+
+      - alert: ShardstreamConsumerRecordsAboutToExpire
+        expr: max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_retention_used_ratio{kind!="queue"}[5m])) > 0.75
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "The oldest unfinished record of consumer {{ $labels.consumer }} has reached {{ $value | humanizePercentage }} of the retention of stream {{ $labels.stream }}."
+          runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
+
+      - alert: ShardstreamConsumerLagUnknown
+        # The second part finds consumers without a total, whose shards may not be counted.
+        expr: >-
+          max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_unknown_shards[5m]) > 0
+          or (max_over_time(shardstream_consumer_unknown_shards[5m]) unless max_over_time(shardstream_consumer_lag_seconds[5m])))
+        # Leave time for the first checkpoints, as ShardstreamConsumerBehind does.
+        for: 6h
+        labels: {severity: ticket}
+        annotations:
+          summary: "The lag of consumer {{ $labels.consumer }} is unknown, so its records could expire without another alert."
+          runbook_url: docs/alerts.md#shardstreamconsumerlagunknown
+
+      - alert: ShardstreamConsumersMissing
+        expr: max by (job) (max_over_time(shardstream_consumer_list_incomplete[5m])) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The lag of some consumers is not measured, because the lease store does not answer or there are too many."
+          runbook_url: docs/alerts.md#shardstreamconsumersmissing
+
   # "max by" merges the series of an old and a new queue leader.
   - name: shardstream-queues
     rules:

@@ -50,6 +50,7 @@ var callers = map[string][]mtls.Role{
 	pb.Cluster_NodeStatus_FullMethodName:          members,
 	pb.Cluster_ListDamage_FullMethodName:          observers,
 	pb.Cluster_AcceptDamage_FullMethodName:        operators,
+	pb.Salvage_ReadCopy_FullMethodName:            readers,
 	pb.ClusterRecovery_Inspect_FullMethodName:     members,
 	pb.ClusterRecovery_Refound_FullMethodName:     operators,
 }

@@ -104,6 +104,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.archiveShards(op.ArchiveShards)
 	case *pb.Command_StampArchive:
 		return d.stampArchive(op.StampArchive)
+	case *pb.Command_KeepCopy:
+		return d.keepCopy(op.KeepCopy)
+	case *pb.Command_ReleaseCopy:
+		return d.releaseCopy(op.ReleaseCopy)
 	case *pb.Command_GiveUpChunks:
 		return d.giveUpChunks(op.GiveUpChunks)
 	case *pb.Command_DrainBroker:

@@ -88,6 +88,9 @@ func (d *draft) removeBroker(c *pb.RemoveBroker) *pb.CommandResult {
 	if n := len(d.shardsOn(node)); n > 0 {
 		return figures(refuse(stream.WrongState, "broker %q still holds replicas of %d shards: wait until it is drained", node, n), uint64(n), 0)
 	}
+	if d.before.LastCopiesOn(node) > 0 {
+		return refuse(stream.WrongState, "broker %q has the last copy of acknowledged records: save and release it with `shardstream cluster salvage`", node)
+	}
 	d.setMaintenance(node, false)
 	d.setBrokerState(node, pb.BrokerState_BROKER_STATE_GONE, "removed")
 	return &pb.CommandResult{Incarnation: b.GetIncarnation()}

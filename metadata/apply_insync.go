@@ -31,6 +31,11 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	case c.GetResign():
 		d.elect(d.editShard(sh.GetStreamId(), sh.GetNumber()))
 		return 0
+	case c.GetSuccessor() != 0:
+		d.handOver(sh, c.GetSuccessor())
+		return 0
+	case c.GetRetire() != nil:
+		return d.retire(sh, c.GetRetire())
 	case !validChange(sh, c):
 		return stream.Invalid
 	}

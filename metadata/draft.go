@@ -183,7 +183,8 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
-		Archive: s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(),
+		LastCopies: s.GetLastCopies(),
+		Archive:    s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(),
 	}
 }
 

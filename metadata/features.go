@@ -110,6 +110,11 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureCopies
 	case *pb.Command_AlterInSync:
 		newer, level = slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Spare > 0 || c.Resign }), FeatureCopies
+		if slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Successor != 0 || c.Retire != nil }) {
+			newer, level = true, FeatureVerdicts
+		}
+	case *pb.Command_KeepCopy, *pb.Command_ReleaseCopy:
+		newer, level = true, FeatureVerdicts
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
 	}

@@ -60,7 +60,7 @@ func ForCallers(c *pb.Command) bool {
 // ForOperators reports whether a command needs an operator's certificate.
 func ForOperators(c *pb.Command) bool {
 	switch o := c.GetOp().(type) {
-	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard, *pb.Command_GiveUpChunks:
+	case *pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_Rebalance, *pb.Command_RecoverShard, *pb.Command_GiveUpChunks, *pb.Command_ReleaseCopy:
 		return true
 	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		return true
@@ -87,6 +87,8 @@ func (c *controller) checkProposal(node string, cmd *pb.Command) error {
 		about = o.MarkSuspect.GetNodeId()
 	case *pb.Command_AlterInSync:
 		about = o.AlterInSync.GetNodeId()
+	case *pb.Command_KeepCopy:
+		about = o.KeepCopy.GetCopy().GetNodeId()
 	case *pb.Command_SealShards:
 		about = o.SealShards.GetNodeId()
 	case *pb.Command_JoinArchive:

@@ -539,6 +539,7 @@ type NodeStatusResponse struct {
 	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
 	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
 	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	Alarms         []*Alarm       `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
 	LeadersStatus  *LeadersStatus `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -726,6 +727,13 @@ func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
 		return x.AcknowledgeTwo
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
 }
 
 func (x *NodeStatusResponse) GetLeadersStatus() *LeadersStatus {
@@ -1463,7 +1471,9 @@ type FollowerStatus struct {
 	TotalBytes     uint64                 `protobuf:"varint,7,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	// If the leader evicted the replica because it stalled: for how long it may rejoin
 	// the in-sync set only if writes need it. 0: no such limit.
-	BarredMs      int64 `protobuf:"varint,8,opt,name=barred_ms,json=barredMs,proto3" json:"barred_ms,omitempty"`
+	BarredMs int64 `protobuf:"varint,8,opt,name=barred_ms,json=barredMs,proto3" json:"barred_ms,omitempty"`
+	// If the follower has committed records that the leader lacks: how many records only the follower has.
+	Ahead         uint64 `protobuf:"varint,9,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1550,6 +1560,13 @@ func (x *FollowerStatus) GetTotalBytes() uint64 {
 func (x *FollowerStatus) GetBarredMs() int64 {
 	if x != nil {
 		return x.BarredMs
+	}
+	return 0
+}
+
+func (x *FollowerStatus) GetAhead() uint64 {
+	if x != nil {
+		return x.Ahead
 	}
 	return 0
 }
@@ -1846,6 +1863,171 @@ func (x *AcceptDamageResponse) GetAccepted() []*Damage {
 	return nil
 }
 
+// Alarm reports that a broker's disk has lost records that it had confirmed.
+type Alarm struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Suspect       string                 `protobuf:"bytes,1,opt,name=suspect,proto3" json:"suspect,omitempty"` // node id
+	StreamId      uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard         uint32                 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
+	What          string                 `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Alarm) GetSuspect() string {
+	if x != nil {
+		return x.Suspect
+	}
+	return ""
+}
+
+func (x *Alarm) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *Alarm) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Alarm) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+type ReadCopyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Copy          *ReplicaRef            `protobuf:"bytes,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadCopyRequest) Reset() {
+	*x = ReadCopyRequest{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadCopyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadCopyRequest) ProtoMessage() {}
+
+func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadCopyRequest.ProtoReflect.Descriptor instead.
+func (*ReadCopyRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ReadCopyRequest) GetCopy() *ReplicaRef {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *ReadCopyRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+type ReadCopyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batches       [][]byte               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"` // none at the copy's end
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadCopyResponse) Reset() {
+	*x = ReadCopyResponse{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadCopyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadCopyResponse) ProtoMessage() {}
+
+func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadCopyResponse.ProtoReflect.Descriptor instead.
+func (*ReadCopyResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ReadCopyResponse) GetBatches() [][]byte {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
 var File_shardstream_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_cluster_proto_rawDesc = "" +
@@ -1883,7 +2065,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xbf\a\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xee\a\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1910,7 +2092,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
 	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
-	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12D\n" +
+	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12-\n" +
+	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
 	"\rLeadersStatus\x12\x17\n" +
 	"\aheld_by\x18\x01 \x01(\tR\x06heldBy\x12\x1a\n" +
@@ -1981,7 +2164,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	" \x01(\rR\tlastEpoch\x12\x14\n" +
 	"\x05bytes\x18\v \x01(\x04R\x05bytes\x12&\n" +
 	"\x0flast_arrival_ms\x18\f \x01(\x03R\rlastArrivalMs\x122\n" +
-	"\x06epochs\x18\r \x03(\v2\x1a.shardstream.v1.EpochStartR\x06epochs\"\x8d\x02\n" +
+	"\x06epochs\x18\r \x03(\v2\x1a.shardstream.v1.EpochStartR\x06epochs\"\xa3\x02\n" +
 	"\x0eFollowerStatus\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -1994,7 +2177,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0fremaining_bytes\x18\x06 \x01(\x04R\x0eremainingBytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\a \x01(\x04R\n" +
 	"totalBytes\x12\x1b\n" +
-	"\tbarred_ms\x18\b \x01(\x03R\bbarredMs\"\x13\n" +
+	"\tbarred_ms\x18\b \x01(\x03R\bbarredMs\x12\x14\n" +
+	"\x05ahead\x18\t \x01(\x04R\x05ahead\"\x13\n" +
 	"\x11ListDamageRequest\"i\n" +
 	"\x12ListDamageResponse\x12.\n" +
 	"\x06damage\x18\x01 \x03(\v2\x16.shardstream.v1.DamageR\x06damage\x12#\n" +
@@ -2015,7 +2199,17 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12.\n" +
 	"\x06damage\x18\x02 \x03(\v2\x16.shardstream.v1.DamageR\x06damage\"J\n" +
 	"\x14AcceptDamageResponse\x122\n" +
-	"\baccepted\x18\x01 \x03(\v2\x16.shardstream.v1.DamageR\baccepted*[\n" +
+	"\baccepted\x18\x01 \x03(\v2\x16.shardstream.v1.DamageR\baccepted\"h\n" +
+	"\x05Alarm\x12\x18\n" +
+	"\asuspect\x18\x01 \x01(\tR\asuspect\x12\x1b\n" +
+	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x12\n" +
+	"\x04what\x18\x04 \x01(\tR\x04what\"U\n" +
+	"\x0fReadCopyRequest\x12.\n" +
+	"\x04copy\x18\x01 \x01(\v2\x1a.shardstream.v1.ReplicaRefR\x04copy\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\",\n" +
+	"\x10ReadCopyResponse\x12\x18\n" +
+	"\abatches\x18\x01 \x03(\fR\abatches*[\n" +
 	"\vReplicaRole\x12\x18\n" +
 	"\x14REPLICA_ROLE_UNKNOWN\x10\x00\x12\x17\n" +
 	"\x13REPLICA_ROLE_LEADER\x10\x01\x12\x19\n" +
@@ -2028,7 +2222,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"NodeStatus\x12!.shardstream.v1.NodeStatusRequest\x1a\".shardstream.v1.NodeStatusResponse\x12S\n" +
 	"\n" +
 	"ListDamage\x12!.shardstream.v1.ListDamageRequest\x1a\".shardstream.v1.ListDamageResponse\x12Y\n" +
-	"\fAcceptDamage\x12#.shardstream.v1.AcceptDamageRequest\x1a$.shardstream.v1.AcceptDamageResponseB\xab\x01\n" +
+	"\fAcceptDamage\x12#.shardstream.v1.AcceptDamageRequest\x1a$.shardstream.v1.AcceptDamageResponse2X\n" +
+	"\aSalvage\x12M\n" +
+	"\bReadCopy\x12\x1f.shardstream.v1.ReadCopyRequest\x1a .shardstream.v1.ReadCopyResponseB\xab\x01\n" +
 	"\x12com.shardstream.v1B\fClusterProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -2044,7 +2240,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -2069,58 +2265,65 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Damage)(nil),               // 20: shardstream.v1.Damage
 	(*AcceptDamageRequest)(nil),  // 21: shardstream.v1.AcceptDamageRequest
 	(*AcceptDamageResponse)(nil), // 22: shardstream.v1.AcceptDamageResponse
-	(*Command)(nil),              // 23: shardstream.v1.Command
-	(*CommandResult)(nil),        // 24: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 25: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 26: shardstream.v1.Stream
-	(*Shard)(nil),                // 27: shardstream.v1.Shard
-	(*Broker)(nil),               // 28: shardstream.v1.Broker
-	(*MetadataCheck)(nil),        // 29: shardstream.v1.MetadataCheck
-	(*ReplicaRef)(nil),           // 30: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 31: shardstream.v1.EpochStart
+	(*Alarm)(nil),                // 23: shardstream.v1.Alarm
+	(*ReadCopyRequest)(nil),      // 24: shardstream.v1.ReadCopyRequest
+	(*ReadCopyResponse)(nil),     // 25: shardstream.v1.ReadCopyResponse
+	(*Command)(nil),              // 26: shardstream.v1.Command
+	(*CommandResult)(nil),        // 27: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 28: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 29: shardstream.v1.Stream
+	(*Shard)(nil),                // 30: shardstream.v1.Shard
+	(*Broker)(nil),               // 31: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 32: shardstream.v1.MetadataCheck
+	(*ReplicaRef)(nil),           // 33: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 34: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	23, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	24, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	25, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	26, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	27, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	28, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	26, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	27, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	28, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	29, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	30, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	31, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
 	13, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
 	16, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
 	15, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
 	16, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
 	11, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
 	10, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	29, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	9,  // 13: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	12, // 14: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	14, // 15: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	30, // 16: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 17: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	17, // 18: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	31, // 19: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	20, // 20: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	30, // 21: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	20, // 22: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	20, // 23: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	1,  // 24: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 25: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 26: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 27: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	18, // 28: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	21, // 29: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	2,  // 30: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 31: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 32: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 33: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	19, // 34: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	22, // 35: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	30, // [30:36] is the sub-list for method output_type
-	24, // [24:30] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	32, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	23, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	9,  // 14: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	12, // 15: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	14, // 16: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	33, // 17: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 18: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	17, // 19: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	34, // 20: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	20, // 21: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	33, // 22: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	20, // 23: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	20, // 24: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	33, // 25: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 26: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 27: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 28: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 29: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	18, // 30: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	21, // 31: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	24, // 32: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 33: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 34: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 35: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 36: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	19, // 37: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	22, // 38: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	25, // 39: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	33, // [33:40] is the sub-list for method output_type
+	26, // [26:33] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2137,9 +2340,9 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   25,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_shardstream_v1_cluster_proto_goTypes,
 		DependencyIndexes: file_shardstream_v1_cluster_proto_depIdxs,

@@ -333,3 +333,107 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "shardstream/v1/cluster.proto",
 }
+
+const (
+	Salvage_ReadCopy_FullMethodName = "/shardstream.v1.Salvage/ReadCopy"
+)
+
+// SalvageClient is the client API for Salvage service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+type SalvageClient interface {
+	// ReadCopy returns batches of a last copy on the node's disk.
+	ReadCopy(ctx context.Context, in *ReadCopyRequest, opts ...grpc.CallOption) (*ReadCopyResponse, error)
+}
+
+type salvageClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewSalvageClient(cc grpc.ClientConnInterface) SalvageClient {
+	return &salvageClient{cc}
+}
+
+func (c *salvageClient) ReadCopy(ctx context.Context, in *ReadCopyRequest, opts ...grpc.CallOption) (*ReadCopyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadCopyResponse)
+	err := c.cc.Invoke(ctx, Salvage_ReadCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// SalvageServer is the server API for Salvage service.
+// All implementations must embed UnimplementedSalvageServer
+// for forward compatibility.
+type SalvageServer interface {
+	// ReadCopy returns batches of a last copy on the node's disk.
+	ReadCopy(context.Context, *ReadCopyRequest) (*ReadCopyResponse, error)
+	mustEmbedUnimplementedSalvageServer()
+}
+
+// UnimplementedSalvageServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedSalvageServer struct{}
+
+func (UnimplementedSalvageServer) ReadCopy(context.Context, *ReadCopyRequest) (*ReadCopyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadCopy not implemented")
+}
+func (UnimplementedSalvageServer) mustEmbedUnimplementedSalvageServer() {}
+func (UnimplementedSalvageServer) testEmbeddedByValue()                 {}
+
+// UnsafeSalvageServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to SalvageServer will
+// result in compilation errors.
+type UnsafeSalvageServer interface {
+	mustEmbedUnimplementedSalvageServer()
+}
+
+func RegisterSalvageServer(s grpc.ServiceRegistrar, srv SalvageServer) {
+	// If the following call panics, it indicates UnimplementedSalvageServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Salvage_ServiceDesc, srv)
+}
+
+func _Salvage_ReadCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SalvageServer).ReadCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Salvage_ReadCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SalvageServer).ReadCopy(ctx, req.(*ReadCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Salvage_ServiceDesc is the grpc.ServiceDesc for Salvage service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Salvage_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "shardstream.v1.Salvage",
+	HandlerType: (*SalvageServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ReadCopy",
+			Handler:    _Salvage_ReadCopy_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "shardstream/v1/cluster.proto",
+}

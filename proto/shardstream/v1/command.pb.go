@@ -279,6 +279,8 @@ type Command struct {
 	//	*Command_ForgetShards
 	//	*Command_SetGrouping
 	//	*Command_PutMapping
+	//	*Command_KeepCopy
+	//	*Command_ReleaseCopy
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -821,6 +823,24 @@ func (x *Command) GetPutMapping() *PutMapping {
 	return nil
 }
 
+func (x *Command) GetKeepCopy() *KeepCopy {
+	if x != nil {
+		if x, ok := x.Op.(*Command_KeepCopy); ok {
+			return x.KeepCopy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseCopy() *ReleaseCopy {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReleaseCopy); ok {
+			return x.ReleaseCopy
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1041,6 +1061,14 @@ type Command_PutMapping struct {
 	PutMapping *PutMapping `protobuf:"bytes,63,opt,name=put_mapping,json=putMapping,proto3,oneof"`
 }
 
+type Command_KeepCopy struct {
+	KeepCopy *KeepCopy `protobuf:"bytes,70,opt,name=keep_copy,json=keepCopy,proto3,oneof"`
+}
+
+type Command_ReleaseCopy struct {
+	ReleaseCopy *ReleaseCopy `protobuf:"bytes,71,opt,name=release_copy,json=releaseCopy,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1148,6 +1176,10 @@ func (*Command_ForgetShards) isCommand_Op() {}
 func (*Command_SetGrouping) isCommand_Op() {}
 
 func (*Command_PutMapping) isCommand_Op() {}
+
+func (*Command_KeepCopy) isCommand_Op() {}
+
+func (*Command_ReleaseCopy) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -3571,7 +3603,11 @@ type InSyncChange struct {
 	Spare            uint32                 `protobuf:"varint,8,opt,name=spare,proto3" json:"spare,omitempty"`                                               // the shard's new spare. Feature level 11
 	// The leader gives up, because too few members are left to compare logs with. Only the fields up
 	// to version count. Feature level 11.
-	Resign        bool `protobuf:"varint,9,opt,name=resign,proto3" json:"resign,omitempty"`
+	Resign bool `protobuf:"varint,9,opt,name=resign,proto3" json:"resign,omitempty"`
+	// A follower has records that the leader lacks (I29). With one of these fields, only the fields up to
+	// version count. Feature level 12.
+	Successor     uint64    `protobuf:"varint,10,opt,name=successor,proto3" json:"successor,omitempty"` // the member that leads in the next epoch; can be the leader itself
+	Retire        *LastCopy `protobuf:"bytes,11,opt,name=retire,proto3" json:"retire,omitempty"`        // the follower becomes a last copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3669,6 +3705,158 @@ func (x *InSyncChange) GetResign() bool {
 	return false
 }
 
+func (x *InSyncChange) GetSuccessor() uint64 {
+	if x != nil {
+		return x.Successor
+	}
+	return 0
+}
+
+func (x *InSyncChange) GetRetire() *LastCopy {
+	if x != nil {
+		return x.Retire
+	}
+	return nil
+}
+
+// KeepCopy is a broker's report of a last copy that is no replica of its shard any more. Feature level 12.
+type KeepCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	Copy          *LastCopy              `protobuf:"bytes,3,opt,name=copy,proto3" json:"copy,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepCopy) Reset() {
+	*x = KeepCopy{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepCopy) ProtoMessage() {}
+
+func (x *KeepCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
+func (*KeepCopy) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *KeepCopy) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *KeepCopy) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *KeepCopy) GetCopy() *LastCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *KeepCopy) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+// ReleaseCopy is an operator's decision that the cluster need not keep a last copy. Feature level 12.
+type ReleaseCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	ReplicaId     uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseCopy) Reset() {
+	*x = ReleaseCopy{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseCopy) ProtoMessage() {}
+
+func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
+func (*ReleaseCopy) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ReleaseCopy) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *ReleaseCopy) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ReleaseCopy) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *ReleaseCopy) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
 type MoveLeaders struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Moves         []*ReplicaChange       `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"` // each names the new leader
@@ -3678,7 +3866,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3690,7 +3878,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3703,7 +3891,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -3726,7 +3914,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +3926,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +3939,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -3791,7 +3979,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3991,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +4004,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -3838,7 +4026,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3850,7 +4038,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3863,7 +4051,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -3903,7 +4091,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +4103,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4116,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -3950,7 +4138,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4150,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4163,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -4002,7 +4190,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4014,7 +4202,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4027,7 +4215,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -4048,7 +4236,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4248,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4261,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -4106,7 +4294,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4118,7 +4306,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4131,7 +4319,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -4154,7 +4342,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4354,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4367,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -4252,7 +4440,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4264,7 +4452,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4277,7 +4465,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -4389,7 +4577,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4589,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4602,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -4442,7 +4630,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4642,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4655,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -4488,7 +4676,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4688,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4701,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -4547,7 +4735,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4747,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4760,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -4598,7 +4786,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4610,7 +4798,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4623,7 +4811,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -4661,7 +4849,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4861,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4874,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -4745,7 +4933,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4945,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4958,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -4815,7 +5003,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +5015,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +5028,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -4890,7 +5078,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4902,7 +5090,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4915,7 +5103,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -5001,7 +5189,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5013,7 +5201,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5026,7 +5214,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -5063,7 +5251,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5263,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5276,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -5130,7 +5318,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5330,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5343,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -5227,7 +5415,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5427,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5440,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -5281,7 +5469,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5481,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5494,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -5335,7 +5523,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5535,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5548,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -5379,7 +5567,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5579,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5592,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -5426,7 +5614,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5626,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5639,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -5471,7 +5659,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5671,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5684,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -5519,7 +5707,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5719,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5732,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -5575,7 +5763,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5775,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5788,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -5627,7 +5815,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5639,7 +5827,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5652,7 +5840,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -5686,7 +5874,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +5886,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +5899,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -5813,7 +6001,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5825,7 +6013,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5838,7 +6026,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -5950,7 +6138,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6150,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6163,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -6075,7 +6263,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6275,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6288,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6135,7 +6323,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6147,7 +6335,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6160,7 +6348,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6188,7 +6376,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\"\xb3\x1d\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\"\xae\x1e\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6258,7 +6446,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\rforget_shards\x18= \x01(\v2\x1c.shardstream.v1.ForgetShardsH\x00R\fforgetShards\x12@\n" +
 	"\fset_grouping\x18> \x01(\v2\x1b.shardstream.v1.SetGroupingH\x00R\vsetGrouping\x12=\n" +
 	"\vput_mapping\x18? \x01(\v2\x1a.shardstream.v1.PutMappingH\x00R\n" +
-	"putMappingB\x04\n" +
+	"putMapping\x127\n" +
+	"\tkeep_copy\x18F \x01(\v2\x18.shardstream.v1.KeepCopyH\x00R\bkeepCopy\x12@\n" +
+	"\frelease_copy\x18G \x01(\v2\x1b.shardstream.v1.ReleaseCopyH\x00R\vreleaseCopyB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6449,7 +6639,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vAlterInSync\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x126\n" +
-	"\achanges\x18\x03 \x03(\v2\x1c.shardstream.v1.InSyncChangeR\achanges\"\xfb\x01\n" +
+	"\achanges\x18\x03 \x03(\v2\x1c.shardstream.v1.InSyncChangeR\achanges\"\xcb\x02\n" +
 	"\fInSyncChange\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -6459,7 +6649,21 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x05added\x18\x06 \x01(\x04R\x05added\x12+\n" +
 	"\x11added_incarnation\x18\a \x01(\x04R\x10addedIncarnation\x12\x14\n" +
 	"\x05spare\x18\b \x01(\rR\x05spare\x12\x16\n" +
-	"\x06resign\x18\t \x01(\bR\x06resign\"B\n" +
+	"\x06resign\x18\t \x01(\bR\x06resign\x12\x1c\n" +
+	"\tsuccessor\x18\n" +
+	" \x01(\x04R\tsuccessor\x120\n" +
+	"\x06retire\x18\v \x01(\v2\x18.shardstream.v1.LastCopyR\x06retire\"\x8d\x01\n" +
+	"\bKeepCopy\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12,\n" +
+	"\x04copy\x18\x03 \x01(\v2\x18.shardstream.v1.LastCopyR\x04copy\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"o\n" +
+	"\vReleaseCopy\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\"B\n" +
 	"\vMoveLeaders\x123\n" +
 	"\x05moves\x18\x01 \x03(\v2\x1d.shardstream.v1.ReplicaChangeR\x05moves\"{\n" +
 	"\rReplicaChange\x12\x1b\n" +
@@ -6703,7 +6907,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -6746,65 +6950,68 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*UnfenceBroker)(nil),      // 38: shardstream.v1.UnfenceBroker
 	(*AlterInSync)(nil),        // 39: shardstream.v1.AlterInSync
 	(*InSyncChange)(nil),       // 40: shardstream.v1.InSyncChange
-	(*MoveLeaders)(nil),        // 41: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 42: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 43: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 44: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 45: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 46: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 47: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 48: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 49: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 50: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 51: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 52: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 53: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 54: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 55: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 56: shardstream.v1.SealShards
-	(*Seal)(nil),               // 57: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 58: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 59: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 60: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 61: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 62: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 63: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 64: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 65: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 66: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 67: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 68: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 69: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 70: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 71: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 72: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 73: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 74: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 75: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 76: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 77: shardstream.v1.SnapshotEnd
-	nil,                        // 78: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 79: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 80: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 81: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 82: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 83: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 84: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 85: shardstream.v1.Limits
-	(*Broker)(nil),             // 86: shardstream.v1.Broker
-	(StreamMode)(0),            // 87: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 88: shardstream.v1.Queue
-	(ShardMetric)(0),           // 89: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 90: shardstream.v1.Quota
-	(*DemandPeak)(nil),         // 91: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 92: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 93: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 94: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 95: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 96: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 97: shardstream.v1.Stream
-	(*Shard)(nil),              // 98: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 99: shardstream.v1.ClusterInfo
+	(*KeepCopy)(nil),           // 41: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 42: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 43: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 44: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 45: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 46: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 47: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 48: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 49: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 50: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 51: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 52: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 53: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 54: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 55: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 56: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 57: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 58: shardstream.v1.SealShards
+	(*Seal)(nil),               // 59: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 60: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 61: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 62: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 63: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 64: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 65: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 66: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 67: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 68: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 69: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 70: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 71: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 72: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 73: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 74: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 75: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 76: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 77: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 78: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 79: shardstream.v1.SnapshotEnd
+	nil,                        // 80: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 81: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 82: shardstream.v1.RegisterConsumer.TagsEntry
+	(*CreateChannel)(nil),      // 83: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 84: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 85: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 86: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 87: shardstream.v1.Limits
+	(*Broker)(nil),             // 88: shardstream.v1.Broker
+	(StreamMode)(0),            // 89: shardstream.v1.StreamMode
+	(*Queue)(nil),              // 90: shardstream.v1.Queue
+	(ShardMetric)(0),           // 91: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 92: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 93: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 94: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 95: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 96: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 97: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 98: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 99: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 100: shardstream.v1.Stream
+	(*Shard)(nil),              // 101: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 102: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -6822,21 +7029,21 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	37,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
 	38,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
 	39,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	41,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	43,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	45,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	46,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	49,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	47,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	51,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	55,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	56,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	64,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	66,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	67,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	70,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	71,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	73,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	43,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	45,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	47,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	48,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	51,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	49,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	53,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	57,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	58,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	66,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	68,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	69,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	72,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	73,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	75,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	20,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	21,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	22,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -6844,82 +7051,86 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	24,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
 	31,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
 	32,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	53,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	55,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
 	33,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	68,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	69,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	70,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	71,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
 	13,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	14,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	15,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	81,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	82,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	58,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	59,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	83,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	61,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	62,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	65,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	72,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	84,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	85,  // 54: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	86,  // 55: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,   // 56: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	87,  // 57: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	78,  // 58: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,   // 59: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	88,  // 60: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,   // 61: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	79,  // 62: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	19,  // 63: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 64: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	80,  // 65: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	19,  // 66: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	19,  // 67: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	26,  // 68: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	25,  // 69: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	27,  // 70: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	28,  // 71: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	29,  // 72: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	30,  // 73: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	87,  // 74: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	89,  // 75: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	90,  // 76: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,   // 77: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	36,  // 78: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,   // 79: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	40,  // 80: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	42,  // 81: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	44,  // 82: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	42,  // 83: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	48,  // 84: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	50,  // 85: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 86: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,   // 87: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	52,  // 88: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	54,  // 89: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	91,  // 90: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	57,  // 91: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	60,  // 92: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	92,  // 93: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	93,  // 94: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	63,  // 95: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	94,  // 96: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	36,  // 97: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	95,  // 98: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	96,  // 99: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	95,  // 100: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 101: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	76,  // 102: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	97,  // 103: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	98,  // 104: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	86,  // 105: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	77,  // 106: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	99,  // 107: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	108, // [108:108] is the sub-list for method output_type
-	108, // [108:108] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	83,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	84,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	60,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	61,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	85,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	63,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	64,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	67,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	74,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	86,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	41,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	42,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	87,  // 56: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	88,  // 57: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	6,   // 58: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	89,  // 59: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	80,  // 60: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	7,   // 61: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	90,  // 62: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	9,   // 63: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	81,  // 64: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	19,  // 65: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 66: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	82,  // 67: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	19,  // 68: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	19,  // 69: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	26,  // 70: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	25,  // 71: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	27,  // 72: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	28,  // 73: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	29,  // 74: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	30,  // 75: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	89,  // 76: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	91,  // 77: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	92,  // 78: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	9,   // 79: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	36,  // 80: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	9,   // 81: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	40,  // 82: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	93,  // 83: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	93,  // 84: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	44,  // 85: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	46,  // 86: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	44,  // 87: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	50,  // 88: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	52,  // 89: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 90: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	7,   // 91: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	54,  // 92: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	56,  // 93: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	94,  // 94: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	59,  // 95: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	62,  // 96: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	95,  // 97: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	96,  // 98: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	65,  // 99: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	97,  // 100: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	36,  // 101: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	98,  // 102: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	99,  // 103: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	98,  // 104: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 105: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	78,  // 106: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	100, // 107: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	101, // 108: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	88,  // 109: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	79,  // 110: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	102, // 111: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -6986,6 +7197,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_ForgetShards)(nil),
 		(*Command_SetGrouping)(nil),
 		(*Command_PutMapping)(nil),
+		(*Command_KeepCopy)(nil),
+		(*Command_ReleaseCopy)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
@@ -7000,7 +7213,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[24].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[73].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[75].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -7013,7 +7226,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2523,7 +2523,8 @@ type Shard struct {
 	Forgotten bool `protobuf:"varint,21,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
 	// How many members of in_sync may lack a committed record. A commit needs the disks of all
 	// others, and a new leader compares its log with this many members (I2). Feature level 11.
-	Spare         uint32 `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
+	Spare         uint32      `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
+	LastCopies    []*LastCopy `protobuf:"bytes,30,rep,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // feature level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2712,6 +2713,107 @@ func (x *Shard) GetSpare() uint32 {
 	return 0
 }
 
+func (x *Shard) GetLastCopies() []*LastCopy {
+	if x != nil {
+		return x.LastCopies
+	}
+	return nil
+}
+
+// LastCopy is a copy with committed records that its shard has lost. Its broker keeps it
+// unchanged until an operator releases it (I29).
+type LastCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ReplicaId     uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Start         uint64                 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`         // first offset that the shard lacks
+	Committed     uint64                 `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"` // the records below this offset were committed; the others may have been
+	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	ReleasedMs    int64                  `protobuf:"varint,6,opt,name=released_ms,json=releasedMs,proto3" json:"released_ms,omitempty"` // 0 until an operator has released the copy
+	ReleasedBy    string                 `protobuf:"bytes,7,opt,name=released_by,json=releasedBy,proto3" json:"released_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastCopy) Reset() {
+	*x = LastCopy{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastCopy) ProtoMessage() {}
+
+func (x *LastCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastCopy.ProtoReflect.Descriptor instead.
+func (*LastCopy) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LastCopy) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *LastCopy) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *LastCopy) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *LastCopy) GetCommitted() uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
+func (x *LastCopy) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *LastCopy) GetReleasedMs() int64 {
+	if x != nil {
+		return x.ReleasedMs
+	}
+	return 0
+}
+
+func (x *LastCopy) GetReleasedBy() string {
+	if x != nil {
+		return x.ReleasedBy
+	}
+	return ""
+}
+
 // Recovery records that an operator has accepted the loss of a range of offsets.
 type Recovery struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2735,7 +2837,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2849,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2862,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -3028,7 +3130,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x85\x06\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xc0\x06\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -3056,7 +3158,20 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"lastInSync\x126\n" +
 	"\aarchive\x18\x14 \x01(\v2\x1c.shardstream.v1.ShardArchiveR\aarchive\x12\x1c\n" +
 	"\tforgotten\x18\x15 \x01(\bR\tforgotten\x12\x14\n" +
-	"\x05spare\x18\x16 \x01(\rR\x05spare\"\xdf\x01\n" +
+	"\x05spare\x18\x16 \x01(\rR\x05spare\x129\n" +
+	"\vlast_copies\x18\x1e \x03(\v2\x18.shardstream.v1.LastCopyR\n" +
+	"lastCopies\"\xca\x01\n" +
+	"\bLastCopy\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x04R\x05start\x12\x1c\n" +
+	"\tcommitted\x18\x04 \x01(\x04R\tcommitted\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x1f\n" +
+	"\vreleased_ms\x18\x06 \x01(\x03R\n" +
+	"releasedMs\x12\x1f\n" +
+	"\vreleased_by\x18\a \x01(\tR\n" +
+	"releasedBy\"\xdf\x01\n" +
 	"\bRecovery\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1d\n" +
@@ -3150,7 +3265,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
@@ -3183,22 +3298,23 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*HashRange)(nil),    // 28: shardstream.v1.HashRange
 	(*Replica)(nil),      // 29: shardstream.v1.Replica
 	(*Shard)(nil),        // 30: shardstream.v1.Shard
-	(*Recovery)(nil),     // 31: shardstream.v1.Recovery
-	nil,                  // 32: shardstream.v1.Stream.TagsEntry
-	nil,                  // 33: shardstream.v1.Queue.StartsEntry
-	nil,                  // 34: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 35: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 36: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 37: shardstream.v1.Channel
-	(*Mapping)(nil),      // 38: shardstream.v1.Mapping
+	(*LastCopy)(nil),     // 31: shardstream.v1.LastCopy
+	(*Recovery)(nil),     // 32: shardstream.v1.Recovery
+	nil,                  // 33: shardstream.v1.Stream.TagsEntry
+	nil,                  // 34: shardstream.v1.Queue.StartsEntry
+	nil,                  // 35: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 36: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil), // 37: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 38: shardstream.v1.Channel
+	(*Mapping)(nil),      // 39: shardstream.v1.Mapping
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	18, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	17, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	16, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	11, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	35, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	36, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	36, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	37, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
 	9,  // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
 	10, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
 	12, // 8: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
@@ -3207,7 +3323,7 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	5,  // 11: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 12: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 13: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	32, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	33, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
 	27, // 15: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
 	25, // 16: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	7,  // 17: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
@@ -3215,23 +3331,24 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	24, // 19: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
 	22, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
 	21, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	37, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	38, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
-	33, // 24: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	38, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	39, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	34, // 24: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
 	6,  // 25: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	34, // 26: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	35, // 26: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
 	4,  // 27: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
 	28, // 28: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
 	3,  // 29: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
 	29, // 30: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	31, // 31: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	32, // 31: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
 	13, // 32: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	23, // 33: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	31, // 33: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	23, // 34: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3248,7 +3365,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -61,6 +61,16 @@ func (s *script) run(fs *vfs.Mem) error {
 	return errors.Join(s.write(l), l.Close())
 }
 
+// add appends a batch of one record.
+func (s *script) add(r *Replica, size int) error {
+	b := batch(r.key.Shard, s.epoch[r.key], r.End(), 1000+int64(r.End()), 1, size)
+	if err := appendWait(r, b); err != nil {
+		return err
+	}
+	s.acked[r.key] = append(s.acked[r.key], b)
+	return nil
+}
+
 // write fills an empty log with every kind of write.
 func (s *script) write(l *Log) error {
 	keys := []stream.ReplicaKey{key(1), key(2), key(3)}
@@ -75,18 +85,9 @@ func (s *script) write(l *Log) error {
 		s.unsure[k] = false
 		s.epoch[k], s.acked[k], s.start[k] = stream.Epoch(i+1), nil, 0
 	}
-	add := func(k stream.ReplicaKey, size int) error {
-		r := l.Replica(k)
-		b := batch(k.Shard, s.epoch[k], r.End(), 1000+int64(r.End()), 1, size)
-		if err := appendWait(r, b); err != nil {
-			return err
-		}
-		s.acked[k] = append(s.acked[k], b)
-		return nil
-	}
 	for i := range 18 {
 		for _, k := range keys {
-			if err := add(k, 300+137*i); err != nil {
+			if err := s.add(l.Replica(k), 300+137*i); err != nil {
 				return err
 			}
 		}

@@ -316,7 +316,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
-		AcknowledgeTwo: s.acknowledgeTwo,
+		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(),
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

@@ -54,6 +54,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	pb.RegisterDataServer(b.grpc, b.data)
 	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
 	pb.RegisterClusterServer(b.grpc, b.cluster)
+	pb.RegisterSalvageServer(b.grpc, shards.Salvage{Host: func() *shards.Host { return b.host }})
 	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)

@@ -47,6 +47,9 @@ var metrics = []struct {
 	{"shardstream_shards_offline", "Shards of the cluster that need a leader and have none, including closed shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.leaderless) }},
 	{"shardstream_shards_below_min_in_sync", "Shards of the cluster with fewer live in-sync replicas than puts need. Their puts wait.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.belowFloor) }},
 	{"shardstream_shards_under_replicated", "Shards of the cluster with fewer in-sync replicas than wanted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.under) }},
+	{"shardstream_last_copies", "Copies in the cluster with acknowledged records that their shards have lost. They await `shardstream cluster salvage`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.lastCopies) }},
+	{"shardstream_shards_lacking_records", "Shards that this node leads although a follower has acknowledged records that it lacks.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Lacking()) }},
+	{"shardstream_replica_alarms", "Brokers on which this node has found, in the last 15 minutes, a copy without records that it must have.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.host.Alarms())) }},
 	{"shardstream_shards_acknowledging_two", "Shards of the cluster whose puts wait for any two of three disks, and not for all in-sync replicas.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.spare) }},
 	{"shardstream_acknowledge_two", "1 if this node runs with --acknowledge two.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.cfg.AcknowledgeTwo)) }},
 	{"shardstream_catch_up_remaining_bytes", "About how many bytes the followers of this node's shards are behind.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Remaining()) }},
@@ -86,7 +89,7 @@ func toInt(b bool) int {
 	return 0
 }
 
-type shardCounts struct{ leaderless, belowFloor, under, spare, fenced, epochs int }
+type shardCounts struct{ leaderless, belowFloor, under, spare, fenced, lastCopies, epochs int }
 
 func countShards(state *metadata.State) (f shardCounts) {
 	live := make(map[string]bool)
@@ -96,6 +99,7 @@ func countShards(state *metadata.State) (f shardCounts) {
 	}
 	for _, s := range state.Streams() {
 		for _, shard := range state.Shards(s.Id) {
+			f.lastCopies += len(metadata.LastCopies(shard))
 			f.epochs += int(shard.Epoch)
 			f.leaderless += toInt(metadata.IsOffline(shard) && s.Status != pb.StreamStatus_STREAM_STATUS_DELETING)
 			if shard.State != pb.ShardState_SHARD_STATE_OPEN && shard.State != pb.ShardState_SHARD_STATE_SEALING {

@@ -2,27 +2,33 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// This file has how a new leader gets the committed records that it may lack if the shard has a spare.
+// This file has how a new leader gets the committed records that it may lack, because the shard has a spare
+// (I2), or because its log is unconfirmed (I29).
 
-// fetchBytes is about the most bytes of batches in one answer to a Fetch.
-const fetchBytes = 1 << 20
+const (
+	// fetchBytes is about the most bytes of batches in one answer to a Fetch.
+	fetchBytes = 1 << 20
+	// fetchLimit is how long a leader with enough witnesses waits for the next batches of a longer log.
+	fetchLimit = 10 * time.Second
+)
 
-// compare ends the comparison once the leader has all that enough members have to offer. Otherwise it
-// fetches from a member whose log continues its own.
+// compare fetches from a follower whose log continues the leader's. It ends the comparison once no such
+// follower is left, and enough members have nothing more to offer.
 //
 // At most spare members lack a committed record, so one of spare+1 has it. And the members that have
 // adopted this epoch leave the previous leader too few disks for another commit.
 func (r *Replica) compare() {
-	l, own := r.lead, r.summary()
-	if l.restarting {
+	l := r.lead
+	if r.role != comparing || l.restarting {
 		return
 	}
-	witnesses := 0
+	own, witnesses := r.summary(), 0
 	var source *cursor
 	for _, c := range l.cursors {
 		switch {
@@ -34,23 +40,58 @@ func (r *Replica) compare() {
 		}
 	}
 	if witnesses >= l.inSync.spare {
-		r.role, l.epochStart = leading, own.end
-		for _, c := range l.cursors {
-			if c.state == replied {
-				r.cut(c)
-			}
+		waits := source != nil
+		if !waits && r.unconfirmed {
+			source, waits = r.otherSource(own)
 		}
-		return
+		if !waits || r.env.Elapsed()-l.fetchedAt >= fetchLimit {
+			r.endComparison(own)
+			return
+		}
 	}
-	if source == nil {
+	if source == nil || source.fetching {
 		return
 	}
 	if source.theirs.start > own.end {
 		r.skipTo(source.theirs.start)
 		return
 	}
-	source.sendFetch = true
+	source.sendFetch, source.fetching = true, true
 	r.env.PushReady(source.node, Tail, r)
+}
+
+// otherSource reports whether a leader with an unconfirmed log must keep comparing, although no member offers
+// more. It waits a moment for all followers that run, and then fetches from those outside the in-sync set.
+func (r *Replica) otherSource(own logSummary) (source *cursor, waits bool) {
+	patience, silent := lostAfter, false
+	for _, c := range r.lead.cursors {
+		if c.theirs != nil {
+			patience = stallLimit
+		}
+		switch offers := r.offers(c, own); {
+		case offers && c.state == replied:
+			source = c
+		case !c.eligible:
+		case offers, c.theirs == nil && r.recalled[c.replica] == r.epoch:
+			return nil, true
+		case c.theirs == nil:
+			silent = true
+		}
+	}
+	if silent && r.env.Elapsed()-r.lead.electedAt < patience {
+		return nil, true
+	}
+	return source, source != nil
+}
+
+func (r *Replica) endComparison(own logSummary) {
+	l := r.lead
+	r.role, l.epochStart, l.elected = leading, own.end, own
+	for _, c := range l.cursors {
+		if c.state == replied {
+			r.cut(c)
+		}
+	}
 }
 
 // skipTo empties the log of a leader that ends before a member's start. The comparison waits until that is
@@ -69,13 +110,13 @@ func (r *Replica) skipTo(start stream.Offset) {
 	})
 }
 
-// HandleFetched appends the batches that a member has sent. If the log refuses them, Tick shakes hands again.
+// HandleFetched appends the batches that a follower has sent. If the log refuses them, Tick shakes hands again.
 func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 	r.mu.Lock()
 	defer r.unlock()
 	c := r.cursorFor(from, m.Epoch, m.Replica)
 	if c == nil || r.role != comparing || c.state != replied || c.session != m.Session || c.incarnation != m.Incarnation ||
-		!continues(r.summary(), *c.theirs) { // batches of another member may have come first
+		!r.offers(c, r.summary()) { // batches of another follower may have come first
 		return
 	}
 	c.doublings = 0
@@ -88,6 +129,10 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 	}
 	if r.log.End() > before {
 		c.handAt = r.env.Elapsed()
+		r.lead.fetchedAt = c.handAt
+		for _, c := range r.lead.cursors {
+			c.fetching = false
+		}
 		r.compare()
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/recordlog"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -36,7 +35,8 @@ type cursor struct {
 
 	sendHand, sendFetch, sendCut bool // the next Fill sends the message
 	handAt                       time.Duration
-	theirs                       *logSummary // the follower's log while the state is replied
+	theirs                       *logSummary // the follower's log, from its reply until its cut
+	fetching                     bool        // the leader has asked for the batches after its log's end
 	restart                      bool        // see reconcile
 	matched                      bool        // the follower has durably cut its log in this epoch
 
@@ -141,18 +141,22 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 		c.barredUntil = 0
 	}
 	c.session, c.incarnation = m.Session, m.Incarnation
-	follower := logSummary{start: stream.Offset(m.Start), end: stream.Offset(m.End)}
-	for _, e := range m.Epochs {
-		follower.epochs = append(follower.epochs, recordlog.EpochStart{Epoch: stream.Epoch(e.Epoch), First: stream.Offset(e.First)})
-	}
+	follower := summaryOf(m)
 	if follower.end < c.highest {
-		r.env.Alarm(r, c.replica, "a follower has lost records that it had acknowledged: its disk did not keep them, or was restored from a backup")
+		r.env.Alarm(r, c.node, "as a follower, it lacked records that it had confirmed")
 	}
-	c.state, c.theirs, c.handAt, c.sendFetch, c.sendCut = replied, &follower, r.env.Elapsed(), false, false
+	if (r.role == leading || r.lead.inSync.spare == 0) && lacked(r.summary(), follower) != nil {
+		r.env.Alarm(r, r.node, leaderLacks)
+	}
+	c.state, c.theirs, c.handAt, c.sendFetch, c.fetching, c.sendCut = replied, &follower, r.env.Elapsed(), false, false, false
 	if r.role == comparing {
 		r.compare()
 	} else {
 		r.cut(c)
+	}
+	if r.role == leading && c.state == replied {
+		r.changeInSync()
+		r.needTick()
 	}
 }
 
@@ -162,11 +166,14 @@ func (r *Replica) summary() logSummary {
 
 // cut compares the log in a follower's reply with the leader's, and sends the offset for its cut.
 func (r *Replica) cut(c *cursor) {
+	if spared, _ := r.spares(c); spared {
+		return
+	}
 	complete := r.lead.inSync.spare == 0 && slices.Contains(r.lead.commitSet, c.replica)
 	to, restart, ok := reconcile(r.summary(), *c.theirs, complete)
 	if !ok {
-		r.env.Alarm(r, c.replica, "an in-sync follower has no epoch in common with its leader")
-		return
+		r.env.Alarm(r, c.node, "as an in-sync follower, it had no record in common with its leader")
+		to, restart = r.log.Start(), true
 	}
 	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendCut = cutting, nil, to, restart, false, true
 	c.handAt = r.env.Elapsed()

@@ -11,7 +11,6 @@ import (
 // upstream is what a follower knows about its leader.
 type upstream struct {
 	node    stream.NodeID
-	leader  stream.ReplicaID
 	session uint64 // increases with each handshake; messages of other sessions are ignored (I7)
 
 	replying   bool          // the next FillAnswer answers the Hand
@@ -77,7 +76,7 @@ func (r *Replica) HandleHand(from stream.NodeID, m *pb.Hand) {
 	r.stepDown("another replica was elected")
 	r.role = following
 	r.up.detach()
-	r.up.node, r.up.leader = from, stream.ReplicaID(m.Leader)
+	r.up.node = from
 	r.up.session++
 	r.up.replying = true
 	if epoch > r.epoch {
@@ -134,10 +133,10 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 		r.repeats.cut(0)
 		err = r.log.Restart(to, done)
 	case to < r.hw:
-		// The leader lacks committed records, so a disk has lost data (I7).
-		what := "a leader asks for a cut below the high watermark"
-		r.env.Alarm(r, r.up.leader, what)
-		r.refuse(from, r.epoch, session, stream.Corrupt, what)
+		// The leader lacks committed records, so a disk has lost data (I7). Only a leader of an older
+		// release asks for this.
+		r.env.Alarm(r, from, leaderLacks)
+		r.refuse(from, r.epoch, session, stream.Corrupt, "a leader asks for a cut below the high watermark")
 		r.role = idle
 		r.up.detach()
 	default:
@@ -184,6 +183,7 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 			break // still apply the log's start, which frees space on a full disk
 		}
 		r.noteRequest(b)
+		r.unconfirmed = r.unconfirmed && b.Epoch() != r.epoch
 	}
 	r.learnMark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 }
@@ -200,6 +200,7 @@ func (r *Replica) HandleMark(from stream.NodeID, m *pb.HighWatermark) {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.attached(from, stream.Epoch(m.Epoch), m.Session) && r.up.reconciled {
+		r.unconfirmed = r.unconfirmed && stream.Offset(m.HighWatermark) != r.log.End()
 		r.learnMark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 	}
 }

@@ -22,6 +22,9 @@ func (r *Replica) changeInSync() {
 		}
 		return
 	}
+	if r.yield() {
+		return
+	}
 	now := r.env.Elapsed()
 	set, added, change := nextInSync(l.inSync.members, r.view.MinInSync, r.candidates(make([]candidate, 0, 8), now))
 	l.next = quorum{members: set}

@@ -48,8 +48,11 @@ type leadership struct {
 	stranded   bool          // in the last view
 	restarting bool          // see skipTo
 	epochStart stream.Offset // the log's end at the election, or after the comparison
-	version    uint64        // the shard's version that inSync is from
-	inSync     quorum
+	elected    logSummary    // the log at that time
+	// electedAt is when the epoch became durable. fetchedAt is that time, or when the last fetched batch came.
+	electedAt, fetchedAt time.Duration
+	version              uint64 // the shard's version that inSync is from
+	inSync               quorum
 	// next is the quorum that the leader is changing to, and has no members if there is none. A commit
 	// needs both quorums. Once it is proposed, next stays until the leader reads the outcome from the
 	// metadata. A refusal is not enough, because an earlier attempt of the same proposal may have
@@ -92,9 +95,14 @@ func (r *Replica) takeOver() {
 	if v.Spare > 0 {
 		r.role = comparing
 	}
+	if r.unconfirmed && len(v.InSync) > 1 {
+		r.role = comparing
+	}
 	r.hw = max(r.hw, r.log.Start())
-	r.lead = &leadership{epochStart: r.log.End(), tickedHW: r.hw}
+	now := r.env.Elapsed()
+	r.lead = &leadership{epochStart: r.log.End(), elected: r.summary(), electedAt: now, fetchedAt: now, tickedHW: r.hw}
 	r.lead.setView(r, v)
+	r.compare()
 	r.advance()
 	r.needTick()
 }
@@ -449,6 +457,7 @@ func (r *Replica) Tick() bool {
 		l.proposedAt = now
 		r.env.ProposeInSync(r, l.pending)
 	}
+	r.compare()
 	paused := max(0, now-l.tickedAt-TickEvery)
 	l.tickedAt = now
 	end := r.log.End()

@@ -98,8 +98,8 @@ type Env interface {
 	// NeedHedge asks for a call of Hedge every HedgeEvery, until Hedge returns false.
 	NeedHedge(r *Replica)
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is
-	// wrong. An operator must examine the suspect replica.
-	Alarm(r *Replica, suspect stream.ReplicaID, what string)
+	// wrong. An operator should examine the suspect node.
+	Alarm(r *Replica, suspect stream.NodeID, what string)
 }
 
 // View is the part of a shard's metadata that a replica needs.
@@ -109,13 +109,15 @@ type View struct {
 	Leader    stream.ReplicaID // 0 while offline
 	MinInSync int
 	InSync    []stream.ReplicaID
-	Spare     int      // how many of InSync may lack a committed record
-	MaySpare  bool     // a leader should make Spare 1 if the in-sync set is large enough, and otherwise 0
-	Alone     bool     // too few members run for a new leader to compare its log (metadata.State.CanElect)
-	Members   []Member // all replicas, including this one
-	CreatedMs int64    // no record of the shard may have an earlier arrival time
-	Open      bool     // the shard accepts puts
-	Sealing   bool     // the shard accepts no more puts, and its leader must propose its end (I21)
+	Spare     int           // how many of InSync may lack a committed record
+	MaySpare  bool          // a leader should make Spare 1 if the in-sync set is large enough, and otherwise 0
+	Alone     bool          // too few members run for a new leader to compare its log (metadata.State.CanElect)
+	MayYield  bool          // the metadata knows InSyncChange.Successor and Retire
+	Final     stream.Offset // the end of a sealed shard
+	Members   []Member      // all replicas, including this one
+	CreatedMs int64         // no record of the shard may have an earlier arrival time
+	Open      bool          // the shard accepts puts
+	Sealing   bool          // the shard accepts no more puts, and its leader must propose its end (I21)
 	// Stranded reports that the shard has too few replicas to acknowledge puts, and can't get
 	// more (see metadata.Stranded). It can only be read and closed. Repeats are not acknowledged
 	// either, because only one disk has their records.
@@ -167,6 +169,12 @@ type Replica struct {
 	watches []*Watch // wait for a change
 	woken   []*Watch // unlock wakes them
 
+	// unconfirmed is set from the opening of a used log until the replica has caught up with a leader. The
+	// disk may have lost its last writes (I29).
+	unconfirmed bool
+	// recalled has the epoch that this replica has begun to fetch from a follower. It does so once for each.
+	recalled map[stream.ReplicaID]stream.Epoch
+
 	up      upstream    // used while following
 	lead    *leadership // nil unless comparing or leading
 	repeats repeats
@@ -178,6 +186,7 @@ func New(key stream.ReplicaKey, node stream.NodeID, incarnation uint64, log Log,
 	r := &Replica{key: key, node: node, incarnation: incarnation, log: log, env: env, epoch: log.Epoch()}
 	r.repeats = repeats{memory: memory, from: log.End()}
 	r.hw = max(log.HW(), log.Start())
+	r.unconfirmed = r.epoch > 0
 	// The same process may have closed this replica before. Session numbers must be higher than
 	// those of the closed instance.
 	r.up.session = uint64(env.Elapsed())
@@ -229,6 +238,7 @@ func (r *Replica) SetView(v View) {
 		r.stepDown("another replica was elected")
 	case r.lead != nil && v.Epoch == r.epoch:
 		r.lead.setView(r, v)
+		r.compare()
 		r.advance()
 		r.changeInSync()
 	}
@@ -351,6 +361,8 @@ type FollowerStatus struct {
 	// Barred is how much longer the follower may join the in-sync set only if writes need it. The
 	// follower was evicted for stalling.
 	Barred time.Duration
+	// Ahead is how many records only the follower has, if some of them are committed (I29).
+	Ahead uint64
 }
 
 func (r *Replica) Status() Status {
@@ -365,7 +377,7 @@ func (r *Replica) Status() Status {
 		for _, c := range r.lead.cursors {
 			s.Followers = append(s.Followers, FollowerStatus{
 				Replica: c.replica, Node: c.node, Attached: c.acked, CatchingUp: c.lane == CatchUp, DurableEnd: c.durable,
-				Barred: max(0, c.barredUntil-now),
+				Barred: max(0, c.barredUntil-now), Ahead: r.ahead(c),
 			})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"shardstream/broker/recordlog"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -37,7 +38,24 @@ func (q quorum) reached(durableEnd func(stream.ReplicaID) (stream.Offset, bool))
 // own.
 type logSummary struct {
 	start, end stream.Offset
+	hw         stream.Offset          // only of a follower
 	epochs     []recordlog.EpochStart // at least the epochs of the batches in [start, end), oldest first
+}
+
+// logMessage is a message that describes a log.
+type logMessage interface {
+	GetStart() uint64
+	GetEnd() uint64
+	GetHighWatermark() uint64
+	GetEpochs() []*pb.EpochStart
+}
+
+func summaryOf(m logMessage) logSummary {
+	s := logSummary{start: stream.Offset(m.GetStart()), end: stream.Offset(m.GetEnd()), hw: stream.Offset(m.GetHighWatermark())}
+	for _, e := range m.GetEpochs() {
+		s.epochs = append(s.epochs, recordlog.EpochStart{Epoch: stream.Epoch(e.Epoch), First: stream.Offset(e.First)})
+	}
+	return s
 }
 
 // endOf returns the offset after an epoch's last record, and false if the log does not have

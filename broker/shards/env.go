@@ -33,6 +33,7 @@ type env struct {
 	mu      sync.Mutex
 	changes map[*replica.Replica]*pb.InSyncChange
 	seals   map[*replica.Replica]*pb.Seal
+	alarms  map[stream.NodeID]alarm // by suspect
 	// suspect and created hold the damaged and the newly created replicas that this node must still
 	// report, by replica id.
 	suspect, created map[uint64]*pb.ReplicaRef
@@ -44,8 +45,8 @@ func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Con
 	return &env{
 		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger,
 		ticks: newRounds(replica.TickEvery, (*replica.Replica).Tick), hedges: newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
-		wakeChanges: make(chan struct{}, 1),
-		changes:     make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
+		wakeChanges: make(chan struct{}, 1), alarms: make(map[stream.NodeID]alarm),
+		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
 		suspect: make(map[uint64]*pb.ReplicaRef), created: make(map[uint64]*pb.ReplicaRef),
 	}
 }
@@ -89,10 +90,6 @@ func (e *env) ProposeSeal(r *replica.Replica, epoch stream.Epoch, version uint64
 	}
 	e.mu.Unlock()
 	wake(e.wakeChanges)
-}
-
-func (e *env) Alarm(r *replica.Replica, suspect stream.ReplicaID, what string) {
-	e.logger.Error("a replica has lost or changed records; check its disk", "shard", r.Key().Shard, "replica", suspect, "what", what)
 }
 
 // wake signals c, a channel of capacity 1, without blocking.

@@ -44,13 +44,16 @@ type Host struct {
 	answered     func() time.Duration // see Config.Answered
 	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
 	notifier     notifier
+	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
+	wakeLeftovers chan struct{}
 	// acknowledgeTwo is Config.AcknowledgeTwo.
 	acknowledgeTwo bool
 
-	mu         sync.RWMutex // guards shards, streams and unrestored
+	mu         sync.RWMutex // guards shards, streams, unrestored and leftovers
 	shards     shardTable
 	streams    map[stream.StreamID]*hostedStream
-	unrestored []*hosted // for restoreRequests
+	unrestored []*hosted                      // for restoreRequests
+	leftovers  map[stream.ReplicaKey]struct{} // for dropLeftovers
 
 	// Owned by run.
 	seen          *metadata.State
@@ -158,7 +161,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 func (h *Host) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	running.Go(func() { h.notifier.run(ctx, h.meta) })
-	for _, work := range []func(context.Context){h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.loads.run, h.archiveShards} {
+	for _, work := range []func(context.Context){h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.dropLeftovers, h.loads.run, h.archiveShards} {
 		running.Go(func() { work(ctx) })
 	}
 	running.Wait()
@@ -174,7 +177,8 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		wakeDamage: make(chan struct{}, 1),
 		shards:     make(shardTable),
 		streams:    make(map[stream.StreamID]*hostedStream),
-		pending:    make(map[stream.ShardID]struct{}),
+		leftovers:  make(map[stream.ReplicaKey]struct{}), wakeLeftovers: make(chan struct{}, 1),
+		pending: make(map[stream.ShardID]struct{}),
 	}
 	records.OnDamage(func(d recordlog.Damage) {
 		logger.Error("stored records are damaged", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)

@@ -204,8 +204,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		return
 	}
 	gone := superseded(state, shard, h.records.KeysOf(id), damaged)
-	p.aside = append(p.aside, endedByRecovery(shard, gone)...)
-	p.drop = append(p.drop, gone...)
+	h.planSuperseded(p, state, shard, gone)
 	mine := metadata.ReplicaOn(shard, h.node)
 	if mine == nil {
 		p.stop = append(p.stop, id)
@@ -297,6 +296,7 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		InSync:  make([]stream.ReplicaID, len(shard.InSync)), Members: make([]replica.Member, 0, len(shard.Replicas)),
 		Spare: int(shard.Spare), Alone: shard.Spare > 0 && !state.CanElect(shard),
 		MaySpare: acknowledgeTwo && state.MaySpare(shard),
+		MayYield: state.AllHave(metadata.FeatureVerdicts), Final: stream.Offset(shard.FinalOffset),
 	}
 	if metadata.Stranded(shard) {
 		v.Stranded, v.Open, v.MinInSync = true, false, len(shard.InSync)

@@ -38,7 +38,7 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 }
 
 func isTroubled(r *pb.ReplicaStatus) bool {
-	return r.Damaged || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 })
+	return r.Damaged || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 || f.Ahead > 0 })
 }
 
 // copyStatus returns the status of a copy that this node does not serve. Its high watermark is the
@@ -86,7 +86,7 @@ func replicaStatus(records *recordlog.Log, h *hosted) *pb.ReplicaStatus {
 	for _, f := range st.Followers {
 		fs := &pb.FollowerStatus{
 			ReplicaId: uint64(f.Replica), NodeId: string(f.Node), DurableEnd: uint64(f.DurableEnd), Attached: f.Attached, CatchingUp: f.CatchingUp,
-			BarredMs: f.Barred.Milliseconds(),
+			BarredMs: f.Barred.Milliseconds(), Ahead: f.Ahead,
 		}
 		// The estimate assumes that all records of a shard have the same size.
 		if total := st.End - st.Start; f.DurableEnd < st.End && total > 0 {

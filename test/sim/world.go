@@ -333,8 +333,8 @@ func (e env) NeedTick(r *replica.Replica) {
 // NeedHedge does nothing, because MarkReady sends late batches at any time.
 func (e env) NeedHedge(*replica.Replica) {}
 
-func (e env) Alarm(r *replica.Replica, suspect stream.ReplicaID, what string) {
-	e.n.w.fail("alarm at %s of replica %d: %s", r.Key(), suspect, what)
+func (e env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
+	e.n.w.fail("alarm at %s of broker %s: %s", r.Key(), suspect, what)
 }
 
 func (c *Counts) add(o Counts) {

@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"slices"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file has what a leader does about a follower with records that the leader should have (I29). That
+// takes a disk that has lost its last writes, as after a snapshot or with a lost write cache.
+
+// leaderLacks is the text of an alarm.
+const leaderLacks = "as a leader, it lacked records that a follower knew to be committed"
+
+// lacked returns the records that only the other log has, if its high watermark proves that some of them
+// were committed. Otherwise it returns nil.
+func lacked(leader, other logSummary) *pb.LastCopy {
+	to, _, _ := reconcile(leader, other, false)
+	if other.hw <= to {
+		return nil
+	}
+	return &pb.LastCopy{Start: uint64(max(to, other.start)), Committed: uint64(other.hw), End: uint64(other.end)}
+}
+
+// Lacked returns the records that only a copy has, if some were committed, and otherwise nil. It is for a copy
+// that has left its shard, and gets no handshake. Both statuses must have their epochs.
+func Lacked(leader, other *pb.ReplicaStatus) *pb.LastCopy {
+	return lacked(summaryOf(leader), summaryOf(other))
+}
+
+// offers reports whether the leader may append the rest of a follower's log to a log of its own. A replica
+// outside the in-sync set can have another history, or records after the end of a closed shard.
+func (r *Replica) offers(c *cursor, own logSummary) bool {
+	if c.theirs == nil || c.damaged || !continues(own, *c.theirs) {
+		return false
+	}
+	if slices.Contains(r.lead.inSync.members, c.replica) {
+		return true
+	}
+	to, _ := agreement(own, *c.theirs)
+	return to == own.end && c.theirs.start <= to && (r.view.Open || r.view.Sealing || c.theirs.end <= r.view.Final)
+}
+
+// spares reports whether a follower that has answered after the comparison must keep its log for now. If a
+// change of the metadata can end that, spares returns it too.
+func (r *Replica) spares(c *cursor) (bool, *pb.InSyncChange) {
+	l := r.lead
+	proof := lacked(r.summary(), *c.theirs)
+	if !r.view.MayYield {
+		return proof != nil, nil
+	}
+	// A high watermark from a disk is only a hint, so a longer log is reason enough for a leader in doubt.
+	longer := (proof != nil || r.unconfirmed) && !c.matched && r.offers(c, l.elected)
+	successor := r.key.Replica
+	switch {
+	case proof == nil && !longer:
+		return false, nil
+	case slices.Contains(l.inSync.members, c.replica): // nothing was committed without it
+		successor = c.replica
+	case longer && r.log.End() == l.epochStart && (r.recalled[c.replica] == 0 || r.recalled[c.replica] > r.epoch):
+		// Readers of a ledger have seen the log's end, so the leader can fetch only in a new epoch.
+	case proof == nil:
+		return false, nil
+	case r.mayCommit() || r.hw > stream.Offset(proof.Start):
+		proof.ReplicaId, proof.NodeId = uint64(c.replica), string(c.node)
+		return true, &pb.InSyncChange{Retire: proof}
+	default: // a member that has not answered yet may have the records too
+		return true, nil
+	}
+	if !c.eligible || r.view.Alone {
+		return true, nil
+	}
+	return true, &pb.InSyncChange{Successor: uint64(successor)}
+}
+
+// yield proposes the change that a spared follower needs, and reports whether there was one.
+func (r *Replica) yield() bool {
+	for _, c := range r.lead.cursors {
+		if c.state != replied {
+			continue
+		}
+		switch spared, change := r.spares(c); {
+		case !spared:
+			r.cut(c)
+		case change != nil:
+			if change.Successor == uint64(r.key.Replica) {
+				r.recall(c.replica)
+			}
+			r.lead.next = quorum{}
+			r.propose(change)
+			return true
+		}
+	}
+	return false
+}
+
+// recall makes the comparison of the next epoch wait for a follower.
+func (r *Replica) recall(id stream.ReplicaID) {
+	if r.recalled == nil {
+		r.recalled = make(map[stream.ReplicaID]stream.Epoch)
+	}
+	r.recalled[id], r.unconfirmed = r.epoch+1, true
+}
+
+// ahead returns how many records only a follower has, if the leader serves without committed ones among them.
+func (r *Replica) ahead(c *cursor) uint64 {
+	if r.role != leading || c.theirs == nil {
+		return 0
+	}
+	proof := lacked(r.summary(), *c.theirs)
+	return proof.GetEnd() - proof.GetStart()
+}
+
+// Lacks reports whether the replica leads although a follower has committed records that it lacks.
+func (r *Replica) Lacks() bool {
+	r.mu.Lock()
+	defer r.unlock()
+	return r.lead != nil && slices.ContainsFunc(r.lead.cursors, func(c *cursor) bool { return r.ahead(c) > 0 })
+}

@@ -1,0 +1,50 @@
+package shards
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"shardstream/broker/replica"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// alarmsLast is how long the node's status has an alarm.
+const alarmsLast = 15 * time.Minute
+
+type alarm struct {
+	message *pb.Alarm
+	at      time.Duration
+}
+
+func (e *env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
+	id := r.Key().Shard
+	e.logger.Error("a broker's copy of a shard lacks records; see `shardstream cluster status`", "broker", suspect, "shard", id, "what", what)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.alarms[suspect] = alarm{&pb.Alarm{Suspect: string(suspect), StreamId: uint64(id.Stream), Shard: id.Number, What: what}, e.Elapsed()}
+}
+
+// Alarms returns the last alarm about each broker, if it is recent.
+func (h *Host) Alarms() (recent []*pb.Alarm) {
+	e := h.env
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, node := range slices.Sorted(maps.Keys(e.alarms)) {
+		if a := e.alarms[node]; e.Elapsed()-a.at < alarmsLast {
+			recent = append(recent, a.message)
+		}
+	}
+	return recent
+}
+
+// Lacking returns how many shards this node leads although a follower has committed records that it lacks.
+func (h *Host) Lacking() (n int) {
+	h.each(func(s *hosted) {
+		if s.Lacks() {
+			n++
+		}
+	})
+	return n
+}

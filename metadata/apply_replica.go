@@ -8,15 +8,18 @@ import (
 )
 
 // replicasCreated records that a node has created replicas on its disk. It skips replicas that were
-// dropped in the meantime.
+// dropped in the meantime. A suspect replica that its node has verified can be elected again (I27).
 func (d *draft) replicasCreated(c *pb.ReplicasCreated) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
 	}
 	for _, ref := range c.GetReplicas() {
+		from := pb.ReplicaState_REPLICA_STATE_NEW
+		if ref.GetVerified() && d.AllHave(FeatureVerdicts) {
+			from = pb.ReplicaState_REPLICA_STATE_SUSPECT
+		}
 		sh, i := d.findReplica(ref)
-		if sh == nil || sh.GetReplicas()[i].GetNodeId() != c.GetNodeId() ||
-			sh.GetReplicas()[i].GetState() != pb.ReplicaState_REPLICA_STATE_NEW {
+		if sh == nil || sh.GetReplicas()[i].GetNodeId() != c.GetNodeId() || sh.GetReplicas()[i].GetState() != from {
 			continue
 		}
 		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())

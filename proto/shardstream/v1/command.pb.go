@@ -1654,7 +1654,9 @@ type ReplicaRef struct {
 	// Only in MarkSuspect: how many recoveries the shard had when the damage was found.
 	// If it has more by now, an operator may have accepted the loss, so the report is
 	// ignored. Absent: the report always counts. Feature level 5.
-	Recoveries    *uint64 `protobuf:"varint,4,opt,name=recoveries,proto3,oneof" json:"recoveries,omitempty"`
+	Recoveries *uint64 `protobuf:"varint,4,opt,name=recoveries,proto3,oneof" json:"recoveries,omitempty"`
+	// Only in ReplicasCreated: the replica is SUSPECT, but its records verify now (I27). Feature level 12.
+	Verified      bool `protobuf:"varint,5,opt,name=verified,proto3" json:"verified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1715,6 +1717,13 @@ func (x *ReplicaRef) GetRecoveries() uint64 {
 		return *x.Recoveries
 	}
 	return 0
+}
+
+func (x *ReplicaRef) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
 }
 
 // ActivateStream changes a stream from CREATING to ACTIVE, once all its shards have
@@ -6494,7 +6503,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x0fReplicasCreated\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x126\n" +
-	"\breplicas\x18\x03 \x03(\v2\x1a.shardstream.v1.ReplicaRefR\breplicas\"\x92\x01\n" +
+	"\breplicas\x18\x03 \x03(\v2\x1a.shardstream.v1.ReplicaRefR\breplicas\"\xae\x01\n" +
 	"\n" +
 	"ReplicaRef\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
@@ -6503,7 +6512,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12#\n" +
 	"\n" +
 	"recoveries\x18\x04 \x01(\x04H\x00R\n" +
-	"recoveries\x88\x01\x01B\r\n" +
+	"recoveries\x88\x01\x01\x12\x1a\n" +
+	"\bverified\x18\x05 \x01(\bR\bverifiedB\r\n" +
 	"\v_recoveries\"-\n" +
 	"\x0eActivateStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"\xaf\x01\n" +

@@ -34,7 +34,7 @@ func TestBubbleOldCopyWaitsForARaftLeader_I18(t *testing.T) {
 		old.expectErrors()
 		time.Sleep(10 * time.Second)
 		old.killAndWait()
-		if !raftfsm.HasState(old.dir + "/raft") {
+		if held, err := raftfsm.HasState(old.dir + "/raft"); !held || err != nil {
 			t.Fatal("the old copy has given up its metadata")
 		}
 		third.restart()

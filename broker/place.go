@@ -52,7 +52,10 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	if damage != nil && !errors.Is(damage, stream.Corrupt) {
 		return damage
 	}
-	resumes := raftfsm.HasState(b.raftDir())
+	resumes, err := raftfsm.HasState(b.raftDir())
+	if err != nil {
+		return fmt.Errorf("can't open the metadata: %w", err)
+	}
 	neverRegistered := registered == incarnationMark{} && damage == nil // the first start was interrupted
 	switch {
 	case damage != nil:

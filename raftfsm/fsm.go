@@ -107,7 +107,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state with a snapshot and wakes the watchers.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	s, err := metadata.ReadSnapshot(r)
+	s, err := readState(r)
 	if err != nil {
 		f.fatal(err)
 		return err
@@ -115,6 +115,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.state.publish(s)
 	f.reached(s.Index())
 	return nil
+}
+
+// readState decodes a snapshot's contents. It fails with Kind Internal if it can't read the file.
+func readState(r io.Reader) (*metadata.State, error) {
+	s, err := metadata.ReadSnapshot(r)
+	return s, fileErrorOr(err)
 }
 
 type snapshot struct{ *metadata.State }

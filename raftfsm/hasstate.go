@@ -12,6 +12,7 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Contents describes a raft directory.
@@ -92,8 +93,11 @@ func readDir(dir string, first func(*raft.SnapshotMeta, *metadata.State, error) 
 		if meta, content, err = snaps.Open(list[0].ID); err != nil {
 			return err
 		}
-		state, err = metadata.ReadSnapshot(content)
+		state, err = readState(content)
 		_ = content.Close()
+		if errors.Is(err, stream.Internal) {
+			return err
+		}
 	}
 	err = first(meta, state, err)
 	for i := meta.Index + 1; i <= last && err == nil; i++ {
@@ -115,11 +119,14 @@ func votingServers(c raft.Configuration) (ids []string) {
 }
 
 // HasState reports whether a raft directory holds any state of a cluster. If so,
-// the node must never form another cluster. Unreadable files count as state. The
+// the node must never form another cluster. Damaged files count as state. The
 // directory must not be in use.
-func HasState(dir string) bool {
+func HasState(dir string) (bool, error) {
 	held, err := hasState(dir)
-	return held || err != nil
+	if errors.Is(err, stream.Corrupt) {
+		return true, nil
+	}
+	return held, err
 }
 
 func hasState(dir string) (held bool, err error) {

@@ -65,7 +65,7 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 		c := newTrio(t, 3)
 		c.config[1].Founders, c.config[2].Founders = nil, nil
 		for i := range c.nodes {
-			if HasState(c.config[i].Dir) {
+			if holdsState(t, c.config[i].Dir) {
 				t.Errorf("node %d has state", i)
 			}
 		}
@@ -76,7 +76,7 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 			t.Errorf("a waiting node has %v", c.nodes[1].Servers())
 		}
 		c.stop(1)
-		if HasState(c.config[1].Dir) {
+		if holdsState(t, c.config[1].Dir) {
 			t.Error("a waiting node has raft state")
 		}
 		c.open(1)
@@ -98,7 +98,7 @@ func TestClusterIsFoundedOnce(t *testing.T) {
 		// A restart with the same Founders must not found a new cluster.
 		c.stopAll()
 		for i := range c.nodes {
-			if !HasState(c.config[i].Dir) {
+			if !holdsState(t, c.config[i].Dir) {
 				t.Errorf("node %d has no state", i)
 			}
 			c.open(i)
@@ -563,12 +563,12 @@ func TestConfigOfClusters(t *testing.T) {
 			t.Errorf("%q is not in %v", want, err)
 		}
 	}
-	if HasState(cfg.Dir) {
+	if holdsState(t, cfg.Dir) {
 		t.Error("HasState is true for a missing directory")
 	}
 	must(t, os.MkdirAll(cfg.Dir, 0o755))
 	must(t, os.WriteFile(filepath.Join(cfg.Dir, markFile), []byte("damaged"), 0o600))
-	if !HasState(cfg.Dir) {
+	if !holdsState(t, cfg.Dir) {
 		t.Error("HasState is false for a damaged directory")
 	}
 }

@@ -126,7 +126,7 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 	}
 	if !isNew {
 		err := checkBolt(s.path)
-		if err != nil && s.mark.marks == (marks{}) {
+		if errors.Is(err, stream.Corrupt) && s.mark.marks == (marks{}) {
 			// The first start crashed while bbolt created the file, which holds no
 			// data yet.
 			isNew, err = true, os.Remove(s.path)
@@ -630,8 +630,18 @@ func trap(path string, f func() error) (err error) {
 	return stream.Errorf(stream.Internal, "raftfsm", "%s: %w", path, err)
 }
 
-func damaged(path, format string, args ...any) *stream.Error {
-	return stream.Errorf(stream.Corrupt, "raftfsm", "%s is damaged: %w", path, fmt.Errorf(format, args...))
+// damaged returns an error of Kind Corrupt, unless the reason is a failed file operation.
+func damaged(path, format string, args ...any) error {
+	return fileErrorOr(stream.Errorf(stream.Corrupt, "raftfsm", "%s is damaged: %w", path, fmt.Errorf(format, args...)))
+}
+
+// fileErrorOr returns the failed file operation that caused err, or else err. A failed operation proves
+// nothing about the file's content, and a broker gives up a disk whose metadata is corrupt (I27).
+func fileErrorOr(err error) error {
+	if failed, ok := errors.AsType[*os.PathError](err); ok {
+		return stream.Errorf(stream.Internal, "raftfsm", "%w", failed)
+	}
+	return err
 }
 
 const sealVersion = 1

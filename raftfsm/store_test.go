@@ -264,7 +264,7 @@ func TestStoreWhoseCreationWasCutShort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			must(t, createMark(filepath.Join(dir, markFile)), os.WriteFile(filepath.Join(dir, boltFile), content, 0o600))
-			if HasState(dir) {
+			if holdsState(t, dir) {
 				t.Error("the unfinished file counts as raft state")
 			}
 			fillStore(t, dir, 10)

@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"path"
 
+	"golang.org/x/sys/unix"
+
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
@@ -38,6 +40,7 @@ type manifest struct {
 	firstFile  uint64
 	firstFrame uint64
 	replicas   []replicaMeta
+	stored     []byte // the copy that readManifest has decoded
 }
 
 type replicaMeta struct {
@@ -340,6 +343,9 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
+		if err != nil && !errors.Is(err, unix.EIO) {
+			return nil, nil, err // only EIO can be a bad sector
+		}
 		var got *manifest
 		if err == nil {
 			got, err = decodeManifest(b)
@@ -357,7 +363,7 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 		// Prefer the first copy, which a checkpoint writes first. The second copy is safe too: a
 		// checkpoint writes both copies before it frees journal files.
 		if m == nil {
-			m = got
+			m, got.stored = got, b
 		}
 	}
 	if m == nil && first != nil {
@@ -366,20 +372,9 @@ func readManifest(fsys vfs.FS, dir string) (m *manifest, damaged []string, err e
 	return m, damaged, nil
 }
 
-// mendManifest rewrites a copy of the manifest that is damaged or outdated.
+// mendManifest rewrites each copy of the manifest that differs from good, the copy that recovery uses.
 // Recovery is about to reuse journal files that an outdated copy would need.
-func mendManifest(fsys vfs.FS, dir string) error {
-	var good []byte
-	for _, name := range manifestNames {
-		b, err := readFile(fsys, path.Join(dir, name))
-		if err == nil {
-			_, err = decodeManifest(b)
-		}
-		if err == nil {
-			good = b
-			break
-		}
-	}
+func mendManifest(fsys vfs.FS, dir string, good []byte) error {
 	for _, name := range manifestNames {
 		if b, err := readFile(fsys, path.Join(dir, name)); err == nil && bytes.Equal(b, good) {
 			continue

@@ -63,7 +63,7 @@ func (l *Log) recover() error {
 		return l.begin()
 	}
 	defer func() { _ = s.scan.close() }() // the scan writes nothing
-	if err := mendManifest(l.fs, l.journalDir()); err != nil {
+	if err := mendManifest(l.fs, l.journalDir(), s.manifest.stored); err != nil {
 		return err
 	}
 	if err := l.takeSpares(); err != nil {

@@ -32,8 +32,10 @@ func (l *Log) moveBelow(dir, name, as string) error {
 	}
 	to := path.Join(trash, as)
 	for n := 1; ; n++ {
-		if _, err := l.fs.Stat(to); err != nil {
+		if _, err := l.fs.Stat(to); errors.Is(err, fs.ErrNotExist) {
 			break
+		} else if err != nil {
+			return err
 		}
 		to = path.Join(trash, as+"-"+strconv.Itoa(n))
 	}

@@ -1,0 +1,28 @@
+package recordlog
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"shardstream/broker/recordlog/vfs"
+)
+
+func TestTrashIsNotOverwrittenAfterAFailedStat_I16(t *testing.T) {
+	fs := vfs.NewMem()
+	l := open(t, small(fs))
+	must(t, replaceFile(fs, "/data", "a", []byte("a")), replaceFile(fs, "/data", "b", []byte("b")), l.toTrash("/data/a", "x"))
+	fs.FailIf(func(op, name string) error {
+		if op == "stat" && strings.HasPrefix(name, "/data/trash/") {
+			return unix.EIO
+		}
+		return nil
+	})
+	err := l.toTrash("/data/b", "x")
+	fs.FailIf(nil)
+	if got := string(content(t, fs, "/data/trash/x")); got != "a" || !errors.Is(err, unix.EIO) {
+		t.Fatalf("the trash has %q; error: %v", got, err)
+	}
+}

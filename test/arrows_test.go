@@ -164,6 +164,7 @@ var arrows = map[string][]string{
 	"test/flood":                       {},
 	"test/harness/bubble":              {},
 	"test/harness/certs":               {"internal/mtls", "internal/mtls/authority"},
+	"test/harness/fileerrors":          {},
 	"test/harness/history":             {"test/harness/proctest"},
 	"test/harness/idp":                 {},
 	"test/harness/lake":                {"test/harness/proctest"},
@@ -176,6 +177,7 @@ var arrows = map[string][]string{
 	"test/realclients":                 {},
 	"test/recipes":                     {},
 	"test/sim":                         {"broker/queues/dispatch", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},
+	"test/sweep":                       {},
 	"test/statefulset":                 {},
 }
 

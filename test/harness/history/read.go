@@ -18,27 +18,37 @@ func ReadAll(ctx context.Context, k *kinesis.Client, stream string) ([]Read, err
 	}
 	var reads []Read
 	for _, shard := range listed.Shards { // sorted by number, so parents come first
-		it, err := k.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
+		more, err := ReadShard(ctx, k, &kinesis.GetShardIteratorInput{
 			StreamName: &stream, ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
 		})
 		if err != nil {
 			return nil, err
 		}
-		for next := it.ShardIterator; next != nil; {
-			out, err := k.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: next})
-			if err != nil {
-				return nil, err
-			}
-			for _, r := range out.Records {
-				reads = append(reads, Read{
-					Place: Place{ShardID: *shard.ShardId, SequenceNumber: *r.SequenceNumber},
-					Key:   *r.PartitionKey, Value: string(r.Data),
-				})
-			}
-			next = out.NextShardIterator
-			if len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
-				break
-			}
+		reads = append(reads, more...)
+	}
+	return reads, nil
+}
+
+// ReadShard reads one shard from a position to its end.
+func ReadShard(ctx context.Context, k *kinesis.Client, from *kinesis.GetShardIteratorInput) (reads []Read, _ error) {
+	it, err := k.GetShardIterator(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	for next := it.ShardIterator; next != nil; {
+		out, err := k.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: next})
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range out.Records {
+			reads = append(reads, Read{
+				Place: Place{ShardID: *from.ShardId, SequenceNumber: *r.SequenceNumber},
+				Key:   *r.PartitionKey, Value: string(r.Data),
+			})
+		}
+		next = out.NextShardIterator
+		if len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
+			break
 		}
 	}
 	return reads, nil

@@ -61,6 +61,8 @@ type Config struct {
 	// OnSync, if set, gets the duration of each sync of the mark, which follows each write to raft's
 	// log. OnSync must not block.
 	OnSync func(time.Duration)
+	// Spend, if set, runs the writes to the log and the snapshots.
+	Spend Spender
 
 	onStore  func(*store) // lets tests inject disk faults
 	logBytes int          // command bytes between snapshots; defaults to defaultLogBytes
@@ -183,6 +185,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	snaps.spend = cfg.Spend
 	logs, err := openStoreWith(cfg, f.tell)
 	if err != nil {
 		return nil, err

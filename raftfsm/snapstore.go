@@ -32,6 +32,7 @@ import (
 // metadata and lets raft fall back to an older snapshot. Here, a damaged file is an error.
 type snapStore struct {
 	dir   string
+	spend Spender
 	fatal func(error)              // receives damage and permanent write errors (I15)
 	saved func(index, term uint64) // called after each new snapshot; may be nil
 	begun atomic.Uint64            // numbers the temporary files, because two snapshots can have the same id
@@ -236,7 +237,7 @@ func (s *snapStore) Create(version raft.SnapshotVersion, index, term uint64, con
 		return nil, s.fail(err)
 	}
 	k := &snapSink{store: s, id: id, index: index, term: term, file: f, sum: crc32.New(castagnoli)}
-	k.out = bufio.NewWriterSize(io.MultiWriter(f, k.sum), 64<<10)
+	k.out = bufio.NewWriterSize(io.MultiWriter(spendingWriter{f, s.spend}, k.sum), 64<<10)
 	head := binary.BigEndian.AppendUint32([]byte(snapMagic), uint32(len(text)))
 	head = append(head, text...)
 	head = binary.BigEndian.AppendUint32(head, crc32.Checksum(head, castagnoli))
@@ -292,7 +293,7 @@ func (k *snapSink) Close() error {
 	k.done = true
 	err := k.out.Flush()
 	if err == nil {
-		_, err = k.file.Write(binary.BigEndian.AppendUint32(nil, k.sum.Sum32()))
+		_, err = spendingWriter{k.file, k.store.spend}.Write(binary.BigEndian.AppendUint32(nil, k.sum.Sum32()))
 	}
 	if err == nil {
 		err = k.file.Sync()

@@ -56,6 +56,7 @@ type store struct {
 	path  string
 	fatal func(error)
 	calls underway
+	spend Spender
 
 	onSync func(time.Duration) // may be nil
 
@@ -101,7 +102,7 @@ func openStore(dir string, fatal func(error)) (*store, error) {
 // openStoreWith is like openStore. It uses cfg.Dir and cfg.Ephemeral.
 func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 	dir := cfg.Dir
-	s := &store{path: filepath.Join(dir, boltFile), fatal: fatal}
+	s := &store{path: filepath.Join(dir, boltFile), fatal: fatal, spend: cfg.Spend}
 	defer func() {
 		if err != nil {
 			s.err = err // keeps Close from writing
@@ -525,7 +526,7 @@ func (s *store) catchUp() error {
 // step runs one disk operation and tracks its duration for StoreStalled.
 func (s *store) step(f func() error) error {
 	defer s.calls.begin()()
-	return f()
+	return s.spend.do(f)
 }
 
 // Get returns a stable value, or nil if it was never set.

@@ -68,7 +68,7 @@ func (l *Log) checkpoint(keep int64) error {
 	if err := j.barrier(); err != nil {
 		return err
 	}
-	if err := writeManifest(l.fs, l.journalDir(), m); err != nil {
+	if err := l.spend("journal", func() error { return writeManifest(l.fs, l.journalDir(), m) }); err != nil {
 		return l.mustNotFail(err)
 	}
 	l.counters.checkpoints.Add(1)

@@ -105,6 +105,9 @@ func (j *journal) roll(need int64, wait bool) error {
 		if spare, ok = j.takeSpare(need, 0); ok {
 			break
 		}
+		if j.log.spend("journal", func() (err error) { spare, err = j.createSpare(max(need, minSpareSize)); return err }) == nil {
+			break
+		}
 		if err := j.waitForSpace(); err != nil {
 			return err
 		}
@@ -112,10 +115,11 @@ func (j *journal) roll(need int64, wait bool) error {
 	}
 	dir, seq := j.log.journalDir(), j.seq+1
 	name := path.Join(dir, journalName(seq))
+	rename := func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) }
 	var file vfs.File
 	// The new name may need disk space, and the other steps need a file descriptor.
 	for i, step := range []func() error{
-		func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) },
+		func() error { return j.log.spend("journal", rename) },
 		func() error { return j.log.fs.SyncDir(dir) },
 		func() error { return j.markNewest(seq) },
 		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct); return err },
@@ -213,10 +217,8 @@ func (j *journal) createSpare(size int64) (s spareFile, err error) {
 // allocate reserves the blocks of an empty file, so that frames find space on a full disk. It writes
 // zeros if the file system offers no other way.
 func allocate(file vfs.File, size int64) (err error) {
-	if f, ok := file.(interface{ Allocate(size int64) error }); ok {
-		if err := f.Allocate(size); !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
+	if err := vfs.Allocate(file, size); !errors.Is(err, errors.ErrUnsupported) {
+		return err
 	}
 	zeros := alignedBuffer(int(min(size, zeroChunk)))
 	for at := int64(0); at < size && err == nil; at += int64(len(zeros)) {

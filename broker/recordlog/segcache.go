@@ -57,8 +57,37 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	}
 	f.refs++
 	f.sealed = s.sealed
-	var victims []*segFile
-	for e := c.lru.Back(); e != nil && c.lru.Len() > c.max; {
+	victims := c.shrinkLocked(c.max)
+	c.mu.Unlock()
+	for _, v := range victims {
+		v.close()
+	}
+	// Open for writing even if s is sealed. A cut may have unsealed the segment
+	// since the caller looked it up, and spills share this file.
+	f.once.Do(func() { f.file, f.err = c.openFile(f.name) })
+	if f.err != nil {
+		err := f.err
+		c.forget(id)
+		c.release(f)
+		return nil, err
+	}
+	return f, nil
+}
+
+func (c *segCache) openFile(name string) (vfs.File, error) {
+	file, err := c.log.fs.Open(name, vfs.Write)
+	if vfs.IsOutOfFiles(err) {
+		c.closeIdle()
+		if file, err = c.log.fs.Open(name, vfs.Write); vfs.IsOutOfFiles(err) {
+			c.log.setFull(err)
+		}
+	}
+	return file, err
+}
+
+// shrinkLocked removes idle files until at most keep files remain. The caller must close them.
+func (c *segCache) shrinkLocked(keep int) (victims []*segFile) {
+	for e := c.lru.Back(); e != nil && c.lru.Len() > keep; {
 		victim, before := e.Value.(*segFile), e.Prev()
 		if victim.refs == 0 {
 			c.forgetLocked(victim)
@@ -69,20 +98,17 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 		}
 		e = before
 	}
+	return victims
+}
+
+// closeIdle closes the files that nobody is using.
+func (c *segCache) closeIdle() {
+	c.mu.Lock()
+	victims := c.shrinkLocked(0)
 	c.mu.Unlock()
 	for _, v := range victims {
 		v.close()
 	}
-	// Open for writing even if s is sealed. A cut may have unsealed the segment
-	// since the caller looked it up, and spills share this file.
-	f.once.Do(func() { f.file, f.err = c.log.fs.Open(f.name, vfs.Write) })
-	if f.err != nil {
-		err := f.err
-		c.forget(id)
-		c.release(f)
-		return nil, err
-	}
-	return f, nil
 }
 
 func (c *segCache) release(f *segFile) {

@@ -9,6 +9,9 @@ import (
 	"path"
 	"slices"
 	"sync/atomic"
+
+	"shardstream/broker/ballast"
+	"shardstream/broker/recordlog/vfs"
 )
 
 // Disk is a file system that the node writes to.
@@ -33,6 +36,9 @@ type space struct {
 	full      atomic.Bool  // a write found a disk full; checkSpace clears the flag
 	stored    atomic.Int64 // bytes of all replicas at the last Measure
 	inReserve atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
+
+	// outOfFiles is the number of checks of the free space for which OutOfFiles still holds.
+	outOfFiles atomic.Int64
 }
 
 // DiskFull reports whether the log refuses appends because space is short on any disk.
@@ -105,6 +111,9 @@ func (l *Log) findDisks() {
 // checkSpace measures the free space and updates the result of DiskFull. After Open, only the
 // flusher calls it.
 func (l *Log) checkSpace() {
+	if n := l.outOfFiles.Load(); n > 0 {
+		l.outOfFiles.CompareAndSwap(n, n-1)
+	}
 	was := l.disks != nil && l.DiskFull()
 	if l.disks == nil {
 		l.findDisks()
@@ -142,8 +151,16 @@ func (l *Log) checkSpace() {
 	}
 }
 
-// setFull makes the log refuse appends until checkSpace finds space.
+// setFull makes the log refuse appends until checkSpace finds space. If only file descriptors are short,
+// appends continue as long as the journal and the memory have room.
 func (l *Log) setFull(err error) {
+	if vfs.IsOutOfFiles(err) {
+		l.cache.closeIdle()
+		if l.outOfFiles.Swap(outOfFilesChecks) == 0 {
+			l.logger.Warn("the process has too many open files: raise its limit (ulimit -n, LimitNOFILE)", slog.Any("error", err))
+		}
+		return
+	}
 	if !l.full.Swap(true) {
 		l.logger.Warn("the disk is full, appends are refused", slog.Any("error", err))
 	}
@@ -151,3 +168,17 @@ func (l *Log) setFull(err error) {
 
 // spaceLeft returns the number of free bytes above the reserve on the journal's disk.
 func (l *Log) spaceLeft() int64 { return l.journalDisk.free.Load() - l.cfg.DiskReserve }
+
+// outOfFilesChecks spans the pauses between the attempts of clients and of the log's own work.
+const outOfFilesChecks = 10
+
+// OutOfFiles reports whether a read or a write has lately failed because the process has too many open files.
+func (l *Log) OutOfFiles() bool { return l.outOfFiles.Load() > 0 }
+
+// spend runs a write to a folder of the data directory that must succeed on a full disk (I30).
+func (l *Log) spend(folder string, write func() error) error {
+	if _, onDisk := l.fs.(vfs.Disk); !onDisk {
+		return write()
+	}
+	return ballast.For(l.cfg.Dir, folder).Spend(write)
+}

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
 
 	"shardstream/admin/support"
 	"shardstream/gateway/access/audit"
@@ -22,6 +20,7 @@ import (
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/mirror"
 	"shardstream/gateway/transport"
+	"shardstream/internal/openfiles"
 	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -146,7 +145,7 @@ func (c Config) WithDefaults() Config {
 	setDefault(&c.MaxEventBytes, 128<<20)
 	setDefault(&c.HeaderTimeout, 10*time.Second)
 	setDefault(&c.IdleTimeout, 3*time.Minute)
-	files := maxOpenFiles()
+	files := openfiles.Limit()
 	setDefault(&c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
 	setDefault(&c.WatchSilence, 300*time.Millisecond)
 	setDefault(&c.QuotaInterval, 2*time.Second)
@@ -165,15 +164,6 @@ func (c Config) WithDefaults() Config {
 // brokerFiles is how many open files the connections leave to a broker in the same process. Its record
 // log keeps at most 1,024 segments open.
 const brokerFiles = 4096
-
-// maxOpenFiles returns the process's open file limit.
-func maxOpenFiles() int {
-	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil || files.Cur > math.MaxInt32 {
-		return math.MaxInt32
-	}
-	return int(files.Cur)
-}
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T

@@ -4,11 +4,15 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-// Allocate extends the file to size bytes and reserves their blocks without writing them. The new
-// bytes read as zeros. The error matches errors.ErrUnsupported if the file system can't do that.
-func (f diskFile) Allocate(size int64) error {
+func (f diskFile) Allocate(size int64) error { return f.fallocate(0, 0, size) }
+
+func (f diskFile) Punch(pos, size int64) error {
+	return f.fallocate(unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, pos, size)
+}
+
+func (f diskFile) fallocate(mode uint32, pos, size int64) error {
 	for {
-		if err := unix.Fallocate(int(f.Fd()), 0, 0, size); err != unix.EINTR {
+		if err := unix.Fallocate(int(f.Fd()), mode, pos, size); err != unix.EINTR {
 			return err
 		}
 	}

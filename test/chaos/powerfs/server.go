@@ -213,9 +213,9 @@ func (s *server) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOu
 		return status(err)
 	}
 	out.FromStatfsT(&host)
-	out.Blocks = out.Blocks * uint64(out.Bsize) / blockSize
-	out.Bfree = out.Bfree * uint64(out.Bsize) / blockSize
-	out.Bavail = out.Bavail * uint64(out.Bsize) / blockSize
+	out.Blocks = out.Blocks * uint64(out.Frsize) / blockSize
+	out.Bfree = out.Bfree * uint64(out.Frsize) / blockSize
+	out.Bavail = out.Bavail * uint64(out.Frsize) / blockSize
 	out.Bsize, out.Frsize = blockSize, blockSize
 	if s.disk.room >= 0 {
 		out.Bavail = min(out.Bavail, uint64(max(0, s.disk.room-s.disk.used))/blockSize)

@@ -32,7 +32,7 @@ type m = map[string]any
 // apiCall is a call of the script. Its strings may contain placeholders: <S> is the stream, <ARN>
 // its ARN, and <MEMBER> the last value of the member with that name in any answer.
 type apiCall struct {
-	op string
+	op string // an operation of Kinesis, or "METHOD PATH" of Lambda
 	in m
 }
 
@@ -130,7 +130,7 @@ func script() []apiCall {
 		apiCall{"DescribeStream", stream(nil)},
 		apiCall{"CreateStream", m{"StreamName": "<S>-gone", "StreamModeDetails": m{"StreamMode": "ON_DEMAND"}}},
 	)
-	return slices.Concat(calls, queueScript(), channelScript(), []apiCall{
+	return slices.Concat(calls, queueScript(), channelScript(), mappingScript(), []apiCall{
 		{"UpdateStreamRecordDistributionStrategy", m{"StreamARN": "<ARN>-gone", "RecordDistributionStrategy": "AUTO"}},
 		{"DeleteStream", m{"StreamName": "<S>-gone"}},
 	})
@@ -183,6 +183,21 @@ func channelScript() []apiCall {
 		{"DescribeChannel", m{"ChannelARN": "<ChannelARN>"}},
 		{"ListChannels", m{}},
 		{"DeleteChannel", m{"ChannelARN": "<ChannelARN>"}},
+	}
+}
+
+// mappingScript returns the calls of event source mappings. The gateways must have the function charge.
+func mappingScript() []apiCall {
+	const all, tags = " /2015-03-31/event-source-mappings/", " /2017-03-31/tags/<EventSourceMappingArn>"
+	return []apiCall{
+		{"POST" + all, m{"FunctionName": "charge", "EventSourceArn": "<ARN>-gone", "StartingPosition": "LATEST", "Enabled": false}},
+		{"PUT" + all + "<UUID>", m{"BatchSize": 7}},
+		{"GET" + all + "<UUID>", nil},
+		{"GET" + all + "?EventSourceArn=<ARN>-gone", nil},
+		{"POST" + tags, m{"Tags": m{"h": "8", "i": "9"}}},
+		{"DELETE" + tags + "?tagKeys=h", nil},
+		{"GET" + tags, nil},
+		{"DELETE" + all + "<UUID>", nil},
 	}
 }
 
@@ -250,8 +265,8 @@ func TestTwoReleases(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(buckets, "lake"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets}, patientGateway...)
-	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s"}, flags...), before: before}
+	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets, "--function", "charge=http://" + hostPort(freePorts(t, 1))}, patientGateway...)
+	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s", "--leaders", "spread"}, flags...), before: before}
 	newer, endpoint := r.startGateway(t, "newer-gateway", program, flags...)
 	newer.awaitReady(t)
 	r.gateways = []*releaseGateway{{process: r.gateway, release: oldRelease, endpoint: r.endpoint}, {process: newer, release: newRelease, endpoint: endpoint}}
@@ -365,7 +380,7 @@ func (r *rollout) compare(t *testing.T) {
 	for _, n := range r.runs {
 		for i, got := range n.answers {
 			call := script()[i]
-			if !strings.HasPrefix(got, "200 ") || strings.Contains(got, exception) || strings.Contains(got, `"Failed":[{`) || strings.Contains(got, `"QueueRecords":[]`) {
+			if !strings.HasPrefix(got, "20") || strings.Contains(got, exception) || strings.Contains(got, `"Failed":[{`) || strings.Contains(got, `"QueueRecords":[]`) {
 				t.Errorf("%s: call %d, %s, failed: %s", n.name, i, call.op, got)
 			}
 			if got != oldAlone.answers[i] && got != newAlone.answers[i] {
@@ -441,13 +456,19 @@ func (r *run) send(t *testing.T, d *releaseGateway, c apiCall) (status int, answ
 		names = append(names, "<"+name+">", value)
 	}
 	body := strings.NewReplacer(names[:4]...).Replace(string(in))
-	body = strings.NewReplacer(names[4:]...).Replace(body)
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, d.endpoint, strings.NewReader(body))
+	fill := strings.NewReplacer(names[4:]...).Replace
+	method, path, lambda := strings.Cut(c.op, " ")
+	if !lambda {
+		method = http.MethodPost
+	}
+	request, err := http.NewRequestWithContext(t.Context(), method, d.endpoint+fill(path), strings.NewReader(fill(body)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	request.Header.Set("Content-Type", "application/x-amz-json-1.1")
-	request.Header.Set("X-Amz-Target", "Kinesis_20131202."+c.op)
+	if !lambda {
+		request.Header.Set("Content-Type", "application/x-amz-json-1.1")
+		request.Header.Set("X-Amz-Target", "Kinesis_20131202."+c.op)
+	}
 	response, err := d.http.Do(request)
 	if err != nil {
 		t.Fatalf("%s: %s: %v", r.name, c.op, err)
@@ -511,7 +532,7 @@ func (r *run) remember(answer any) {
 
 var (
 	// anyRun matches members whose values differ between runs.
-	anyRun = regexp.MustCompile(`^(.*(SequenceNumber|Iterator|Token|Timestamp|At)|MillisBehindLatest|OpenShardCount|OnDemandStreamCount|(Queue|Channel)(ARN|Id)|ReceiptHandle|RecordId|ErrorOutputPrefix)$`)
+	anyRun = regexp.MustCompile(`^(.*(SequenceNumber|Iterator|Token|Timestamp|At)|MillisBehindLatest|OpenShardCount|OnDemandStreamCount|(Queue|Channel)(ARN|Id)|ReceiptHandle|RecordId|ErrorOutputPrefix|UUID|EventSourceMappingArn|LastModified)$`)
 	// anyTime matches members whose values differ between calls.
 	anyTime = regexp.MustCompile(`^(.*(Iterator|Token)|MillisBehindLatest)$`)
 
@@ -554,9 +575,9 @@ func (r *run) text(answer any, leaveOut *regexp.Regexp) string {
 // harmless matches operations that start no transition.
 var harmless = regexp.MustCompile(`^(Put|Get|List|Describe|Subscribe)|Tag|QueueRecords`)
 
-var transition = regexp.MustCompile(`CREATING|UPDATING|DELETING`)
+var transition = regexp.MustCompile(`(?i)CREATING|UPDATING|DELETING`)
 
-// settle waits until the run's streams, consumers, queues and channels have finished their transitions, and the
+// settle waits until the run's streams, consumers, queues, channels and mappings have finished their transitions, and the
 // streams have reached their warm throughput.
 func (r *run) settle(t *testing.T, d *releaseGateway) {
 	t.Helper()
@@ -580,7 +601,7 @@ func (r *run) settle(t *testing.T, d *releaseGateway) {
 			return nil
 		})
 	}
-	for _, list := range []apiCall{{"ListStreamConsumers", m{"StreamARN": "<ARN>"}}, {"ListQueues", m{}}, {"ListChannels", m{}}} {
+	for _, list := range []apiCall{{"ListStreamConsumers", m{"StreamARN": "<ARN>"}}, {"ListQueues", m{}}, {"ListChannels", m{}}, {"GET /2015-03-31/event-source-mappings/", nil}} {
 		proctest.Eventually(t, func() error {
 			_, answer := r.send(t, d, list)
 			if text := fmt.Sprint(answer); transition.MatchString(text) {

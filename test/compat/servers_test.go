@@ -114,6 +114,9 @@ func (f facts) addCommands(t *testing.T, s *site) {
 	if s.channels {
 		command("channel list")
 	}
+	if s.mappings {
+		command("mapping list")
+	}
 	if s.backups {
 		command("backup", s.path("backups"), "--certs", s.path("certs", "backup"))
 		command("restore --list", s.path("backups"))
@@ -191,7 +194,7 @@ var (
 	consoleQueries = map[string]string{"streams/orders/keys": "?shard=0", "consumers/shards": "?kind=queue&name=workers&stream=jobs"}
 	consoleBodies  = map[string]string{
 		"POST session": `{"proofHash":"` + strings.Repeat("0", 64) + `"}`, "POST faults": `{"kind":"throttle","stream":"again","rate":1e-9}`,
-		"POST streams/{stream}/tail": "{}", "POST support/{part}": "{}", "POST kinesis/ListStreams": "{}",
+		"POST streams/{stream}/tail": "{}", "POST streams/{stream}/search": "{}", "POST support/{part}": "{}", "POST kinesis/ListStreams": "{}",
 	}
 )
 
@@ -214,6 +217,9 @@ func (f facts) addMetrics(t *testing.T, s *site, w *work) {
 			m{"MetricName": "RecordsProcessed", "Value": 1},
 			m{"MetricName": "MillisBehindLatest", "Value": 1, "Dimensions": []any{m{"Name": "ShardId", "Value": shardID(0)}}},
 		}})
+	}
+	if s.mappings {
+		awaited = "shardstream_mapping_unattended" // the mapping is the last consumer that the work has added
 	}
 	s.await(t, func() error {
 		if f.scrape(t, s); f["metric "+awaited] == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -52,6 +53,7 @@ type site struct {
 	env      []string // of all servers; a release ignores the variables that it does not know
 	operator []string // the variables of commands
 	http     *http.Client
+	handler  handler
 }
 
 // newSite prepares `dev` if nodes is empty, and otherwise a cluster with these brokers. The program
@@ -84,6 +86,11 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	if f.channels {
 		check(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
 		s.env = append(s.env, "SHARDSTREAM_DELIVERY_ENDPOINT=file://"+s.path("buckets"))
+	}
+	if f.mappings {
+		function := httptest.NewServer(&s.handler)
+		t.Cleanup(function.Close)
+		s.env = append(s.env, "SHARDSTREAM_FUNCTION=charge="+function.URL)
 	}
 	if f.archive {
 		check(t, os.Mkdir(s.path("archive"), 0o700))

@@ -65,6 +65,9 @@ func (w *work) view(t *testing.T, s *site) m {
 		sortBy(list(v, "channel status raw.progress.shards"), "shard")
 		call(kinesis+"DescribeChannel", "", m{"ChannelARN": text(v, "channel status raw.arn")})
 	}
+	if s.mappings {
+		command("mapping", "describe", "charge")
+	}
 	return v
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // work is what clients have done to a site. The stream orders has reshards, encryption, consumers and
-// policies. The stream jobs has the queues and the channel. The stream again has a deleted one's name.
+// policies. The stream jobs has the queues, the channel and the mapping. The stream again has a deleted one's name.
 type work struct {
 	written  map[string][]string // the data of the acknowledged records, by stream
 	deleted  []string            // the data of the deleted stream
@@ -21,6 +21,8 @@ type work struct {
 	queue    string              // an ARN
 	received []string            // the data that the queue has delivered
 	handles  []any               // entries with the receipt handles of the records in flight
+	mapping  string              // a UUID
+	handled  int                 // how many records of jobs the mapping has finished
 }
 
 func (w *work) clone() *work {
@@ -117,6 +119,9 @@ func (w *work) fill(t *testing.T, s *site) {
 			}
 			return nil
 		})
+	}
+	if s.mappings {
+		w.startMapping(t, s)
 	}
 	w.put(t, s, "jobs")
 }
@@ -258,6 +263,10 @@ func (w *work) goOn(t *testing.T, s *site) {
 			t.Errorf("the channel counts %s of %d records", total, len(w.written["jobs"]))
 		}
 		sameData(t, "the channel's bucket", linesBelow(t, s.path("buckets", "lake", "raw")), w.written["jobs"])
+	}
+	if s.mappings {
+		s.run(t, "mapping", "resume", w.mapping)
+		w.drainMapping(t, s)
 	}
 }
 

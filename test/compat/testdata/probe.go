@@ -20,20 +20,21 @@ func printFacts(grammar any, options ...kong.Option) (*kong.Kong, error) {
 	if err != nil {
 		return nil, err
 	}
-	printFlagFacts("shardstream", parser.Model.Flags)
+	printFlagFacts("shardstream", parser.Model.Flags, true)
 	for _, n := range parser.Model.Children {
-		printCommandFacts("shardstream", n, nil)
+		printCommandFacts("shardstream", n, nil, true)
 	}
 	os.Exit(0)
 	return nil, nil
 }
 
-func printCommandFacts(parent string, n *kong.Node, inherited []*kong.Flag) {
+// inConfig is false below a command's alias, which names no section of the config file.
+func printCommandFacts(parent string, n *kong.Node, inherited []*kong.Flag, inConfig bool) {
 	flags := slices.Concat(inherited, n.Flags)
 	for _, name := range append([]string{n.Name}, n.Aliases...) {
-		command := parent + " " + name
+		command, inConfig := parent+" "+name, inConfig && name == n.Name
 		for _, child := range n.Children {
-			printCommandFacts(command, child, flags)
+			printCommandFacts(command, child, flags, inConfig)
 		}
 		if len(n.Children) > 0 {
 			continue
@@ -42,11 +43,11 @@ func printCommandFacts(parent string, n *kong.Node, inherited []*kong.Flag) {
 		for i, arg := range n.Positional {
 			printValueFact(fmt.Sprintf("argument %s #%d", command, i+1), arg)
 		}
-		printFlagFacts(command, flags)
+		printFlagFacts(command, flags, inConfig)
 	}
 }
 
-func printFlagFacts(command string, flags []*kong.Flag) {
+func printFlagFacts(command string, flags []*kong.Flag, inConfig bool) {
 	for _, f := range flags {
 		var properties []string
 		for _, variable := range f.Envs {
@@ -61,7 +62,7 @@ func printFlagFacts(command string, flags []*kong.Flag) {
 		for _, alias := range f.Aliases {
 			printValueFact("flag "+command+" --"+alias, f.Value, properties...)
 		}
-		if len(f.Envs) > 0 && f.Name != "config" {
+		if inConfig && len(f.Envs) > 0 && f.Name != "config" {
 			properties = append(properties, "config")
 		}
 		printValueFact("flag "+command+" --"+f.Name, f.Value, properties...)

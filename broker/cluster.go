@@ -313,7 +313,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	response := &pb.NodeStatusResponse{
 		ClusterId: s.meta.State().Cluster().GetId(), NodeId: s.control.Node, Incarnation: s.incarnation,
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
-		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, Leaders: uint32(s.host.Leading()),
+		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(),

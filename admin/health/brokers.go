@@ -57,6 +57,9 @@ func (x *examiner) nodes() {
 			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
 				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
 		}
+		if n.Status.OutOfFiles {
+			x.find(Critical, "raise its limit (ulimit -n, LimitNOFILE) and restart it", "%s has too many open files: reads and puts may fail", name)
+		}
 		if n.Status.DiskStalled {
 			x.find(Critical, "look at the disk and the kernel's log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
 		}

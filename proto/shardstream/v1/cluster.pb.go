@@ -524,7 +524,8 @@ type NodeStatusResponse struct {
 	DiskFolder  string                 `protobuf:"bytes,32,opt,name=disk_folder,json=diskFolder,proto3" json:"disk_folder,omitempty"` // a folder on that file system; empty if the node has only one, or its release is older
 	DiskFull    bool                   `protobuf:"varint,8,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	DiskStalled bool                   `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
-	Leaders     uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"` // shards that the node leads and serves
+	OutOfFiles  bool                   `protobuf:"varint,70,opt,name=out_of_files,json=outOfFiles,proto3" json:"out_of_files,omitempty"` // the record log has lately failed to open a file, because too many are open
+	Leaders     uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"`                           // shards that the node leads and serves
 	Replicas    []*ReplicaStatus       `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	Members     []*Member              `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"` // as gossip sees them
 	// Copies on this node's disk that it does not serve, because they are damaged or
@@ -641,6 +642,13 @@ func (x *NodeStatusResponse) GetDiskFull() bool {
 func (x *NodeStatusResponse) GetDiskStalled() bool {
 	if x != nil {
 		return x.DiskStalled
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetOutOfFiles() bool {
+	if x != nil {
+		return x.OutOfFiles
 	}
 	return false
 }
@@ -2065,7 +2073,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xee\a\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\x90\b\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2079,7 +2087,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\vdisk_folder\x18  \x01(\tR\n" +
 	"diskFolder\x12\x1b\n" +
 	"\tdisk_full\x18\b \x01(\bR\bdiskFull\x12!\n" +
-	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\x12\x18\n" +
+	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\x12 \n" +
+	"\fout_of_files\x18F \x01(\bR\n" +
+	"outOfFiles\x12\x18\n" +
 	"\aleaders\x18\n" +
 	" \x01(\rR\aleaders\x129\n" +
 	"\breplicas\x18\v \x03(\v2\x1d.shardstream.v1.ReplicaStatusR\breplicas\x120\n" +

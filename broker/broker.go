@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -200,10 +201,17 @@ func (b *Broker) openStores(ctx context.Context) (raftConfig raftfsm.Config, err
 
 func (b *Broker) openRecords() (err error) {
 	cfg := b.cfg
+	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.known(), func(node string) bool { return node != string(b.identity.NodeID) })
+	mark, err := loadIncarnation(cfg.DataDir)
+	if err != nil && !errors.Is(err, stream.Corrupt) { // findPlace and register handle damage
+		return err
+	}
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
 		OnSync: b.syncs.observeJournal, Lazy: cfg.LazyJournal,
+		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
+		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,
 	})
 	if err != nil {
 		return fmt.Errorf("can't open the record log: %w", err)

@@ -37,6 +37,9 @@ func (l *Log) moveAside(key stream.ReplicaKey) error {
 	}
 	r.files.Lock()
 	defer r.files.Unlock()
+	r.mu.Lock()
+	r.leaving = true // a shared file with an unreadable piece goes to trash/ as a whole
+	r.mu.Unlock()
 	dir := l.replicaDir(key)
 	err := l.flushFiles(r)
 	if err != nil {

@@ -279,6 +279,9 @@ func (l *Log) endInFile(key stream.ReplicaKey, s segment, to stream.Offset) (fil
 		if b == nil || b.End() > to {
 			// The end of a hole is also a valid place to cut.
 			end.exact = end.exact || b != nil && b.Base() == to && step.lost.End == to
+			if !end.exact && sc.bad != nil {
+				return end, sc.bad // the caller would truncate batches that may be intact (I27)
+			}
 			return end, nil
 		}
 		end = fileEnd{step.pos + int64(len(b)), b.Arrival(), b.End() == to}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path"
 	"slices"
 	"sort"
 	"sync"
@@ -11,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-// Damage is a part of a replica's log that the disk has lost.
+// Damage is a part of a replica's log that the disk has lost, or can't read any more.
 type Damage struct {
 	Key    stream.ReplicaKey
 	Range  stream.OffsetRange // records that are or may be lost
@@ -21,13 +22,24 @@ type Damage struct {
 	// The lost records arrived between these times, in Unix milliseconds. Zero
 	// means unknown.
 	AfterMs, BeforeMs int64
+
+	unread bool // a read has failed, and there is no verdict yet (I27)
 }
+
+const fileMissing = "the file is missing"
+
+// inSegment reports whether the damage was found in a segment, and not in the journal. Only such
+// damage can end while the log runs.
+func (d Damage) inSegment() bool { return path.Ext(d.File) == ".seg" || path.Ext(d.File) == ".tails" }
 
 func (d Damage) String() string {
 	return fmt.Sprintf("replica %s lost records %s: %s at byte %d: %s", d.Key, d.Range, d.File, d.Pos, d.Reason)
 }
 
 func (d *Damage) err() error {
+	if d.unread {
+		return stream.Errorf(stream.Unavailable, "recordlog.Read", "can't read records %s of replica %s now: %s", d.Range, d.Key, d.Reason)
+	}
 	return stream.Errorf(stream.Corrupt, "recordlog.Read", "%s", d.String())
 }
 
@@ -38,13 +50,26 @@ func (l *Log) damageIn(key stream.ReplicaKey, s segment, lost stream.OffsetRange
 	}
 }
 
-// openDamage returns the whole segment as damage if err means that its file is
-// missing. It returns nil for other errors.
+// lostIn returns the records that a scanner's step has missed.
+func (l *Log) lostIn(key stream.ReplicaKey, s segment, step found) Damage {
+	d := l.damageIn(key, s, step.lost, step.pos, step.reason)
+	if d.unread = step.unread; step.batch != nil {
+		d.BeforeMs = step.batch.Arrival()
+	}
+	return d
+}
+
+// openDamage returns the whole segment as damage, because its file does not open. It returns nil
+// if err is a shortage, which says nothing about the file.
 func (l *Log) openDamage(key stream.ReplicaKey, s segment, err error) []Damage {
-	if ignoreMissing(err) != nil {
+	if onlyShortage(err) != nil {
 		return nil
 	}
-	return []Damage{l.damageIn(key, s, stream.OffsetRange{Start: s.base, End: s.end}, 0, "the file is missing")}
+	d := l.damageIn(key, s, stream.OffsetRange{Start: s.base, End: s.end}, 0, fileMissing)
+	if ignoreMissing(err) != nil {
+		d.Reason, d.unread = err.Error(), true
+	}
+	return []Damage{d}
 }
 
 func (r *Replica) damageAtLocked(o stream.Offset) *Damage {
@@ -57,18 +82,32 @@ func (r *Replica) damageAtLocked(o stream.Offset) *Damage {
 }
 
 // foundDamage records damage found after recovery and calls the OnDamage
-// functions. It ignores known damage, holes and trimmed records.
-func (l *Log) foundDamage(r *Replica, found []Damage) {
+// functions. It ignores known damage, holes and trimmed records. After a failed read, it
+// records only a doubt, and returns the last such range.
+func (l *Log) foundDamage(r *Replica, found []Damage) (doubted *Damage) {
 	var fresh []Damage
 	r.mu.Lock()
+	first := len(r.doubts) == 0
 	for _, d := range found {
 		d.Range.Start = max(d.Range.Start, r.start)
-		if d.Range.Start < d.Range.End && !known(d.Range, r.damage, r.holes) && !r.dropped {
-			r.addDamageLocked(d)
-			fresh = append(fresh, d)
+		for _, d.Range = range subtract(d.Range, r.holes, r.damage) {
+			switch {
+			case r.dropped:
+			case d.unread && !l.cfg.giveUp:
+				doubted = new(d)
+				r.doubtLocked(d)
+			default:
+				d.unread = false
+				r.addDamageLocked(d)
+				fresh = append(fresh, d)
+			}
 		}
 	}
 	r.mu.Unlock()
+	if doubted != nil && first {
+		l.logger.Warn("can't read stored records; will retry", slog.String("replica", r.key.String()),
+			slog.String("records", doubted.Range.String()), slog.String("file", doubted.File), slog.String("reason", doubted.Reason))
+	}
 	for _, d := range fresh {
 		l.counters.damage.Add(1)
 		l.logger.Error("stored records are damaged", slog.String("replica", r.key.String()),
@@ -80,6 +119,7 @@ func (l *Log) foundDamage(r *Replica, found []Damage) {
 			f(d)
 		}
 	}
+	return doubted
 }
 
 func (r *Replica) addDamageLocked(d Damage) {
@@ -88,7 +128,7 @@ func (r *Replica) addDamageLocked(d Damage) {
 	sort.SliceStable(r.damage, func(i, j int) bool { return r.damage[i].Range.Start < r.damage[j].Range.Start })
 }
 
-// suspects is the set of replicas that may have damage. A replica joins and leaves under its own lock.
+// suspects is the set of replicas that may have damage or doubts. A replica joins and leaves under its own lock.
 type suspects struct {
 	sync.Map            // *Replica -> nil
 	recovered sync.Once // adds the replicas that recovery has found damaged
@@ -108,7 +148,7 @@ func (l *Log) Damage() (all []Damage) {
 		r := key.(*Replica)
 		present := l.Replica(r.key) == r
 		r.mu.Lock()
-		if present && len(r.damage) > 0 {
+		if present && len(r.damage)+len(r.doubts) > 0 {
 			all = append(all, r.damage...)
 		} else {
 			l.suspects.Delete(r)

@@ -548,7 +548,7 @@ func TestWritingAfterDamage(t *testing.T) {
 func writeOn(fs *vfs.Mem, written map[stream.ReplicaKey][]stream.Batch, rng *rand.Rand) error {
 	want, lost := maps.Clone(written), 0
 	for start := range 4 {
-		l, err := Open(small(fs))
+		l, err := Open(givingUp(fs))
 		if err != nil {
 			return err
 		}
@@ -606,7 +606,7 @@ func countLost(r *Replica, want []stream.Batch) (lost int, err error) {
 // error if the log serves wrong data or loses data without reporting it.
 func judge(fs *vfs.Mem, want map[stream.ReplicaKey][]stream.Batch) (outcome string, err error) {
 	v, verr := Verify("/data", fs.Clone(), nil)
-	l, err := Open(small(fs))
+	l, err := Open(givingUp(fs))
 	if err != nil {
 		if verr == nil {
 			return "", fmt.Errorf("Verify succeeds where Open fails: %w", err)
@@ -711,7 +711,7 @@ func TestFrameAfterATornOne(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := small(vfs.NewMem())
+			cfg := givingUp(vfs.NewMem())
 			l := open(t, cfg)
 			r, other := create(t, l, key(1)), create(t, l, key(2))
 			add(t, r, 1, 500)
@@ -789,7 +789,7 @@ func TestLostFrameStaysLost(t *testing.T) {
 // after its recovery. The next start must not take what has happened since for the frame's content.
 func TestLostFrameIsJudgedOnce(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := small(fs)
+	cfg := givingUp(fs)
 	cfg.idleFrame = time.Hour
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -868,7 +868,7 @@ func TestRecordThatLooksLikeAFrame(t *testing.T) {
 // shows that records were durable there, but each Open must still report those records as damage.
 func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := small(fs)
+	cfg := givingUp(fs)
 	l := open(t, cfg)
 	r := create(t, l, key(1))
 	var want []stream.Batch
@@ -896,7 +896,7 @@ func TestUnreadableEndOfTheJournal_I13(t *testing.T) {
 // TestTornFrameStaysRemoved_I13 destroys the frame that replaced a torn frame. Recovery must report
 // damage, and must not replay the torn frame instead.
 func TestTornFrameStaysRemoved_I13(t *testing.T) {
-	cfg := small(vfs.NewMem())
+	cfg := givingUp(vfs.NewMem())
 	l := open(t, cfg)
 	r, other := create(t, l, key(1)), create(t, l, key(2))
 	add(t, r, 1, 500)
@@ -920,7 +920,7 @@ func TestDestroyedCut_I13(t *testing.T) {
 		queued  bool // the cut is not yet durable when the checkpoint describes the replica
 	}{{1, false}, {3, false}, {1, true}, {3, true}} {
 		fs := vfs.NewMem()
-		cfg := small(fs)
+		cfg := givingUp(fs)
 		cfg.idleFrame = time.Hour
 		l := open(t, cfg)
 		r := create(t, l, key(1))
@@ -960,7 +960,7 @@ func removeSpares(t *testing.T, fs *vfs.Mem) {
 // overwrite destroyed frames, because their size tells the next start how many offsets to reserve.
 func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := small(fs)
+	cfg := givingUp(fs)
 	cfg.idleFrame = time.Hour
 	l := open(t, cfg)
 	r := create(t, l, key(1))
@@ -1003,7 +1003,7 @@ func TestDestroyedFrameAfterACheckpointedCut_I13(t *testing.T) {
 		"cut": (*Replica).CutAsync, "Restart": (*Replica).Restart,
 	} {
 		fs := vfs.NewMem()
-		cfg := small(fs)
+		cfg := givingUp(fs)
 		cfg.idleFrame = time.Hour
 		l := open(t, cfg)
 		r := create(t, l, key(1))

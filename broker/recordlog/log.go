@@ -65,6 +65,12 @@ type Config struct {
 	// scrub begins at Open, where the previous process has stopped. Zero disables the scrub.
 	ScrubInterval time.Duration
 
+	// Replicated means that other nodes have copies of the records. Open then takes a sector that stays
+	// unreadable for damage, instead of failing (I27).
+	Replicated bool
+	// MustExist makes Open fail instead of creating a new log.
+	MustExist bool
+
 	// Logger receives messages about damage, recovery and a full disk. It may be
 	// nil.
 	Logger *slog.Logger
@@ -81,6 +87,9 @@ type Config struct {
 	admitWait    time.Duration // longest wait in Admit
 	idleFrame    time.Duration // idle time before the writer adds an empty frame
 	flushTick    time.Duration // interval between checks of the free space
+	noteEvery    time.Duration // interval between notes of the journal's end
+	patience     time.Duration // how long reads must fail before the records count as damaged
+	giveUp       bool          // what is unreadable counts as damaged at once, also in Open
 	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
 	shareBelow   int64         // unspilled bytes below which a tail is small
 	sharedBudget int64         // size of the shared files at which the mover empties them
@@ -127,6 +136,8 @@ func (c Config) withDefaults() Config {
 	c.admitWait = cmp.Or(c.admitWait, time.Second)
 	c.idleFrame = cmp.Or(c.idleFrame, 20*time.Millisecond)
 	c.flushTick = cmp.Or(c.flushTick, time.Second)
+	c.noteEvery = cmp.Or(c.noteEvery, time.Second)
+	c.patience = cmp.Or(c.patience, 5*c.flushTick)
 	c.spillAt = cmp.Or(c.spillAt, 1<<20)
 	c.shareBelow = cmp.Or(c.shareBelow, indexEvery)
 	c.sharedBudget = cmp.Or(c.sharedBudget, min(4*c.JournalBudget, 1<<30))
@@ -142,17 +153,20 @@ type Log struct {
 	cache      *segCache
 	recovery   RecoveryReport
 	lastLost   uint64 // recovery has judged the unreadable frames up to this one
+	openedAt   uint64 // number of the last frame before Open
 	stop       chan struct{}
 	flushNow   chan struct{}
 	checkNow   chan struct{}  // wakes runCheckpoints
 	unlinkNow  chan struct{}  // wakes runUnlink
+	recheckNow chan struct{}  // wakes runRechecks
 	background sync.WaitGroup // all goroutines except the journal's writer
 	writer     sync.WaitGroup
 
 	counters      counters
 	tailBytes     atomic.Int64 // size of all batches in memory
 	unspilled     atomic.Int64 // part of tailBytes that is not yet in a segment
-	gaveUp        atomic.Bool  // GiveUp has asked for a checkpoint
+	gaveUp        atomic.Bool  // damage has ended, so a checkpoint is due
+	onSound       atomic.Pointer[func()]
 	spareNumber   atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
@@ -195,7 +209,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	l := &Log{
 		cfg: cfg, fs: cfg.FS, logger: cfg.Logger, stop: make(chan struct{}), flushNow: make(chan struct{}, 1),
 		unlinkNow: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), flushMu: make(semaphore, 1), checkpointMu: make(semaphore, 1),
-		registry: newRegistry(), dirtyDirs: map[string]bool{},
+		registry: newRegistry(), dirtyDirs: map[string]bool{}, recheckNow: make(chan struct{}, 1),
 	}
 	l.shared.files = map[uint32]*sharedFile{}
 	l.shared.current.Store(1)
@@ -217,7 +231,10 @@ func Open(cfg Config) (_ *Log, err error) {
 	if err := l.recover(); err != nil {
 		return nil, err
 	}
+	l.openedAt = l.journal.frame
 	l.writer.Go(l.journal.run)
+	l.background.Go(func() { l.journal.runEndNotes(l.stop) })
+	l.background.Go(func() { l.runRechecks(l.stop) })
 	l.background.Go(func() { l.runFlusher(l.stop) })
 	l.background.Go(func() { l.runCheckpoints(l.stop) })
 	l.background.Go(func() { l.runMover(l.stop) })
@@ -240,6 +257,7 @@ func (l *Log) Close() error {
 		l.logOffsets()
 		l.journal.close()
 		l.writer.Wait()
+		l.journal.noteLastEnd()
 		l.cache.closeAll()
 		if f := l.journal.file; f != nil {
 			if err := f.Close(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"shardstream/stream"
@@ -20,6 +21,9 @@ const leastPiece = 2 << 10
 // moveOverhead is the most disk space that a move takes beside the batches: a directory, a header and padding.
 const moveOverhead = 3 * pageSize
 
+// heldTicks is the pause after a round that had to leave unreadable pieces.
+const heldTicks = 60
+
 // errStopped ends the mover's round when the log closes.
 var errStopped = errors.New("the log is closing")
 
@@ -32,8 +36,15 @@ func (l *Log) runMover(stop <-chan struct{}) {
 			return
 		case <-tick.C:
 		}
-		if below := l.moveDue(); below > 0 && l.moveAll(below, stop) != nil {
-			l.shared.changed.Store(true) // try again
+		tick.Reset(l.cfg.flushTick)
+		if below := l.moveDue(); below > 0 {
+			err := l.moveAll(below, stop)
+			if err != nil {
+				l.shared.changed.Store(true) // try again
+			}
+			if errors.Is(err, errHeld) {
+				tick.Reset(heldTicks * l.cfg.flushTick)
+			}
 		}
 	}
 }
@@ -98,6 +109,7 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 	l.shared.mu.Lock()
 	l.shared.current.Store(max(l.shared.current.Load(), below))
 	l.shared.mu.Unlock()
+	var held atomic.Bool
 	for replicas := range slices.Chunk(l.Replicas(), 4*parallelSyncs) {
 		select {
 		case <-stop:
@@ -112,7 +124,11 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 		err := inParallel(workers, replicas, func(r *Replica) error {
 			r.files.Lock()
 			defer r.files.Unlock()
-			return l.movePieces(r, below)
+			if err := l.movePieces(r, below); !errors.Is(err, errHeld) {
+				return err
+			}
+			held.Store(true)
+			return nil
 		})
 		if err != nil {
 			return err
@@ -120,7 +136,10 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 	}
 	l.checkpointMu.Lock()
 	defer l.checkpointMu.Unlock()
-	return l.checkpoint(math.MaxInt64)
+	if err := l.checkpoint(math.MaxInt64); err != nil || !held.Load() {
+		return err
+	}
+	return errHeld
 }
 
 // movePieces moves a replica's pieces of the shared files below a number to its own segments. It
@@ -207,7 +226,7 @@ func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *sp
 	for sc.next < s.end {
 		step := sc.step()
 		if step.lost.Start < step.lost.End {
-			lost := l.damageIn(key, s, step.lost, step.pos, step.reason)
+			lost := l.lostIn(key, s, step)
 			return &lost, nil
 		}
 		run.batches, run.size = append(run.batches, step.batch), run.size+int64(len(step.batch))
@@ -216,12 +235,16 @@ func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *sp
 	return nil, nil
 }
 
-// losePiece records the damage at the start of the replica's first piece, and removes that part.
+// losePiece records the damage at the start of the replica's first piece, and removes that part. If the
+// records may still be there, the piece stays (I27).
 func (l *Log) losePiece(r *Replica, s segment, gen uint32, lost Damage) error {
 	if !r.unchanged(gen, s) {
 		return errCut
 	}
 	l.foundDamage(r, []Damage{lost})
+	if r.mayReturn(lost) {
+		return errHeld
+	}
 	l.shared.damaged.Store(s.shared, nil)
 	r.mu.Lock()
 	defer r.mu.Unlock()

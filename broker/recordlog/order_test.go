@@ -328,7 +328,7 @@ func TestTwoLostFrames_I4(t *testing.T) {
 // replicas.
 func TestPositionAfterABadLastSector(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := small(fs)
+	cfg := givingUp(fs)
 	l := open(t, cfg)
 	add(t, create(t, l, key(1)), 1, 500)
 	waitIdle(t, l)

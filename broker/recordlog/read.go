@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"sort"
 
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
 )
 
@@ -15,7 +16,7 @@ import (
 // caller must not modify the batches.
 //
 // Kinds: Corrupt (the batch at from is damaged; Read records the damage),
-// NotFound (dropped), Internal.
+// Unavailable (the disk can't read it now), NotFound (dropped), Internal.
 func (r *Replica) Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	return r.ReadInto(nil, from, limit, maxBytes)
 }
@@ -102,7 +103,7 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 		r.mu.Unlock()
 		if cut {
 			if err := r.locateCut(); err != nil {
-				return nil, false, gen, stream.Errorf(stream.Corrupt, "recordlog.Read", "%w", err)
+				return nil, false, gen, stream.Errorf(stream.Unavailable, "recordlog.Read", "%w", err)
 			}
 			continue
 		}
@@ -116,10 +117,12 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 		if !r.unchanged(gen, s) {
 			continue // a cut, trim or move ran during the read
 		}
+		if d := r.log.foundDamage(r, damage); d != nil && len(batches) == 0 {
+			err = d.err()
+		}
 		if err != nil {
 			return nil, false, gen, err
 		}
-		r.log.foundDamage(r, damage)
 		if at := (stream.OffsetRange{Start: from, End: from + 1}); len(batches) > 0 || !known(at, damage, nil) {
 			return batches, false, gen, nil
 		}
@@ -182,7 +185,7 @@ func (r *Replica) skipHolesLocked(o stream.Offset) stream.Offset {
 func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segment, from, limit stream.Offset, maxBytes int) (batches []stream.Batch, damage []Damage, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
-		return nil, l.openDamage(key, s, err), ignoreMissing(err)
+		return nil, l.openDamage(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
@@ -204,11 +207,7 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 			if len(batches) > 0 {
 				return batches, nil, nil
 			}
-			d := l.damageIn(key, s, step.lost, step.pos, step.reason)
-			if step.batch != nil {
-				d.BeforeMs = step.batch.Arrival()
-			}
-			damage = append(damage, d)
+			damage = append(damage, l.lostIn(key, s, step))
 			if step.lost.Start <= from && from < step.lost.End {
 				return nil, damage, nil
 			}
@@ -225,6 +224,14 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 		}
 		batches = append(batches, b)
 	}
+}
+
+// onlyShortage returns the error of an open, unless openDamage makes damage of it.
+func onlyShortage(err error) error {
+	if !vfs.IsNoSpace(err) {
+		return nil
+	}
+	return stream.Errorf(stream.Unavailable, "recordlog.Read", "%w", err)
 }
 
 func ignoreMissing(err error) error {
@@ -294,7 +301,7 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 		if r.beforeCut != nil {
 			r.mu.Unlock()
 			if err := r.locateCut(); err != nil {
-				return 0, 0, stream.Errorf(stream.Corrupt, "recordlog.FindTime", "%w", err)
+				return 0, 0, stream.Errorf(stream.Unavailable, "recordlog.FindTime", "%w", err)
 			}
 			continue
 		}
@@ -312,20 +319,16 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 			return o, at, nil
 		}
 		s, start, gen := r.segs[i], r.start, r.gen
-		damage := append([]Damage(nil), r.damage...)
-		holes := append([]stream.OffsetRange(nil), r.holes...)
 		r.mu.Unlock()
 		o, at, lost, err := r.log.findInSegment(r.key, s, ms, start)
 		if !r.unchanged(gen, s) {
 			continue
 		}
+		if d := r.log.foundDamage(r, lost); d != nil {
+			err = d.err()
+		}
 		if err != nil {
 			return 0, 0, err
-		}
-		for _, d := range lost {
-			if !known(d.Range, damage, holes) {
-				r.log.foundDamage(r, []Damage{d})
-			}
 		}
 		return o, at, nil
 	}
@@ -348,7 +351,7 @@ func known(lost stream.OffsetRange, damage []Damage, holes []stream.OffsetRange)
 func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start stream.Offset) (o stream.Offset, at int64, lost []Damage, err error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {
-		return s.end, 0, l.openDamage(key, s, err), ignoreMissing(err)
+		return s.end, 0, l.openDamage(key, s, err), onlyShortage(err)
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
@@ -357,7 +360,7 @@ func (l *Log) findInSegment(key stream.ReplicaKey, s segment, ms int64, start st
 	for {
 		step := sc.step()
 		if step.lost.Start < step.lost.End {
-			lost = append(lost, l.damageIn(key, s, step.lost, step.pos, step.reason))
+			lost = append(lost, l.lostIn(key, s, step))
 		}
 		b := step.batch
 		if b == nil {

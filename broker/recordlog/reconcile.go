@@ -69,7 +69,11 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		missing(d.Range.End, d)
 		if r.suspectCut {
 			d.AfterMs, d.Reason = 0, "an unreadable journal frame may have replaced these records"
+			// Damage in segments can end, so it must not stand in for this damage.
+			inSegments := slices.DeleteFunc(slices.Clone(m.damage), func(d Damage) bool { return !d.inSegment() })
+			m.damage = slices.DeleteFunc(m.damage, Damage.inSegment)
 			s.addDamage(m, r.suspectHW, r.suspectEnd, d)
+			m.damage = append(m.damage, inSegments...)
 		}
 	}
 	m.end = end
@@ -139,7 +143,7 @@ func (s *state) checkSegments(r *rebuilt) error {
 		if err == nil && info.Size >= seg.bytes && cutAt == seg.end {
 			continue
 		}
-		d := Damage{Key: m.key, File: name, AfterMs: seg.firstMs, BeforeMs: seg.lastMs, Reason: "the file is missing"}
+		d := Damage{Key: m.key, File: name, AfterMs: seg.firstMs, BeforeMs: seg.lastMs, Reason: fileMissing}
 		from := seg.base
 		seg.sealed = seg.sealed || err != nil // new batches go to another file
 		if err == nil {
@@ -187,6 +191,9 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 		last, lastMs, end = step.pos+int64(len(step.batch)), step.batch.Arrival(), step.batch.End()
 	}
 	if cutAt < seg.end {
+		if end < cutAt {
+			s.failed = cmp.Or(s.failed, sc.bad)
+		}
 		seg.bytes, seg.lastMs, seg.sealed = last, lastMs, false
 	}
 	return end, last, nil

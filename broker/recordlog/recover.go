@@ -55,7 +55,7 @@ func (l *Log) recover() error {
 	if err := l.countRemoved(); err != nil {
 		return err
 	}
-	s, err := loadState(l.fs, l.cfg.Dir, true)
+	s, err := l.load()
 	if err != nil {
 		return err
 	}
@@ -76,9 +76,6 @@ func (l *Log) recover() error {
 	keys := slices.SortedFunc(maps.Keys(s.replicas), compareKeys)
 	for _, key := range keys {
 		r := s.replicas[key]
-		if err := s.checkSegments(r); err != nil {
-			return err
-		}
 		r.pending = s.reconcile(r)
 	}
 	// Remove stale segment files before takeReplica creates new segments.

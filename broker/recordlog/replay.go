@@ -59,6 +59,7 @@ type state struct {
 	frame    uint64               // number of the last frame
 	lastLost uint64               // number of the last frame that is wholly unreadable
 	crc      uint32
+	failed   error // a failed read that makes a replayed cut remove too much
 	endPos   int64 // file position after the last frame
 }
 

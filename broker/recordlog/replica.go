@@ -49,8 +49,11 @@ type Replica struct {
 	startMs      int64         // arrival time (Unix ms) of the batch at start; 0 if unknown
 	lastMs       int64         // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
 	lastMsUnsure bool          // after a cut, lastMs is only an upper bound
+	examined     bool          // Sound need not verify the segments again
+	leaving      bool          // SetAside has begun
 	holes        []stream.OffsetRange
 	damage       []Damage
+	doubts       []doubt
 
 	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
 	// shared files. The tail holds the newest batches in memory, including all from spilled to end.

@@ -66,6 +66,16 @@ func (l *Log) continueJournal(s *state) error {
 		j.keep[seq] = true
 	}
 	files := s.scan.files
+	for _, f := range files {
+		if f.failed != nil {
+			j.keep[f.seq] = true // never reuse a bad sector
+		}
+		if f.shortened { // the next recovery needs the size too, and has a newer note
+			if err := errors.Join(f.file.Truncate(f.size), f.file.Sync()); err != nil {
+				return err
+			}
+		}
+	}
 	used := len(files)
 	for used > 0 && s.fileHas[files[used-1].seq] == 0 {
 		used--

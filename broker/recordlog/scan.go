@@ -29,6 +29,8 @@ type journalScan struct {
 	searched bool
 	probed   bool   // whether probeEnd has run
 	synced   uint64 // highest frame that a later frame records as durable
+	end      journalEnd
+	blind    bool // the page after the last frame is unreadable
 }
 
 type scanFile struct {
@@ -38,6 +40,10 @@ type scanFile struct {
 	file   vfs.File
 	buf    []byte
 	bufPos int64
+
+	failed    error          // the first read error
+	bad       map[int64]bool // positions of the pages whose read has failed
+	shortened bool           // the file is shorter than size
 }
 
 type candidate struct {
@@ -71,10 +77,52 @@ func (f *scanFile) at(pos int64, n int) []byte {
 			f.buf = alignedBuffer(int(size))
 		}
 		f.buf, f.bufPos = f.buf[:size], pos
-		_ = vfs.ReadBlocks(f.file, f.buf, pos)
+		f.fill()
 	}
 	at := pos - f.bufPos
 	return f.buf[at : at+int64(n)]
+}
+
+// fill reads buf, and notes the pages that are unreadable.
+func (f *scanFile) fill() {
+	if _, err := f.file.ReadAt(f.buf, f.bufPos); err == nil {
+		return
+	}
+	pos := f.bufPos
+	for page := range slices.Chunk(f.buf, pageSize) {
+		if err := vfs.ReadBlocks(f.file, page, pos); err != nil {
+			f.failed, f.bad[pos] = cmp.Or(f.failed, err), true
+		}
+		pos += pageSize
+	}
+}
+
+// unsure returns a read error without which walk might have found more (I27).
+func (s *journalScan) unsure() error {
+	for _, f := range s.files {
+		if f.failed != nil && (s.blind || f.bad[0] || s.report.DamagedFrames+s.report.TornFrames > 0) {
+			return f.failed
+		}
+	}
+	return nil
+}
+
+// onlySectors reports whether most of each file was readable. Otherwise the device is failing or away.
+func (s *journalScan) onlySectors() bool {
+	return !slices.ContainsFunc(s.files, func(f scanFile) bool { return int64(len(f.bad))*pageSize > f.size/4 })
+}
+
+// skipped reports whether the missing frames before frame to never existed. That is so if an earlier start
+// could read nothing, took each page for a lost frame, and continued in a new file with frame to.
+func (s *journalScan) skipped(first, to uint64) bool {
+	c, found := s.cands[to]
+	for _, f := range s.files[:c.file] {
+		if f.failed != nil {
+			return false
+		}
+		first += uint64(f.size / pageSize)
+	}
+	return found && c.pos == 0 && c.h.prev == 0 && first == to
 }
 
 // checkJournalID returns an error if the head shows that the file belongs to
@@ -138,6 +186,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 	i, pos, next := 0, int64(0), first
 	var prev uint32
 	chained := false // whether prev is the checksum of frame next-1
+	covered := false // whether the last frame had no batches, as at the end of a run
 	for i < len(s.files) {
 		h, ok, err := s.head(i, pos, next)
 		if err != nil {
@@ -180,7 +229,11 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			if next > s.synced && !s.probed {
 				s.probeEnd(i, pos, next, ok, h)
 			}
+			if next > s.synced && next <= s.end.frame {
+				s.believeEnd()
+			}
 			if next > s.synced {
+				s.blind = s.files[i].bad[pos]
 				s.reportTorn(i, pos, ok, h, fr)
 				break
 			}
@@ -189,6 +242,13 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		case fr == nil:
 			// The frame was durable, but even its directory is lost.
 			to := s.nextCandidate(next)
+			if covered && !ok && s.skipped(first, to) {
+				last, next, chained = to-1, to, false
+				continue
+			}
+			if to-1 == s.end.last && s.end.crc != 0 {
+				lastCRC = s.end.crc
+			}
 			s.report.DamagedFrames += int(to - next)
 			if err := s.reportLost(i, pos, next, to); err != nil {
 				return 0, 0, err
@@ -209,6 +269,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		}
 		pos += int64(h.length)
 		prev, chained = h.crc, !fr.damaged
+		covered = !slices.ContainsFunc(fr.entries, func(e entry) bool { return e.typ == entryAppend })
 		last, lastCRC = next, h.crc
 		next++
 	}
@@ -220,12 +281,12 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 // these frames count as durable (I13).
 func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h head) {
 	s.probed = true
-	frames, page := uint64(0), make([]byte, pageSize)
+	frames := uint64(0)
 	if hasHead {
 		frames, pos = 1, pos+int64(h.length)
 	}
 	for _, f := range s.files[i:] {
-		for ; pos < f.size && vfs.ReadBlocks(f.file, page, pos) != nil; pos += pageSize {
+		for ; f.bad[pos]; pos += pageSize {
 			frames++
 		}
 		pos = 0
@@ -325,7 +386,7 @@ func (s *journalScan) search(i int, pos int64, next uint64) {
 // file and drops it from the page cache. The cache may hold writes of a killed
 // process that never reached the disk.
 func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (s *journalScan, err error) {
-	s = &journalScan{uuid: uuid, report: &RecoveryReport{}}
+	s = &journalScan{uuid: uuid, report: &RecoveryReport{}, end: readEnd(fsys, dir, uuid)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -338,7 +399,7 @@ func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (
 	newest := first
 	for _, e := range entries {
 		if seq, ok := parseJournalName(e.Name); ok && seq >= first {
-			s.files = append(s.files, scanFile{seq: seq, name: path.Join(dir, e.Name), size: e.Size / pageSize * pageSize})
+			s.files = append(s.files, scanFile{seq: seq, name: path.Join(dir, e.Name), size: e.Size / pageSize * pageSize, bad: map[int64]bool{}})
 		} else if seq, ok := parseMarkerName(e.Name); ok {
 			newest = max(newest, seq)
 		}

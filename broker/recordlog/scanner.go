@@ -26,7 +26,7 @@ type scanner struct {
 
 	buf    []byte
 	bufPos int64
-	bad    error // read error from the last fill of buf
+	bad    error // the first read error
 }
 
 // found is the result of scanner.step: a batch, its position, and the offsets
@@ -36,6 +36,7 @@ type found struct {
 	pos    int64
 	lost   stream.OffsetRange
 	reason string
+	unread bool // a read has failed, so the lost records may be intact (I27)
 }
 
 // load returns n bytes at pos, or fewer at the segment's end.
@@ -55,7 +56,7 @@ func (s *scanner) load(pos int64, n int) []byte {
 			}
 		}
 		s.buf, s.bufPos = buf[:size], pos
-		s.bad = vfs.ReadBlocks(s.file, s.buf, pos)
+		s.bad = cmp.Or(s.bad, vfs.ReadBlocks(s.file, s.buf, pos))
 	}
 	at := pos - s.bufPos
 	return s.buf[at : at+int64(n) : at+int64(n)]
@@ -101,7 +102,7 @@ func (s *scanner) step() found {
 			return s.finish(err.Error())
 		}
 	}
-	f := found{batch: b, pos: at}
+	f := found{batch: b, pos: at, unread: s.bad != nil}
 	if b.Base() > s.next {
 		f.lost, f.reason = stream.OffsetRange{Start: s.next, End: b.Base()}, "a batch is missing"
 		if err != nil {
@@ -116,7 +117,7 @@ func (s *scanner) step() found {
 }
 
 func (s *scanner) finish(reason string) (f found) {
-	f.pos = s.bytes
+	f.pos, f.unread = s.bytes, s.bad != nil
 	if s.next < s.end {
 		f.lost, f.reason = stream.OffsetRange{Start: s.next, End: s.end}, reason
 		s.next = s.end

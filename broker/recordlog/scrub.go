@@ -74,7 +74,7 @@ func (l *Log) scrub(stop <-chan struct{}) bool {
 					l.writeBookmark(here)
 					unmarked = 0
 				}
-				damage, ok, _ := l.scrubSegment(r.key, s, wait) // readers report a file that does not open
+				damage, ok, _ := l.scrubSegment(r.key, s, wait) // after a shortage of files, the next round tries again
 				if !ok {
 					l.writeBookmark(here)
 					return false
@@ -139,7 +139,7 @@ func scrubFile(f vfs.File, key stream.ReplicaKey, s segment, pace func(bytes int
 	for {
 		step := sc.step()
 		if step.lost.Start < step.lost.End {
-			d := Damage{Key: key, Range: step.lost, Pos: step.pos, Reason: step.reason, AfterMs: afterMs, BeforeMs: s.lastMs}
+			d := Damage{Key: key, Range: step.lost, Pos: step.pos, Reason: step.reason, AfterMs: afterMs, BeforeMs: s.lastMs, unread: step.unread}
 			if step.batch != nil {
 				d.BeforeMs = step.batch.Arrival()
 			}

@@ -146,15 +146,10 @@ func (l *Log) share(replicas []*Replica) error {
 		}
 		spilled := r.spilled
 		r.mu.Unlock()
-		if n := len(run.batches); n > 0 {
-			first, last := run.batches[0], run.batches[n-1]
-			pieces = append(pieces, newPiece{r, run.gen, spilled, segment{
-				base: first.Base(), end: last.End(), firstMs: first.Arrival(), lastMs: last.Arrival(),
-				pos: uint32(len(buf)), bytes: int64(len(buf)) + run.size,
-			}})
-			for _, b := range run.batches {
-				buf = append(buf, b...)
-			}
+		if len(run.batches) > 0 {
+			var piece newPiece
+			buf, piece = appendPiece(buf, r, run, spilled)
+			pieces = append(pieces, piece)
 		}
 		if len(buf) >= spillChunk || len(buf) > 0 && i == len(replicas)-1 {
 			if err := l.writePieces(buf, pieces); err != nil {
@@ -165,6 +160,19 @@ func (l *Log) share(replicas []*Replica) error {
 		}
 	}
 	return nil
+}
+
+// appendPiece appends a run's batches to buf.
+func appendPiece(buf []byte, r *Replica, run spillRun, spilled stream.Offset) ([]byte, newPiece) {
+	first, last := run.batches[0], run.batches[len(run.batches)-1]
+	piece := newPiece{r, run.gen, spilled, segment{
+		base: first.Base(), end: last.End(), firstMs: first.Arrival(), lastMs: last.Arrival(),
+		pos: uint32(len(buf)), bytes: int64(len(buf)) + run.size,
+	}}
+	for _, b := range run.batches {
+		buf = append(buf, b...)
+	}
+	return buf, piece
 }
 
 // writePieces appends buf to the current shared file, syncs it, and gives the pieces to their replicas.

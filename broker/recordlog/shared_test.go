@@ -150,10 +150,13 @@ func TestLostSharedFile_I13(t *testing.T) {
 		must(t, h.fs.Remove(sharedPath("/data", 1)))
 		if restart {
 			must(t, h.Close())
+			h.cfg.giveUp = true
 			h.Log = open(t, h.cfg)
 		}
 		h.rounds(t, 1)
-		must(t, moveNow(h.Log))
+		if err := moveNow(h.Log); !errors.Is(err, errHeld) {
+			t.Errorf("the mover must keep the pieces: %v", err)
+		}
 		for _, r := range h.Replicas() {
 			if lost, err := countLost(r, h.want[r.key]); lost != 2 || err != nil {
 				t.Errorf("restart %v: %d batches are lost: %v", restart, lost, err)

@@ -28,8 +28,9 @@ const spillChunk = 4 << 20
 // the call, so that a busy replica cannot starve the others.
 func (l *Log) spill(r *Replica) error {
 	r.files.Lock()
-	defer r.files.Unlock()
-	return l.spillFiles(r)
+	err := l.spillFiles(r)
+	r.files.Unlock()
+	return l.shareIfHeld(r, err)
 }
 
 // spillFiles is spill for a caller that holds r.files.
@@ -61,8 +62,9 @@ func (l *Log) spillFiles(r *Replica) error {
 // flushReplica makes all of a replica's durable batches durable in its segments.
 func (l *Log) flushReplica(r *Replica) error {
 	r.files.Lock()
-	defer r.files.Unlock()
-	return l.flushFiles(r)
+	err := l.flushFiles(r)
+	r.files.Unlock()
+	return l.shareIfHeld(r, err)
 }
 
 // flushFiles is flushReplica for a caller that holds r.files.
@@ -92,7 +94,7 @@ func (l *Log) flushFiles(r *Replica) error {
 // mustNotFail handles the error of a file operation. It returns errFull if disk space or file
 // descriptors are short. Any other error stops the log (I15).
 func (l *Log) mustNotFail(err error) error {
-	if err == nil || errors.Is(err, errFull) {
+	if err == nil || errors.Is(err, errFull) || errors.Is(err, errHeld) {
 		return err
 	}
 	if vfs.IsNoSpace(err) {

@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -44,6 +45,7 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	v := verifier{fs: fsys, dir: dir, report: &report, progress: progress}
 	var replicas []*rebuilt
 	for _, r := range s.replicas {
+		r.meta.damage = slices.DeleteFunc(r.meta.damage, r.meta.canRecheck) // the checks below find what is left of it
 		if err := s.checkSegments(r); err != nil {
 			return report, err
 		}
@@ -70,8 +72,19 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 	if n := s.report.RepairedFrames; n > 0 {
 		v.problem("%d journal frames have a damaged head, but its second copy is readable", n)
 	}
+	if err := cmp.Or(s.scan.unsure(), s.failed); err != nil {
+		v.problem("%v: check the disk; if the error stays, run: shardstream log give-up %s", err, dir)
+	}
+	if n := s.report.DamagedFrames; n > 0 && len(s.replicas) == 0 {
+		v.problem("%d journal frames are lost, with all replicas that they had", n)
+	}
 	report.Recovery = s.report
 	return report, v.unmentioned(s)
+}
+
+// canRecheck reports whether reading the segments shows if damage still exists.
+func (m *replicaMeta) canRecheck(d Damage) bool {
+	return d.inSegment() && slices.ContainsFunc(m.segs, func(s segment) bool { return s.base <= d.Range.Start && d.Range.End <= s.end })
 }
 
 type verifier struct {

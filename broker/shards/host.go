@@ -58,6 +58,7 @@ type Host struct {
 	// Owned by run.
 	seen          *metadata.State
 	pending       map[stream.ShardID]struct{} // shards to compare with the metadata
+	suspected     map[stream.ShardID]struct{} // shards whose replica is not served because of damage
 	stuckLoggedAt time.Duration               // when the last failure was logged; 0 if the last step succeeded
 }
 
@@ -178,8 +179,9 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		shards:     make(shardTable),
 		streams:    make(map[stream.StreamID]*hostedStream),
 		leftovers:  make(map[stream.ReplicaKey]struct{}), wakeLeftovers: make(chan struct{}, 1),
-		pending: make(map[stream.ShardID]struct{}),
+		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
+	records.OnSound(func() { wake(h.wakeDamage) })
 	records.OnDamage(func(d recordlog.Damage) {
 		logger.Error("stored records are damaged", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
 		wake(h.wakeDamage)

@@ -3,6 +3,7 @@ package shards
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -60,6 +61,7 @@ func (h *Host) findChanges(state *metadata.State) {
 			if !sameBrokers(h.seen, state) {
 				// A broker's state and incarnation decide which replicas may join an in-sync set.
 				h.each(func(s *hosted) { h.pending[s.Key().Shard] = struct{}{} })
+				h.checkDamaged() // the last broker may have been updated
 			}
 		}
 		for _, s := range e.Streams {
@@ -125,7 +127,9 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	}
 }
 
+// checkDamaged adds the shards whose damage may have begun or ended to pending.
 func (h *Host) checkDamaged() {
+	maps.Copy(h.pending, h.suspected)
 	for _, d := range h.records.Damage() {
 		h.pending[d.Key.Shard] = struct{}{}
 	}
@@ -135,7 +139,7 @@ func (h *Host) checkDamaged() {
 // thousand shards cost one sync and one raft entry.
 type plan struct {
 	create  []stream.ReplicaKey
-	report  []*pb.ReplicaRef // replicas to report to the metadata as created
+	report  []*pb.ReplicaRef // replicas to report to the metadata as created or verified
 	drop    []stream.ReplicaKey
 	aside   []stream.ReplicaKey // copies that must be set aside before they are dropped
 	suspect []*pb.ReplicaRef    // to report to the metadata as damaged
@@ -189,6 +193,7 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 }
 
 func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, damaged map[stream.ReplicaKey][]recordlog.Damage) {
+	delete(h.suspected, id)
 	shard := state.Shard(uint64(id.Stream), id.Number)
 	if shard == nil {
 		p.stop = append(p.stop, id)
@@ -237,6 +242,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		if accepted(shard, d) {
 			p.giveUp = append(p.giveUp, d)
 		} else {
+			h.suspected[id] = struct{}{}
 			if mine.State != pb.ReplicaState_REPLICA_STATE_SUSPECT {
 				p.suspect = append(p.suspect, ref)
 			}
@@ -245,6 +251,12 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		}
 	}
 	if mine.State == pb.ReplicaState_REPLICA_STATE_SUSPECT {
+		// The verdict ends with its reason (I27). If the shard has a leader, a new copy replaces this one.
+		if shard.Leader == 0 && state.AllHave(metadata.FeatureVerdicts) && onDisk.Sound() {
+			ref.Verified = true
+			p.report = append(p.report, ref)
+		}
+		h.suspected[id] = struct{}{}
 		p.stop = append(p.stop, id)
 		return
 	}

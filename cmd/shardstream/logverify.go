@@ -19,6 +19,7 @@ import (
 // logCmd is `shardstream log`, for data directories of stopped nodes.
 type logCmd struct {
 	Verify logVerifyCmd `cmd:"" help:"Check a stopped node's records for damage and gaps."`
+	GiveUp logGiveUpCmd `cmd:"" help:"Let a node start without data that stays unreadable or missing."`
 }
 
 type logVerifyCmd struct {

@@ -149,22 +149,26 @@ func (Disk) Free(dir string) (int64, error) {
 const blockSize = 4096
 
 // ReadBlocks fills b from a position in a file. Unreadable blocks and bytes
-// after the end of the file become zeros. It returns the first read error other
-// than io.EOF.
+// after the end of the file become zeros. After an error, it tries each block again.
+// It returns the error of the first block that stays unreadable.
 func ReadBlocks(f File, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
 	if err == nil || errors.Is(err, io.EOF) {
 		clear(b[n:])
 		return nil
 	}
+	var failed error
 	for n < len(b) {
 		block := b[n:min(int64(len(b)), int64(n)+blockSize-(pos+int64(n))%blockSize)]
 		if got, err := f.ReadAt(block, pos+int64(n)); err != nil {
 			clear(block[got:])
+			if failed == nil && !errors.Is(err, io.EOF) {
+				failed = err
+			}
 		}
 		n += len(block)
 	}
-	return err
+	return failed
 }
 
 // IsNoSpace reports whether err means a shortage of disk space or of file

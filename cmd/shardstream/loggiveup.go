@@ -1,0 +1,43 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"shardstream/broker/recordlog"
+	"shardstream/internal/text"
+)
+
+type logGiveUpCmd struct {
+	Dir string `arg:"" help:"Data directory, as given to --data-dir."`
+}
+
+func (logGiveUpCmd) Help() string {
+	return `A node does not start if it can't read its journal, or if a folder of shards/ is missing. Check the disk and its
+mounts first. If the data is lost for good, run this command as the node's user. It marks the records as damaged, and moves
+damaged journal files to trash/. 'shardstream log verify' shows the ranges beforehand.
+
+The node then starts, and serves its other shards. A cluster copies the damaged replicas again. On a single node,
+their shards stay offline until you accept the loss with 'shardstream cluster recover'.
+
+Examples:
+  shardstream log give-up /var/lib/shardstream`
+}
+
+func (c *logGiveUpCmd) Run(e *env) error {
+	if _, err := os.Stat(filepath.Join(c.Dir, "identity.json")); err != nil {
+		return fmt.Errorf("%s is not the data directory of a node: %w", c.Dir, err)
+	}
+	unlock, err := lockStopped(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	damage, err := recordlog.GiveUpUnreadable(c.Dir, nil)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(e.stdout, "%s has %s: start the node, and see `shardstream cluster status`\n", c.Dir, text.Plural(len(damage), "damaged range"))
+	return err
+}

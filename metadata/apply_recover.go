@@ -86,9 +86,17 @@ func Stranded(sh *pb.Shard) bool {
 // Followers cannot copy past a hole, so an in-sync follower proves that the
 // hole is gone. A ledger's hole does not count, because its leader trims it.
 func (s *State) HasHole(sh *pb.Shard) bool {
+	return len(sh.GetRecoveries()) > 0 && hasHole(s.cluster, s.Stream(sh.GetStreamId()), sh)
+}
+
+// HasHole is like State.HasHole.
+func (v *View) HasHole(sh *pb.Shard) bool {
+	return hasHole(v.Cluster, v.Stream(sh.GetStreamId()).Stream, sh)
+}
+
+func hasHole(cluster *pb.ClusterInfo, of *pb.Stream, sh *pb.Shard) bool {
 	return len(sh.GetInSync()) < 2 && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool {
-		of := s.Stream(sh.GetStreamId())
-		return leavesHole(sh, r) && !IsLedger(of) && r.GetAtMs() >= ExpiredBefore(s.cluster, of, s.now())
+		return leavesHole(sh, r) && !IsLedger(of) && r.GetAtMs() >= ExpiredBefore(cluster, of, cluster.GetNowMs())
 	})
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,7 +44,8 @@ func (g *group) String() string {
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
-	alone := groups{}
+	irreplaceable := make(map[string]bool) // silent leaders of a shard that no other broker can take over
+	alone, leaders := groups{}, x.v.Leaders()
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
@@ -73,6 +75,7 @@ func (x *examiner) shards() {
 				offline.add(strings.Join(p.electable, ", "), name)
 			case !x.answers[leader]:
 				leaderSilent.add(leader, name)
+				irreplaceable[leader] = irreplaceable[leader] || live <= int(shard.Spare)
 			}
 			if metadata.Stranded(shard) {
 				x.h.Shards.BelowMinInSync++
@@ -87,17 +90,7 @@ func (x *examiner) shards() {
 			}
 			if metadata.IsUnderReplicated(shard, x.live) {
 				x.h.Shards.UnderReplicated++
-				do := "nothing: the cluster repairs it by itself, see who is catching up"
-				if x.liveNodes() < int(shard.ReplicationFactor) {
-					do = fmt.Sprintf("start or add brokers: each shard needs %d, and only %d %s up", shard.ReplicationFactor, x.liveNodes(), choose(x.liveNodes(), "is", "are"))
-				} else if i := slices.IndexFunc(shard.Replicas, func(r *pb.Replica) bool { return x.v.Nodes[r.NodeId].isFull() }); i >= 0 {
-					do = "free disk space on broker " + shard.Replicas[i].NodeId + "; then its replicas catch up"
-				} else if down := x.downHolders(shard); len(down) > 0 {
-					do = "start " + someOf(len(down), down)
-					if !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
-						do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
-					}
-				}
+				do := cmp.Or(x.obstacle(shard, leaders[shard.Leader]), "nothing: the cluster repairs it by itself, see who is catching up")
 				if len(p.electable) > 0 && (!isOffline || len(p.electable) > int(shard.Spare)) { // otherwise there is nothing to copy from
 					under.add(do, name)
 				}
@@ -145,6 +138,8 @@ func (x *examiner) shards() {
 		do := "wait some seconds: another broker takes over"
 		if x.noMajority {
 			do = "start voters until the metadata has a majority, or start broker " + key
+		} else if irreplaceable[key] {
+			do = "start broker " + key
 		}
 		x.find(Critical, do, "the leader of %s, broker %s, does not answer: %s", text.Plural(t.count, "shard"), key, t)
 	}
@@ -239,11 +234,12 @@ func (x *examiner) barred() {
 // progress reports replicas that are catching up or damaged, and a rebalance in progress.
 func (x *examiner) progress() {
 	behind := make(map[string]*CatchUp)
-	damaged := make(map[string]int)
+	damaged, damagedIDs := make(map[string][]*pb.ReplicaRef), make(map[uint64]bool)
 	for _, node := range sortedKeys(x.v.Nodes) {
 		for _, r := range x.v.Nodes[node].Status.GetReplicas() {
 			if r.Damaged {
-				damaged[node]++
+				damaged[node] = append(damaged[node], r.Replica)
+				damagedIDs[r.Replica.GetReplicaId()] = true
 			}
 			for _, f := range r.Followers {
 				if !f.CatchingUp {
@@ -269,11 +265,12 @@ func (x *examiner) progress() {
 		x.find(Note, "", "replicas are being rebalanced: %s", m)
 	}
 	for _, node := range sortedKeys(damaged) {
-		do := "nothing: sound copies on other brokers replace them"
-		if len(x.v.Meta.Brokers) == 1 {
-			do = "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
+		remedies := make(map[string]int)
+		for _, ref := range damaged[node] {
+			remedies[x.replacement(node, ref, damagedIDs)]++
 		}
-		x.find(Warning, do,
-			"broker %s has stored records that failed their checksums, in %s", node, text.Plural(damaged[node], "replica"))
+		for _, do := range sortedKeys(remedies) {
+			x.find(Warning, do, "broker %s has stored records that failed their checksums, in %s", node, text.Plural(remedies[do], "replica"))
+		}
 	}
 }

@@ -19,7 +19,7 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 				if log := h.records.Replica(s.Key()); log != nil && req.OnDisk {
 					status.Epochs = epochMessages(log)
 				}
-				if !req.OnlyTroubled || isTroubled(status) {
+				if !req.OnlyTroubled || isTroubled(status) || slices.ContainsFunc(status.Followers, h.isCutOff) {
 					served = append(served, status)
 				}
 			}
@@ -39,6 +39,11 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 
 func isTroubled(r *pb.ReplicaStatus) bool {
 	return r.Damaged || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 || f.Ahead > 0 })
+}
+
+// isCutOff reports whether a follower on a live broker has not finished its handshake.
+func (h *Host) isCutOff(f *pb.FollowerStatus) bool {
+	return !f.Attached && h.meta.State().Broker(f.NodeId).GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 
 // copyStatus returns the status of a copy that this node does not serve. Its high watermark is the

@@ -17,6 +17,7 @@ type clusterCmd struct {
 	Remove    removeCmd         `cmd:"" help:"Remove a drained broker from the cluster."`
 	Rebalance rebalanceCmd      `cmd:"" help:"Spread replicas and leaderships evenly over the brokers."`
 	Recover   recoverCmd        `cmd:"" help:"Continue after the loss of disks or records, with what is left."`
+	Salvage   salvageCmd        `cmd:"" help:"Save records that a shard has lost and one broker still has."`
 
 	Maintenance maintenanceCmd `cmd:"" help:"Take one broker out of service for a restart or a repair, and put it back."`
 }

@@ -50,6 +50,8 @@ If a broker lacks its share of a restore, restore that broker again first. Then 
 
 Records that you give up are lost for good, so first copy the disks if the data matters.
 
+The exit status is 1 if a shard can't be recovered yet, also with --json.
+
 Examples:
   shardstream cluster recover
   shardstream cluster recover --json
@@ -117,6 +119,10 @@ func (c *recoverCmd) recoverNode(e *env, v *health.View) error {
 		if !report.ScanComplete {
 			fmt.Fprintln(e.stdout, "The broker has not read all of its files yet: there may be more.")
 		}
+	}
+	v.AskNodes(ctx, &pb.NodeStatusRequest{})
+	if offline := health.Losses(v, nil, nil); len(report.Damage) == 0 && len(offline) > 0 {
+		return cmp.Or(c.printJSON(e.stdout, report), fmt.Errorf("%s is offline, but has no damage to give up: see the node's log", offline[0].Title))
 	}
 	if len(report.Damage) == 0 || c.JSON && !c.Yes {
 		return c.printJSON(e.stdout, report)
@@ -255,16 +261,16 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 			}
 		}
 	}
-	if !c.JSON {
+	if !c.JSON && (len(report.Shards) > 0 || unrecovered(v, 0) == nil) {
 		if err := printLosses(e.stdout, &report); err != nil {
 			return err
 		}
 	}
-	if len(ready) == 0 && len(report.Shards) > 0 && c.AcceptLoss != nil {
+	if len(ready) == 0 && len(report.Shards) > 0 {
 		return cmp.Or(c.printJSON(e.stdout, report), fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
 	}
 	if len(ready) == 0 || c.JSON && c.AcceptLoss == nil {
-		return c.printJSON(e.stdout, report)
+		return cmp.Or(c.printJSON(e.stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 	}
 	if c.AcceptLoss == nil {
 		if err := confirm(e, report.Accepting, uncounted); err != nil {
@@ -290,7 +296,25 @@ func (c *recoverCmd) recoverCluster(e *env, v *health.View) error {
 		fmt.Fprintln(e.stdout, "The shards accept puts again when enough other brokers have copied them. Those brokers keep their previous copies below trash/\n"+
 			"in their data directories. Readers that were past these offsets must start again from them.")
 	}
-	return c.printJSON(e.stdout, report)
+	return cmp.Or(c.printJSON(e.stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
+}
+
+// unrecovered returns an error if some offline shards can't be recovered, or if shards with a leader lack records.
+func unrecovered(v *health.View, offline int) error {
+	if offline > 0 {
+		return fmt.Errorf("%s can't be recovered yet", text.Plural(offline, "offline shard"))
+	}
+	if last := v.LastCopies(); len(last) > 0 {
+		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'", last[0].Node, last[0].Title)
+	}
+	for _, leader := range v.Leaders() {
+		for _, f := range leader.Followers {
+			if f.Ahead > 0 {
+				return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", f.NodeId)
+			}
+		}
+	}
+	return nil
 }
 
 const mayLag = "With --acknowledge two, one in-sync copy alone may lack the last acknowledged records, usually those of less than a second."

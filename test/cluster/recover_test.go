@@ -90,7 +90,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 	c.awaitFinding(t, "is offline", "start any of these brokers")
 	// The shard waits for brokers that have all records and may come back.
 	proctest.Eventually(t, func() error {
-		if out := c.operate(t, "recover"); !strings.Contains(out, "can't be recovered yet: every record is on broker") {
+		if out, _, code := proctest.Command(program, nil, "cluster", "recover", "--broker", c.brokers()); code != 1 || !strings.Contains(out, "can't be recovered yet: every record is on broker") {
 			return fmt.Errorf("cluster recover says: %s", out)
 		}
 		return nil

@@ -375,7 +375,7 @@ func TestDamagedBatchIsNotServed(t *testing.T) {
 	log := e.broker.logs[stream.ShardID{Stream: 1}]
 	log.batches[1][len(log.batches[1])-1] ^= 1
 	text := e.iterator("s", shard0, "TRIM_HORIZON", nil)
-	e.call("GetRecords", m{"ShardIterator": text}).mustBe(t, 500, "InternalFailure", "")
+	e.call("GetRecords", m{"ShardIterator": text}).mustBe(t, 500, "InternalFailure", damagedMessage)
 	if got := dataOf(t, e.read(text, m{"Limit": 1})); got != "good" {
 		t.Errorf("read %q", got)
 	}
@@ -396,7 +396,7 @@ func TestReadFailures(t *testing.T) {
 	}{
 		{stream.Throttled, 400, "ProvisionedThroughputExceededException", "Rate exceeded for shard shardId-000000000000 in stream s under account 123456789012."},
 		{stream.NotFound, 503, "ServiceUnavailable", "The cluster changed during the request."}, // the metadata has the shard
-		{stream.Corrupt, 500, "InternalFailure", ""},
+		{stream.Corrupt, 500, "InternalFailure", damagedMessage},
 		{stream.NotLeader, 503, "ServiceUnavailable", "The leader of the shard is not known yet."},
 	} {
 		kind = c.kind
@@ -422,3 +422,5 @@ func TestIteratorOfAnotherStream(t *testing.T) {
 	e.refused("GetRecords", m{"ShardIterator": old}, "ResourceNotFoundException",
 		"Shard shardId-000000000000 in stream lost under account "+testAccount+" does not exist")
 }
+
+const damagedMessage = "Stored records are damaged, or their data key is missing. The gateway's log has the details."

@@ -254,14 +254,18 @@ func TestPutFollowsTheLeader(t *testing.T) {
 func TestPutWaitsForALeader(t *testing.T) {
 	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait = 20 * time.Millisecond })
 	id := e.create("s", 1)
-	e.broker.editShard(id, 0, func(s *pb.Shard) { s.Leader = 0 })
+	e.broker.editShard(id, 0, func(s *pb.Shard) {
+		s.Leader, s.InSync, s.Replicas[0].State = 0, []uint64{s.Replicas[0].Id}, pb.ReplicaState_REPLICA_STATE_CREATED
+	})
 	a := e.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")})
-	a.mustBe(t, 503, "ServiceUnavailable", "The shard is offline.")
+	const offline = "The shard is offline. The brokers that have all its records are down. An operator finds the cure with 'shardstream cluster status'."
+	a.mustBe(t, 503, "ServiceUnavailable", offline)
+	e.call("GetShardIterator", m{"StreamName": "s", "ShardId": "shardId-000000000000", "ShardIteratorType": "LATEST"}).mustBe(t, 503, "ServiceUnavailable", offline)
 	if len(e.broker.appends) != 0 {
 		t.Error("the gateway sent records to an offline shard")
 	}
 	out := e.ok("PutRecords", m{"StreamName": "s", "Records": []m{{"PartitionKey": "a", "Data": []byte("x")}}})
-	if want := []any{m{"ErrorCode": "InternalFailure", "ErrorMessage": "Internal service failure."}}; !reflect.DeepEqual(out["Records"], want) {
+	if want := []any{m{"ErrorCode": "InternalFailure", "ErrorMessage": "Internal service failure. " + offline}}; !reflect.DeepEqual(out["Records"], want) {
 		t.Error(out)
 	}
 

@@ -2,13 +2,11 @@ package operation
 
 import (
 	"errors"
-	"strings"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/transport"
 	"shardstream/internal/rpc"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -53,7 +51,7 @@ var answers = map[stream.Kind]func(Subject) *kinesis.Error{
 	},
 	stream.DiskFull: func(Subject) *kinesis.Error { return unavailable(DiskFullMessage) },
 	stream.Unavailable: func(Subject) *kinesis.Error {
-		return unavailable("The service is starting or stopping, has no majority, waits for the end of a reshard, or can't read its archive.")
+		return unavailable("The service is starting or stopping, has no majority, waits for the end of a reshard, or can't read its disk or its archive.")
 	},
 	stream.Corrupt: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
 	stream.Stale:   func(Subject) *kinesis.Error { return unavailable("The cluster changed during the request.") },
@@ -82,10 +80,11 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 	default:
 		c.Log.Debug("request refused", attrs...)
 	}
-	if kind == stream.Unavailable && strings.Contains(err.Error(), metadata.GiveUpCommand) { // the broker's text names objects of the bucket
-		return unavailable("The archive has lost records of this shard. An operator must restore them, or run '" + metadata.GiveUpCommand + "'.")
+	answer := AnswerKind(kind, s)
+	if message := causeOf(err); message != "" {
+		answer.Message = message
 	}
-	return AnswerKind(kind, s)
+	return answer
 }
 
 func AnswerKind(kind stream.Kind, s Subject) *kinesis.Error {

@@ -89,6 +89,7 @@ func (g *Service) Broker(m *metadata.View, node string) (pb.DataClient, error) {
 // leader's answer, or the error of the gRPC call.
 func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
 	p := Patience{Call: c, Stream: t.Stream.Id}
+	var previous error
 	for {
 		m := c.Mirror.Load()
 		var err error
@@ -101,9 +102,19 @@ func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.Err
 			err = c.ConfirmMissing(t, err)
 		}
 		kind := KindOf(err)
-		if err == nil || !MayRetry(kind) || !p.Wait(m, kind) {
+		if err == nil || !MayRetry(kind) {
 			return err
 		}
+		if isLostChunk(err) {
+			kind = stream.Offline // only an operator can help, so the wait is as short
+		}
+		if !p.Wait(m, kind) {
+			if kind == stream.Timeout && KindOf(previous) == stream.Unavailable {
+				return previous // the deadline has cut the last attempt short, and must not hide the cause
+			}
+			return err
+		}
+		previous = err
 	}
 }
 
@@ -165,7 +176,7 @@ func LeaderOf(m *metadata.View, id stream.ShardID) (v *metadata.Stream, s *pb.Sh
 		return nil, nil, "", stream.Errorf(stream.NotFound, op, "no shard %s", id)
 	}
 	if node = metadata.LeaderNode(s); node == "" {
-		return nil, nil, "", stream.Errorf(stream.Offline, op, "shard %s has no leader", id)
+		return nil, nil, "", stream.Errorf(stream.Offline, op, "shard %s has no leader: %w", id, cause(WhyOffline(s)))
 	}
 	return v, s, node, nil
 }

@@ -20,7 +20,7 @@ import (
 //     has ErrorCode and ErrorMessage. FailedRecordCount is present even if it
 //     is 0.
 //   - ErrorCode is ProvisionedThroughputExceededException or InternalFailure.
-//     If the broker's disk is almost full, ErrorMessage says so.
+//     If the broker's disk is almost full or the shard does not serve, ErrorMessage says so.
 //   - A shard at its limits stores the leading records that fit and fails all
 //     later records, which preserves their order.
 //   - A hash key of 2^128 or more, or a record over the stream's limit, fails

@@ -276,6 +276,7 @@ func (p *put) succeed(m *metrics.Stream, i int, at stream.SequenceNumber) {
 	m.Shard(at.Shard).Wrote(size)
 }
 
+// giveUp fails the unfinished records. Their messages have the cause after AWS's text.
 func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 	for i := range p.records {
 		r := &p.records[i]
@@ -292,6 +293,14 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 			}
 		}
 		p.fail(i, kind, s)
+		if kind == stream.Offline && r.group >= 0 {
+			if shard := p.groups[r.group].shard; metadata.IsOffline(shard) {
+				p.failure.Message = operation.WhyOffline(shard)
+			}
+		}
+		if operation.MayRetry(kind) {
+			p.results[i].ErrorMessage += " " + cmp.Or(p.failure.Message, "Too few of the shard's brokers have confirmed the record in time."+operation.SeeStatus)
+		}
 	}
 }
 

@@ -59,7 +59,8 @@ type benchTarget struct {
 	Yes        bool   `env:"-" help:"Put records into an existing stream without asking."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 
-	streamOnCommandLine bool // a variable or a key of the file may be meant for dev's --stream
+	invalid             error // as in endpointFlags
+	streamOnCommandLine bool  // a variable or a key of the file may be meant for dev's --stream
 }
 
 // benchStream is the default of --stream.
@@ -70,7 +71,7 @@ func (f *benchTarget) AfterApply(command *kong.Context) error {
 	f.streamOnCommandLine = originOf(command, "stream").rank == byFlag
 	target := f.endpointFlags()
 	err := target.AfterApply(command)
-	f.Endpoint, f.Region = target.Endpoint, target.Region
+	f.Endpoint, f.Region, f.invalid = target.Endpoint, target.Region, target.invalid
 	return err
 }
 
@@ -145,6 +146,9 @@ func (f *benchTarget) measure(e *env, run measurement) error {
 }
 
 func (f *benchTarget) measureUnasked(e *env, run measurement) error {
+	if f.invalid != nil {
+		return f.invalid
+	}
 	if f.Shards < 1 {
 		return usagef("--shards %d: want at least 1", f.Shards)
 	}

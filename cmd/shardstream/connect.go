@@ -25,6 +25,7 @@ type endpointFlags struct {
 	Profile  string `placeholder:"NAME" help:"Take the key, the region and the endpoint from this profile of ~/.aws/config."`
 
 	from      origin // of Endpoint
+	invalid   error  // why the variable with the endpoint is unusable
 	alsoTried error  // why the command does not use the brokers
 	stderr    io.Writer
 }
@@ -45,6 +46,8 @@ func (f *endpointFlags) apply(p profile) (err error) {
 		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
 			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
 		}
+	} else if f.invalid = postponedError(p.command); f.invalid != nil {
+		f.Endpoint = "..." // for messages
 	}
 	return nil
 }
@@ -60,6 +63,9 @@ func (f endpointFlags) isDefault() bool {
 }
 
 func (f endpointFlags) client(ctx context.Context) (*kinesis.Client, error) {
+	if f.invalid != nil {
+		return nil, f.invalid
+	}
 	target := sdk.Target{Region: f.Region, Profile: f.Profile, Warnings: f.stderr}
 	if f.Endpoint == "aws" {
 		return sdk.Connect(ctx, target)

@@ -103,7 +103,7 @@ func (f *clusterFlags) reach(e *env, n need) (*health.View, *kinesis.Client, err
 // firmly than the endpoint and than mayIgnore.
 func (f *clusterFlags) gateway(e *env, mayIgnore rank) (*kinesis.Client, error) {
 	endpoint, brokers := f.strengths()
-	if brokers == byDefault || brokers < endpoint {
+	if brokers == byDefault || brokers < endpoint || f.invalid != nil {
 		return f.client(e.ctx)
 	}
 	ctx, cancel := context.WithTimeout(e.ctx, compareTimeout)

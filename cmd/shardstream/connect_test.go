@@ -100,6 +100,22 @@ func TestOneCommandReachesOneCluster(t *testing.T) {
 	expectCLI(t, "cluster status --brokers "+closed.broker, exitFailure, "refused; the address is from --broker")
 }
 
+func TestMalformedEndpointVariableFailsOnlyItsUsers(t *testing.T) {
+	n := startNode(t, "--stream=orders:1")
+	t.Setenv("AWS_ENDPOINT_URL", "::")
+	for _, command := range []string{"stream list", "stream list --deleted", "stream describe orders", "stream protect orders", "consumers list"} {
+		expectCLI(t, command+" --broker "+n.broker, exitOK)
+	}
+	for _, command := range []string{"stream create x --broker " + n.broker, "put orders", "queue list", "bench put"} {
+		expectCLI(t, command, exitUsage, "--endpoint ::: want http.* from AWS_ENDPOINT_URL")
+	}
+	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "config"))
+	writeFile(t, os.Getenv("AWS_CONFIG_FILE"), "[profile p]\nendpoint_url = "+n.endpoint+"\n")
+	expectCLI(t, "tail orders --no-follow --profile p", exitOK)
+	t.Setenv("SHARDSTREAM_BROKER", n.broker)
+	expectCLI(t, "stream list", exitOK, "orders")
+}
+
 func TestProfile(t *testing.T) {
 	n, other := startNode(t, append(withKeys(t), "--stream=orders:1", "--auth-region=eu-west-1")...), startNode(t)
 	dir := t.TempDir()

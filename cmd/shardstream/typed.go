@@ -57,6 +57,10 @@ type typedMapper struct {
 
 	given   remarks // about the command line or the file
 	ambient remarks // about the variable or the default
+
+	// postponed is the error of AWS's variable for the endpoint. The variable may be meant for other
+	// programs, so it fails only a command that calls this endpoint.
+	postponed error
 }
 
 // remarks are lines that start with the flag and its value.
@@ -149,6 +153,8 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 				for _, problem := range r.errors {
 					r.warnings = append(r.warnings, problem+"; this address is skipped")
 				}
+			} else if len(r.errors) > 0 && v.Flag != nil && strings.HasPrefix(originOf(ctx, v.Name).text, "from AWS_ENDPOINT_URL") {
+				m.postponed = errors.New(r.errors[0])
 			} else if len(r.errors) > 0 {
 				return file.addOrigin(ctx, errors.New(r.errors[0]))
 			}
@@ -159,6 +165,16 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 	}
 	for _, warning := range warnings {
 		newLogger(ctx.Stderr, rootFlag(ctx, "log-format"), rootFlag(ctx, "log-level")).Warn(warning.Error())
+	}
+	return nil
+}
+
+// postponedError returns the usage error that checkTypedValues has postponed, or nil.
+func postponedError(ctx *kong.Context) error {
+	for _, f := range ctx.Flags() {
+		if m, ok := f.Mapper.(*typedMapper); ok && m.postponed != nil {
+			return usageError{m.postponed}
+		}
 	}
 	return nil
 }

@@ -35,6 +35,9 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		return convertSize(v, t, word)
 	case zero.CanInt() || zero.CanUint():
 		plain, err = convertWhole(t, word)
+		if octal, bad := strconv.ParseInt(word, 0, 64); err == nil && bad == nil && strconv.FormatInt(octal, 10) != plain {
+			return plain, fmt.Sprintf("this is %s, but releases before 1.0.0 read %d: leave out the leading 0", plain, octal), nil
+		}
 	case zero.CanFloat():
 		plain, err = convertFloat(word)
 	case word == "": // turns many things off

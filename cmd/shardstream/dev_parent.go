@@ -18,8 +18,7 @@ const parentCheckEvery = 100 * time.Millisecond
 // stopWithParent calls stop when the parent process has ended, which gives this process another parent.
 // Linux's Pdeathsig does not serve, because it also fires when only the parent's thread ends.
 func stopWithParent(e *env, stop func()) {
-	// The parent takes its pipes and its terminal along. Neither may kill this process before it has cleaned up.
-	signal.Ignore(syscall.SIGPIPE, syscall.SIGHUP)
+	signal.Ignore(syscall.SIGHUP) // the parent may outlive its terminal, and still need the node
 	e.background(func(ctx context.Context) {
 		for os.Getppid() == firstParent {
 			if wait.For(ctx, parentCheckEvery) != nil {

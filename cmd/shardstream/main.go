@@ -173,6 +173,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		return failParse(parser, err)
 	}
 	path := commandPath(command.Selected())
+	ctx, release := stopInOrder(ctx, path)
+	defer release()
 	recent := new(support.Recent)
 	logger := newLogger(io.MultiWriter(recent, stderr), c.LogFormat, c.LogLevel)
 	var tracer *tracing.Tracer

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -86,7 +87,14 @@ func (c *workCmd) Run(e *env) error {
 	if !c.UntilEmpty {
 		fmt.Fprintf(e.stderr, "waiting for records of %s; Ctrl-C lets running commands finish, a second Ctrl-C kills them\n", *q.QueueName)
 	}
-	n, err := w.Run(e.ctx)
+	// Ctrl-C also ends the reader of a pipe. The worker must still acknowledge its last records.
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	defer context.AfterFunc(e.ctx, func() {
+		surviveClosedOutput()
+		stop()
+	})()
+	n, err := w.Run(ctx)
 	fmt.Fprintf(e.stderr, "%s acknowledged, %s\n", text.Plural(n.Acknowledged, "record"), text.Plural(n.Failed, "failure"))
 	err = cmp.Or(err, output.print(e, workReport(n), func(io.Writer) {}))
 	switch {

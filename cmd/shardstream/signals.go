@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// orderly lists the commands, or groups of commands, that serve or have something to finish before they
+// exit. The others end at once when their terminal or their output closes, as in `tail | head`.
+var orderly = []string{
+	"dev", "broker", "gateway", "playground", "function", "work",
+	"put", "bench", "backup", "restore", "support-bundle", "queue dead-letters", "queue restore",
+}
+
+// stopInOrder lets an orderly command survive a closed output, and returns a context that ends at SIGHUP.
+// A second SIGHUP has no effect, because both the shell and the kernel send one when a terminal closes.
+func stopInOrder(ctx context.Context, path string) (_ context.Context, release func()) {
+	group, _, _ := strings.Cut(path, " ")
+	if release = func() {}; !slices.Contains(orderly, group) && !slices.Contains(orderly, path) {
+		return ctx, release
+	}
+	// The commands of work share its output. If work went on without that output, they would fail for each record.
+	if path != "work" {
+		surviveClosedOutput()
+	}
+	if signal.Ignored(syscall.SIGHUP) { // as under nohup
+		return ctx, release
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
+// brokenPipes is never read.
+var brokenPipes = make(chan os.Signal, 1)
+
+// surviveClosedOutput makes writes to a closed stdout or stderr fail instead of ending the process.
+// signal.Ignore does not serve, because child processes would inherit its effect.
+func surviveClosedOutput() { signal.Notify(brokenPipes, syscall.SIGPIPE) }

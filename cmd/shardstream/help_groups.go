@@ -44,7 +44,7 @@ var flagGroups = map[string][]helpGroup{
 	"tail": {
 		{"Which records", "from last until shard key all-shards count no-follow"},
 		{"Output", "format json deaggregate gunzip"},
-		{"Speed", "limit poll-interval"},
+		{"Speed and retries", "limit poll-interval give-up-after"},
 	},
 	"search": {
 		{"Which records", "from until shard key all-shards where pattern regexp sequence"},

@@ -58,6 +58,8 @@ The partition key selects the shard, and records with the same key keep their or
 
 Failed records are retried before any later record with their key. If a line is malformed, is above the stream's record limit, or lacks the key of --key-json or --key-column, put names the line and continues. The exit status is then 1.
 
+After Ctrl-C or SIGTERM, put stops reading, and gives up at the first batch that takes another 5 s. The exit status is 1 if input is left that is not put.
+
 Examples:
   echo hello | shardstream put greetings --create-stream
   shardstream put orders orders.csv --create 4 --key-column customer
@@ -91,7 +93,9 @@ func (c *putCmd) Run(e *env, command *kong.Context) error {
 		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName,
 		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.progress(!c.Quiet), Problems: e.stderr,
 	}
-	if err := p.AwaitStream(e.ctx, c.creation()); err != nil {
+	if err := p.AwaitStream(e.ctx, c.creation()); e.ctx.Err() != nil {
+		return fmt.Errorf("%w before the first record", sdk.ErrInterrupted)
+	} else if err != nil {
 		return err
 	}
 	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && originOf(command, "concurrency").rank == byDefault {

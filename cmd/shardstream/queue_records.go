@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -67,6 +65,7 @@ func (c *queueReceiveCmd) Run(e *env) error {
 	records, err := q.Receive(e.ctx, c.Count, c.Wait, 0)
 	if err == nil && len(records) == 0 {
 		fmt.Fprintf(e.stderr, "no record was visible within %v\n", c.Wait)
+		err = q.CheckReadable(e.ctx)
 	}
 	for _, r := range records {
 		switch {
@@ -110,7 +109,6 @@ func (c *queueDeadLettersCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // with "| head", the scan must still make the dead letters visible again
 	table := newTable(e.stdout)
 	var printed int
 	var printErr error

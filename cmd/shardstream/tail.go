@@ -27,6 +27,7 @@ type tailCmd struct {
 	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
 	Gunzip       bool          `env:"-" help:"Decode records that are compressed with gzip."`
 	PollInterval time.Duration `default:"200ms" help:"Pause after an empty answer from a shard (${default}). AWS allows 5 calls per second and shard."`
+	GiveUpAfter  time.Duration `env:"-" placeholder:"DURATION" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
 	Limit        int32         `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
 }
 
@@ -49,7 +50,7 @@ func (c *tailCmd) Run(e *env, command *kong.Context) error {
 	}
 	t := &sdk.Tail{
 		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip, JSON: c.JSON || c.Format == "json",
-		Count: c.Count, PollInterval: c.PollInterval, Limit: c.Limit, Log: e.stderr,
+		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.stderr,
 	}
 	var err error
 	if t.From, err = parseStart(c.From); err != nil {
@@ -61,6 +62,8 @@ func (c *tailCmd) Run(e *env, command *kong.Context) error {
 	switch {
 	case c.Limit < 1 || c.Limit > 10000:
 		return usagef("--limit %d: want 1 to 10000", c.Limit)
+	case c.GiveUpAfter < 0:
+		return usagef("--give-up-after %v: want 0 or more", c.GiveUpAfter)
 	case t.Last < 0 || t.Last > sdk.MaxLast:
 		return usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
 	case t.Last > 0 && t.From.IsSequence():

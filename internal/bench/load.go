@@ -123,6 +123,7 @@ type writer struct {
 	latency  *hdrhistogram.Histogram // microseconds
 	requests int64                   // requests answered with status 200
 	errors   map[string]int64        // by error code: failed requests, and failed records of a PutRecords
+	cause    string                  // the message of an early failure
 
 	// These fields are for Load.Verify.
 	acks []uint64          // by Stamp.Seq: the result of place, or 0 if unacknowledged
@@ -199,13 +200,20 @@ func (w *writer) run(ctx context.Context, number int) {
 			if code == "" {
 				code = fmt.Sprintf("HTTP %d", status)
 			}
-			w.errors[code]++
+			w.fail(code, answer)
 			w.readAnswer(first, nil)
 			continue
 		}
 		_ = w.latency.RecordValue(max(1, time.Since(start).Microseconds())) // fails only above the timeout
 		w.requests++
 		p.acknowledged.Add(w.readAnswer(first, answer))
+	}
+}
+
+// fail counts an error. It decodes only the first answer with each code, so that failures stay cheap.
+func (w *writer) fail(code string, answer []byte) {
+	if w.errors[code]++; w.errors[code] == 1 {
+		w.cause = cmp.Or(client.ErrorMessage(answer), w.cause)
 	}
 }
 
@@ -240,7 +248,7 @@ func (w *writer) readAnswer(first uint64, answer []byte) (stored int64) {
 		n++
 		switch {
 		case len(r.ErrorCode) > 0:
-			w.errors[string(r.ErrorCode)]++
+			w.fail(string(r.ErrorCode), answer)
 			return
 		case verify && n <= uint64(w.put.Count()):
 			w.acknowledge(first+n-1, r)
@@ -288,6 +296,7 @@ func (p *puts) result(ctx context.Context, mode string) (*Result, error) {
 		latency.Merge(w.latency)
 		r.Requests += w.requests
 		r.addErrors(w.errors)
+		r.ErrorMessage = cmp.Or(r.ErrorMessage, w.cause)
 	}
 	r.finish(latency)
 	if !p.Verify {

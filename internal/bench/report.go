@@ -34,7 +34,8 @@ type Result struct {
 	OfCeiling        float64          `json:"ofCeiling,omitempty"` // RecordsPerSecond as a share of the ceiling's
 	EndToEnd         *Arrivals        `json:"endToEnd,omitempty"`
 	Subscriptions    int              `json:"subscriptions,omitempty"`
-	Errors           map[string]int64 `json:"errors"` // by code
+	Errors           map[string]int64 `json:"errors"`                 // by code
+	ErrorMessage     string           `json:"errorMessage,omitempty"` // of one failed put
 	Verified         *Verified        `json:"verified,omitempty"`
 
 	// Acknowledgements is set for a queue. Requests and Latency then describe the receives, and
@@ -107,6 +108,9 @@ func (r *Result) errorList() string {
 	var list []string
 	for _, code := range slices.Sorted(maps.Keys(r.Errors)) {
 		list = append(list, fmt.Sprintf("%s %s", text.Count(r.Errors[code]), code))
+	}
+	if r.ErrorMessage != "" {
+		list = append(list, "such as: "+text.Printable([]byte(r.ErrorMessage)))
 	}
 	return strings.Join(list, ", ")
 }

@@ -42,11 +42,13 @@ type Stream struct {
 
 // apiError is an answer of the endpoint that reports a failure.
 type apiError struct {
-	op, code string
-	status   int
+	op, code, message string
+	status            int
 }
 
-func (e *apiError) Error() string { return fmt.Sprintf("%s: HTTP %d %s", e.op, e.status, e.code) }
+func (e *apiError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s: HTTP %d %s: %s", e.op, e.status, e.code, e.message), ": ")
+}
 
 // Open finds or creates the stream, and waits until it accepts records.
 func Open(ctx context.Context, cfg Config) (*Stream, error) {
@@ -187,7 +189,7 @@ func send(ctx context.Context, conn *client.Conn, r *client.Request) ([]byte, er
 		return nil, fmt.Errorf("%s: %w", r.Op(), err)
 	}
 	if status != 200 {
-		return nil, &apiError{r.Op(), client.ErrorCode(answer), status}
+		return nil, &apiError{r.Op(), client.ErrorCode(answer), client.ErrorMessage(answer), status}
 	}
 	return answer, nil
 }
@@ -223,7 +225,7 @@ func (c *cursor) next(ctx context.Context, yield func(client.Got)) (n int, caugh
 		return 0, false, err
 	}
 	if status != 200 {
-		return 0, false, &apiError{"GetRecords", client.ErrorCode(answer), status}
+		return 0, false, &apiError{"GetRecords", client.ErrorCode(answer), client.ErrorMessage(answer), status}
 	}
 	got, ok := client.ScanGetRecords(answer, func(r client.Got) {
 		n++

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -70,8 +71,18 @@ func TestArchiveGiveUp(t *testing.T) {
 		return err
 	})
 	d.advised(t, "readers wait for the archive at broker node-1", "archive give-up")
+	tail := proctest.Start(t, "tail", filepath.Join(t.TempDir(), "log"), exec.Command(program, "tail", stream, "--from=trim-horizon", "--no-follow", "--endpoint", d.endpoint))
+	proctest.Eventually(t, func() error {
+		if !strings.Contains(tail.Output(), "shardstream archive give-up") {
+			return fmt.Errorf("tail does not name the cure: %q", tail.Output())
+		}
+		return nil
+	})
 
 	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
+	if status := tail.Wait(t); status != 0 || !strings.HasSuffix(tail.Output(), "kept\n") {
+		t.Errorf("tail has status %d after the cure: %s", status, tail.Output())
+	}
 	if out := d.run("archive", "check", "--read", "--broker", d.brokers()); !strings.Contains(out, "Given up earlier: 1 record") {
 		t.Errorf("the check hides the loss: %s", out)
 	}

@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
@@ -17,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"shardstream/cmd/internal/input"
 	"shardstream/internal/text"
@@ -30,6 +32,12 @@ const (
 	MaxRecord  = 10 << 20 // bytes
 	maxRequest = 4 << 20  // bytes
 )
+
+// stopGrace is how long a batch may still take once the user has stopped the put. It covers a failover.
+const stopGrace = 5 * time.Second
+
+// ErrInterrupted means that the user has stopped a put that had more to do.
+var ErrInterrupted = errors.New("interrupted")
 
 // Put puts records into a stream through a fixed number of lanes. All records of a partition
 // key go through one lane, and a lane has one call in flight, so these records keep the
@@ -49,10 +57,11 @@ type Put struct {
 	Limit  int  // the maximum size of a record's data, in bytes
 	Shards int  // the open shards; 0 if the key may not describe the stream
 
-	lanes []chan queued
-	room  *semaphore.Weighted     // for large records that are read but not yet put; see weight
-	stop  context.CancelCauseFunc // stops reading the input
-	began time.Time
+	lanes    []chan queued
+	room     *semaphore.Weighted     // for large records that are read but not yet put; see weight
+	stop     context.CancelCauseFunc // stops reading the input
+	began    time.Time
+	warnings rate.Sometimes
 
 	mu      sync.Mutex
 	n       putCounts
@@ -127,11 +136,12 @@ func (p *Put) AwaitStream(ctx context.Context, create *kinesis.CreateStreamInput
 }
 
 // Run puts every record that read yields, and returns when all are put or have failed. When ctx ends, Run stops
-// reading and still puts the records that have reached a lane.
+// reading and still puts the records that have reached a lane, each batch within stopGrace. It then fails
+// unless all input so far is put.
 func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) error) error {
 	reading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	p.stop, p.began = stop, time.Now()
+	p.stop, p.began, p.warnings.Interval = stop, time.Now(), warnEvery
 	p.room = semaphore.NewWeighted(MaxRecord + 2*maxRequest*int64(p.Concurrency))
 	for range p.Concurrency {
 		p.lanes = append(p.lanes, make(chan queued, 2*p.Batch))
@@ -139,7 +149,7 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 	defer text.Progress(p.Progress, p.progress)()
 	var wg sync.WaitGroup
 	for _, lane := range p.lanes {
-		wg.Go(func() { p.runLane(lane) })
+		wg.Go(func() { p.runLane(ctx, lane) })
 	}
 	last, err := p.distribute(reading, read)
 	if ctx.Err() != nil && last.Line > 0 {
@@ -167,24 +177,35 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 // goroutine may outlive Run, blocked in Read.
 func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record) bool) error) (last input.Place, err error) {
 	records, failed := make(chan input.Record, 256), make(chan error, 1)
+	left := fmt.Errorf("%w before the end of the input", ErrInterrupted)
 	go func() {
 		defer close(records)
-		failed <- read(func(r input.Record) bool {
-			if w := weight(r.Data); w > 0 && p.room.Acquire(ctx, w) != nil {
-				return false
+		var dropped error
+		err := read(func(r input.Record) bool {
+			if w := weight(r.Data); w == 0 || p.room.Acquire(ctx, w) == nil {
+				select {
+				case records <- r:
+					return true
+				case <-ctx.Done():
+				}
 			}
-			select {
-			case records <- r:
-				return true
-			case <-ctx.Done():
-				return false
-			}
+			dropped = left
+			return false
 		})
+		failed <- cmp.Or(dropped, err)
 	}()
 	for i := int64(0); ; i++ {
 		select {
 		case <-ctx.Done():
-			return last, nil
+			select {
+			case _, more := <-records:
+				if more {
+					return last, left
+				}
+				return last, <-failed
+			case <-time.After(200 * time.Millisecond): // an idle pipe or terminal has nothing to lose
+				return last, nil
+			}
 		case r, more := <-records:
 			if !more {
 				return last, <-failed
@@ -206,7 +227,7 @@ func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record)
 			case p.lanes[to] <- queued{r, i}:
 				last = r.Place
 			case <-ctx.Done():
-				return last, nil
+				return last, left
 			}
 		}
 	}
@@ -214,11 +235,11 @@ func (p *Put) distribute(ctx context.Context, read func(yield func(input.Record)
 
 // runLane puts the records of a lane in batches until the lane closes. A batch takes the
 // records that are waiting, and never waits for more.
-func (p *Put) runLane(in <-chan queued) {
+func (p *Put) runLane(ctx context.Context, in <-chan queued) {
 	var batch []queued
 	size, room := 0, int64(0)
 	flush := func() {
-		p.put(batch)
+		p.put(ctx, batch)
 		p.room.Release(room)
 		clear(batch)
 		batch, size, room = batch[:0], 0, 0
@@ -240,51 +261,62 @@ func (p *Put) runLane(in <-chan queued) {
 // Kinesis may refuse one record of a key and accept a later one in the same request. No
 // client can restore the order after that, so put counts such records and the summary
 // reports them.
-func (p *Put) put(batch []queued) {
+func (p *Put) put(running context.Context, batch []queued) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.GiveUpAfter)
 	defer cancel()
-	backoff := 50 * time.Millisecond
-	for len(batch) > 0 {
+	defer context.AfterFunc(running, func() {
+		_ = wait.For(ctx, stopGrace) // fails if the batch is done
+		cancel()
+	})()
+	o := watch(p.warnOfRetry)
+	defer o.end()
+	for backoff := 50 * time.Millisecond; len(batch) > 0; {
 		if err := p.fatal(); err != nil {
 			p.abort(batch, err)
 			return
 		}
-		out, err := p.Client.PutRecords(ctx, p.request(batch))
-		if i := invalidRecord(err); 0 <= i && i < len(batch) {
+		out, err := p.Client.PutRecords(ctx, p.request(batch), o.observe)
+		switch i := invalidRecord(err); {
+		case 0 <= i && i < len(batch):
 			p.refuse(batch[i].Place, PlainError(err))
 			batch = slices.Delete(batch, i, i+1)
-			continue
-		}
-		if lacksCredentials(err) && ctx.Err() == nil {
-			if wait.For(ctx, time.Second) == nil {
-				continue
-			}
-			p.abort(batch, fmt.Errorf("got no credentials for %v (--give-up-after): %w", p.GiveUpAfter, PlainError(err)))
+		case err != nil && ctx.Err() != nil:
+			p.abort(batch, p.timeIsUp(ctx, o.cause))
 			return
-		}
-		if err != nil {
-			// The SDK has retried until the time was up, or the error is permanent.
-			// Later records would fail for the same reason.
-			err = PlainError(err)
-			if ctx.Err() != nil {
-				err = fmt.Errorf("every attempt at %s failed for %v (--give-up-after)", p.Endpoint, p.GiveUpAfter)
-			}
-			p.abort(batch, err)
+		case lacksCredentials(err):
+			o.failed(fmt.Errorf("got no credentials: %v", PlainError(err)))
+			_ = wait.For(ctx, time.Second) // the next call notices the end of ctx
+		case err != nil: // the error is permanent, so later records would fail too
+			p.abort(batch, PlainError(err))
 			return
-		}
-		if len(out.Records) != len(batch) {
+		case len(out.Records) != len(batch):
 			p.abort(batch, fmt.Errorf("%d results for %d records", len(out.Records), len(batch)))
 			return
+		default:
+			if batch, err = p.failedOf(batch, out.Records); len(batch) == 0 {
+				return
+			}
+			if o.failed(err); wait.For(ctx, backoff) == nil {
+				p.add(func(n *putCounts) { n.again += int64(len(batch)) })
+			}
+			backoff = min(2*backoff, 2*time.Second)
 		}
-		if batch, err = p.failedOf(batch, out.Records); len(batch) == 0 {
-			return
-		}
-		if wait.For(ctx, backoff) != nil {
-			p.abort(batch, err)
-			return
-		}
-		backoff = min(2*backoff, 2*time.Second)
-		p.add(func(n *putCounts) { n.again += int64(len(batch)) })
+	}
+}
+
+// timeIsUp returns the error of a batch whose context has ended. It does not wrap cause, which must not
+// pass for a requested stop.
+func (p *Put) timeIsUp(ctx context.Context, cause error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%w; records without an answer may be stored: %v", ErrInterrupted, cause)
+	}
+	return fmt.Errorf("every attempt at %s failed for %v (--give-up-after): %v", p.Endpoint, p.GiveUpAfter, cause)
+}
+
+// warnOfRetry reports a failure now and then. Throttling only sets the pace of a large put.
+func (p *Put) warnOfRetry(err error) {
+	if !strings.HasPrefix(err.Error(), "ProvisionedThroughputExceededException") {
+		p.warnings.Do(func() { p.Warn(retrying(err)) })
 	}
 }
 

@@ -3,6 +3,7 @@ package sdk
 import (
 	"context"
 	"encoding/json"
+	"errors"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -20,4 +21,13 @@ func QueueBacklog(ctx context.Context, client *kinesis.Client, arn string) *pb.B
 		return nil
 	}
 	return backlog
+}
+
+// CheckReadable returns an error if the endpoint reports that the queue can't read all its shards. A
+// receive then has no error, but an empty answer does not mean that the queue is empty.
+func (q *Queue) CheckReadable(ctx context.Context) error {
+	if QueueBacklog(ctx, q.client, *q.QueueARN).GetTotal().GetIncomplete() {
+		return errors.New("some shards of the queue's stream are unreadable, and may have records; 'shardstream cluster status' names the cause")
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"golang.org/x/time/rate"
 
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
@@ -86,6 +87,9 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 	s.out = newPrinter(w, s.JSON)
 	began := time.Now()
 	err := s.runSteps(ctx, isFile(w))
+	if err != nil && ctx.Err() != nil && len(s.last.Unreadable) > 0 {
+		err = s.unreadable()
+	}
 	if s.answered {
 		s.summarize(time.Since(began))
 	}
@@ -98,6 +102,11 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 		fmt.Fprintf(s.Log, "the search is not complete; to continue, repeat the command%s with\n  --continue %s\n", appending, s.token())
 	}
 	return err
+}
+
+// unreadable returns the error for the shards that the last step could not read.
+func (s *Search) unreadable() error {
+	return fmt.Errorf("can't read %s, so matches may be missing: %s", shardList(s.last.Unreadable), text.Printable([]byte(s.last.Problem)))
 }
 
 func isFile(w io.Writer) bool {
@@ -113,6 +122,7 @@ func (s *Search) runSteps(ctx context.Context, toFile bool) error {
 	s.status.Store(new("searching " + s.Stream))
 	stopProgress := s.drawProgress()
 	defer func() { stopProgress() }()
+	warnings := rate.Sometimes{Interval: warnEvery}
 	for advanced := time.Now(); ; {
 		answer, err := s.step(ctx)
 		if err != nil {
@@ -138,7 +148,13 @@ func (s *Search) runSteps(ctx context.Context, toFile bool) error {
 		case answer.Done || s.Count > 0 && s.out.printed >= s.Count:
 			return nil
 		case len(answer.Unreadable) > 0 && time.Since(advanced) > s.GiveUpAfter:
-			return fmt.Errorf("can't read %s, so matches may be missing: %s", shardList(answer.Unreadable), text.Printable([]byte(answer.Problem)))
+			return s.unreadable()
+		case len(answer.Unreadable) > 0 && time.Since(advanced) > quietFor:
+			warnings.Do(func() {
+				stopProgress()
+				fmt.Fprintf(s.Log, "waiting for %s: %s\n", shardList(answer.Unreadable), text.Printable([]byte(answer.Problem)))
+				stopProgress = s.drawProgress()
+			})
 		}
 		if err := wait.For(ctx, time.Duration(answer.PauseMs)*time.Millisecond); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/payload"
 	"shardstream/internal/text"
@@ -49,13 +50,15 @@ type Tail struct {
 	JSON         bool          // print JSON objects, not only data
 	Count        int64         // stop after this number of records; 0: no limit
 	PollInterval time.Duration // pause after an empty answer
+	GiveUpAfter  time.Duration // how long a shard may be unreadable; 0: no limit
 	Limit        int32         // maximum number of records in one GetRecords
 	Log          io.Writer     // gets warnings and hints, and a start message if it is a terminal
 
 	readers sync.WaitGroup
-	walked  atomic.Int64  // records read in the search for the last ones
-	skew    time.Duration // of the endpoint's clock against ours; up to a second too small
-	byKey   bool          // only the shards of Key's hash are read
+	walked  atomic.Int64          // records read in the search for the last ones
+	stalled atomic.Pointer[error] // why a reader was waiting when the tail ended
+	skew    time.Duration         // of the endpoint's clock against ours; up to a second too small
+	byKey   bool                  // only the shards of Key's hash are read
 
 	mu     sync.Mutex // guards the fields below
 	out    *printer
@@ -106,6 +109,8 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	switch err := context.Cause(ctx); {
 	case err == nil:
 		t.explainEnd()
+	case errors.Is(err, context.Canceled) && t.stalled.Load() != nil && (t.NoFollow || !t.Until.IsZero()):
+		return *t.stalled.Load() // a script must not take the output for complete
 	case !errors.Is(err, errDone):
 		return err
 	}
@@ -169,9 +174,13 @@ func (t *Tail) follow(ctx context.Context, s *tailShard, from Position) {
 	if !ended {
 		return
 	}
-	shards, _, err := t.list(ctx)
+	var shards []types.Shard
+	err = t.persist(ctx, "the list of shards", func(ctx context.Context) (err error) {
+		shards, _, err = t.list(ctx, FewAttempts)
+		return err
+	})
 	if err != nil {
-		t.stop(PlainError(err))
+		t.stop(err)
 		return
 	}
 	t.mu.Lock()

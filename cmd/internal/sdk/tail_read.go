@@ -1,8 +1,10 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -25,39 +27,61 @@ type shardReader struct {
 }
 
 func (t *Tail) newReader(s *tailShard, from Position) *shardReader {
-	return &shardReader{tail: t, shard: s, from: from, began: time.Now()}
+	return &shardReader{tail: t, shard: s, from: from, began: t.now()}
 }
 
-// next returns the next page. It fails only if ctx ends, or if a retry would fail too.
-func (r *shardReader) next(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
-	for backoff := time.Duration(0); ; {
-		out, err := r.try(ctx, limit)
-		switch code := ErrorCode(err); {
-		case err == nil:
-			if n := len(out.Records); n > 0 {
-				r.from = afterSequence(*out.Records[n-1].SequenceNumber)
-			}
-			r.iterator = out.NextShardIterator
-			return out, nil
-		case ctx.Err() != nil:
-			return nil, context.Cause(ctx)
-		case code == "ExpiredIteratorException":
-			if r.from == Latest {
-				r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
-			}
+// next returns the next page. It fails only as persist does.
+func (r *shardReader) next(ctx context.Context, limit int32) (out *kinesis.GetRecordsOutput, _ error) {
+	err := r.tail.persist(ctx, *r.shard.ShardId, func(ctx context.Context) (err error) {
+		out, err = r.try(ctx, limit)
+		if ErrorCode(err) == "ExpiredIteratorException" {
 			r.iterator = nil
-			continue
-		case Permanent(code):
-			return nil, PlainError(err)
 		}
-		// Treat all other errors as temporary, such as throttling or a server that is down.
-		r.tail.warn(*r.shard.ShardId, err)
-		backoff = min(max(2*backoff, r.tail.PollInterval), 5*time.Second)
-		if wait.For(ctx, backoff) != nil {
-			return nil, context.Cause(ctx)
+		if r.iterator == nil && r.from == Latest {
+			r.from = At(r.began) // a new LATEST would skip the records that arrived meanwhile
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if n := len(out.Records); n > 0 {
+		r.from = afterSequence(*out.Records[n-1].SequenceNumber)
+	}
+	r.iterator = out.NextShardIterator
+	return out, nil
+}
+
+// persist repeats a call until it succeeds, and warns meanwhile. It fails if ctx ends, if GiveUpAfter
+// has passed, or if a retry would fail too. what names the thing that the call reads.
+func (t *Tail) persist(ctx context.Context, what string, call func(context.Context) error) error {
+	patient, cancel := context.WithTimeout(ctx, cmp.Or(t.GiveUpAfter, math.MaxInt64))
+	defer cancel()
+	o := watch(func(err error) { t.warn(what, err) })
+	defer o.end()
+	for backoff := 25 * time.Millisecond; patient.Err() == nil; {
+		switch err := call(patient); {
+		case err == nil:
+			return nil
+		case Permanent(ErrorCode(err)):
+			return PlainError(err)
+		case patient.Err() == nil: // all other errors can pass, such as throttling, a server that is down, or a disabled key
+			o.failed(err)
+			backoff = min(max(2*backoff, t.PollInterval), 5*time.Second)
+			_ = wait.For(patient, backoff) // the loop checks patient
 		}
 	}
+	if ctx.Err() == nil {
+		return fmt.Errorf("can't read %s for %v (--give-up-after), so records may be missing: %v", what, t.GiveUpAfter, o.cause)
+	}
+	if o.isNoticeable() {
+		t.stalled.Store(new(fmt.Errorf("interrupted while waiting for %s, so records may be missing: %v", what, o.cause)))
+	}
+	return context.Cause(ctx)
 }
+
+// oneAttempt leaves the retries to persist. A gateway can take seconds for each attempt.
+func oneAttempt(o *kinesis.Options) { o.RetryMaxAttempts = 1 }
 
 func (r *shardReader) try(ctx context.Context, limit int32) (*kinesis.GetRecordsOutput, error) {
 	client := r.tail.Client
@@ -68,13 +92,13 @@ func (r *shardReader) try(ctx context.Context, limit int32) (*kinesis.GetRecords
 		} else if r.from.sequence != "" {
 			in.StartingSequenceNumber = &r.from.sequence
 		}
-		out, err := client.GetShardIterator(ctx, in, FewAttempts)
+		out, err := client.GetShardIterator(ctx, in, oneAttempt)
 		if err != nil {
 			return nil, err
 		}
 		r.iterator = out.ShardIterator
 	}
-	return client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: r.iterator, Limit: &limit}, FewAttempts)
+	return client.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: r.iterator, Limit: &limit}, oneAttempt)
 }
 
 // skippedPast reports whether an empty page lies well after a time. AWS crosses a long pause in many
@@ -88,9 +112,9 @@ func (r *shardReader) skippedPast(out *kinesis.GetRecordsOutput, at time.Time) b
 func (t *Tail) warn(id string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if time.Since(t.warned) > 10*time.Second {
+	if time.Since(t.warned) > warnEvery {
 		t.warned = time.Now()
-		fmt.Fprintf(t.Log, "shardstream tail: %s: %v; retrying\n", id, PlainError(err))
+		fmt.Fprintf(t.Log, "shardstream tail: %s: %s\n", id, retrying(err))
 	}
 }
 

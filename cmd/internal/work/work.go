@@ -35,6 +35,7 @@ var ErrCannotRun = errors.New("can't run the command")
 // Queue is the part of queue.Queue that a Worker uses.
 type Queue interface {
 	Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]sdk.QueueRecord, error)
+	CheckReadable(context.Context) error
 	Hide(context.Context, sdk.QueueRecord, time.Duration) error
 	Acknowledge(context.Context, sdk.QueueRecord) error
 }
@@ -134,7 +135,7 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 	if w.UntilEmpty {
 		poll = time.Second
 	}
-	for ctx.Err() == nil {
+	for doubt := false; ctx.Err() == nil; {
 		running, slow := w.state()
 		limit := min(w.Concurrency-running, sdk.MaxQueueBatch)
 		if slow {
@@ -147,7 +148,14 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 			w.callFailed("receive", err)
 			_ = wait.For(ctx, retryCall) // the loop checks ctx
 		case w.UntilEmpty && running == 0:
-			w.stop()
+			if err := w.Queue.CheckReadable(ctx); err != nil {
+				w.callFailed("receive all records", err)
+				doubt = true
+			} else if doubt {
+				doubt = false // a shard may have returned since the receive
+			} else {
+				w.stop()
+			}
 		}
 	}
 	return nil

@@ -47,6 +47,8 @@ func (q *fakeQueue) Receive(ctx context.Context, limit int, _, visibility time.D
 	return records, err
 }
 
+func (q *fakeQueue) CheckReadable(context.Context) error { return q.fault("check") }
+
 func (q *fakeQueue) set(ctx context.Context, call string, r sdk.QueueRecord, d time.Duration) error {
 	if err := errors.Join(ctx.Err(), q.fault(call)); err != nil {
 		return err
@@ -173,4 +175,22 @@ func TestCommand(t *testing.T) {
 	if err := run(""); !errors.Is(err, ErrCannotRun) {
 		t.Errorf("a deleted program: %v", err)
 	}
+}
+
+func TestUntilEmptyWaitsForUnreadableShards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		back := time.Now().Add(time.Minute)
+		q := &fakeQueue{until: []time.Time{back}, held: map[byte]bool{}, fault: func(call string) error {
+			if call == "check" && time.Now().Before(back) {
+				return errors.New("unreadable")
+			}
+			return nil
+		}}
+		var log strings.Builder
+		w := Worker{Queue: q, Concurrency: 1, Visibility: visibility, UntilEmpty: true, Log: &log}
+		w.Handle = func(context.Context, sdk.QueueRecord) error { return nil }
+		if got, err := w.Run(t.Context()); got != (Counts{1, 0}) || err != nil || !strings.Contains(log.String(), "unreadable") {
+			t.Errorf("got %+v, %v and %q", got, err, &log)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"encoding/json"
 	"strconv"
 )
 
@@ -278,4 +279,19 @@ func ErrorCode(body []byte) string {
 		return ""
 	}
 	return string(code[bytes.LastIndexByte(code, '#')+1:])
+}
+
+// ErrorMessage returns the message of a failure, or of the first failed record in a PutRecords answer.
+func ErrorMessage(body []byte) string {
+	var answer struct {
+		Message string
+		Records []struct{ ErrorMessage string }
+	}
+	_ = json.Unmarshal(body, &answer) // a proxy's answer has no message
+	for _, r := range answer.Records {
+		if r.ErrorMessage != "" {
+			return r.ErrorMessage
+		}
+	}
+	return answer.Message
 }

@@ -1,0 +1,68 @@
+package sdk
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+)
+
+const (
+	// An outage is reported after quietFor or quietAttempts, so that a single failure makes no noise.
+	quietFor      = time.Second
+	quietAttempts = 2
+	warnEvery     = 10 * time.Second
+	// silentAfter is longer than a gateway's default --request-timeout, after which it names the cause.
+	silentAfter = 15 * time.Second
+)
+
+var errNoAnswer = errors.New("the endpoint has not answered")
+
+// outage follows the attempts of one call, so that the user hears why a command waits or gives up.
+type outage struct {
+	warn     func(error)
+	began    time.Time
+	silence  *time.Timer
+	failures int
+	cause    error // the last failure, or errNoAnswer
+}
+
+// watch starts to follow a call. warn may run in another goroutine. The caller must call end.
+func watch(warn func(error)) *outage {
+	return &outage{warn: warn, began: time.Now(), cause: errNoAnswer, silence: time.AfterFunc(silentAfter, func() { warn(errNoAnswer) })}
+}
+
+func (o *outage) end() { o.silence.Stop() }
+
+// failed notes an attempt that will be repeated.
+func (o *outage) failed(err error) {
+	o.silence.Reset(silentAfter)
+	o.cause = PlainError(err)
+	if o.failures++; o.isNoticeable() {
+		o.warn(o.cause)
+	}
+}
+
+func (o *outage) isNoticeable() bool {
+	return o.failures > quietAttempts || time.Since(o.began) >= quietFor
+}
+
+// observe is an option that passes on the failures that the SDK retries by itself.
+func (o *outage) observe(options *kinesis.Options) {
+	options.Retryer = observedRetryer{options.Retryer, o}
+}
+
+type observedRetryer struct {
+	aws.Retryer
+	outage *outage
+}
+
+func (r observedRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
+	r.outage.failed(err)
+	return r.Retryer.RetryDelay(attempt, err)
+}
+
+// retrying returns the warning for a failure that a command outlasts.
+func retrying(err error) string { return strings.TrimSuffix(err.Error(), ".") + "; retrying" }

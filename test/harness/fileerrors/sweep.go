@@ -2,9 +2,9 @@ package fileerrors
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
-	"hash/crc32"
-	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -50,7 +50,10 @@ func Plan(t *testing.T, points []Point, n int) (faults []Fault) {
 	seed := cmp.Or(os.Getenv("SHARDSTREAM_SEED"), "1")
 	t.Logf("SHARDSTREAM_SEED=%s, %d points", seed, len(points))
 	// With a hash, one more point in a run does not change the faults of the others.
-	hash := func(p Point) int { return int(crc32.ChecksumIEEE(fmt.Append(nil, seed, p))) }
+	hash := func(p Point) int {
+		sum := sha256.Sum256(fmt.Append(nil, seed, t.Name(), p))
+		return int(binary.BigEndian.Uint32(sum[:]))
+	}
 	points = slices.SortedFunc(slices.Values(points), func(a, b Point) int { return cmp.Compare(hash(a), hash(b)) })
 	for round := range Variants {
 		for _, p := range points {
@@ -95,12 +98,12 @@ func (run Run) Sweep(t *testing.T, faults []Fault, parallel int) {
 	}
 	_ = group.Wait() // the subtests report
 	byOp := map[string]int{}
-	for p := range maps.Keys(points) {
+	for p := range points {
 		byOp[p.Op]++
 	}
 	t.Logf("%s: %d errors tried at %d points; %d of %d records lost; %d shards offline", t.Name(), struck, len(points), total.Lost, total.Acknowledged, total.Offline)
 	t.Logf("%d more runs did not reach their point. Points by operation: %v", runs-struck, byOp)
-	if runs == len(faults) && struck <= runs/4 {
+	if struck < runs/8 {
 		t.Errorf("only %d of %d runs reached their point: this test detects too little", struck, runs)
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/broker/ballast"
 	"shardstream/broker/controller"
 	"shardstream/broker/founding"
 	"shardstream/broker/leases"
@@ -28,6 +29,7 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
+	"shardstream/internal/openfiles"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -210,6 +212,7 @@ func (b *Broker) openRecords() (err error) {
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
 		OnSync: b.syncs.observeJournal, Lazy: cfg.LazyJournal,
+		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,
 	})
@@ -221,6 +224,7 @@ func (b *Broker) openRecords() (err error) {
 }
 
 func (b *Broker) openMetadata(raftConfig raftfsm.Config) (err error) {
+	raftConfig.Spend = ballast.For(b.cfg.DataDir, "raft").Spend
 	if b.meta, err = raftfsm.Open(raftConfig); err != nil {
 		return fmt.Errorf("can't open the metadata: %w", err)
 	}
@@ -337,6 +341,9 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.run(running) })
+	if !b.cfg.Ephemeral {
+		b.running.Go(func() { ballast.Keep(running, b.cfg.DataDir, b.cfg.DiskReserve, b.logger) })
+	}
 	b.running.Go(func() { b.host.Run(running) })
 	b.running.Go(func() { b.queues.Run(running) })
 	b.running.Go(func() { b.leases.Run(running) })

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/ballast"
 	"shardstream/internal/durable"
 	"shardstream/stream"
 )
@@ -130,7 +131,7 @@ func makePrivate(dir string) error {
 		switch e.Name() {
 		case "raft", newRaftDir, "journal", "shards", "removed", "trash":
 			err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o700))
-		case "LOCK", "identity.json", "incarnation.json", "promise.json", "peers.json", refoundFile, "keyring.yaml", "tls", "lost+found":
+		case "LOCK", ballast.Name, "identity.json", "incarnation.json", "promise.json", "peers.json", refoundFile, "keyring.yaml", "tls", "lost+found":
 		default:
 			shared = true
 		}
@@ -184,7 +185,8 @@ func writeFileDurably(path string, content []byte) error {
 	if err := durableStep(path); err != nil {
 		return err
 	}
-	return errors.Join(durable.WriteFile(path, content), durableStep(path))
+	err := ballast.In(filepath.Dir(path)).Spend(func() error { return durable.WriteFile(path, content) })
+	return errors.Join(err, durableStep(path))
 }
 
 // lockDir locks the directory for this process. The kernel releases the lock when the

@@ -75,7 +75,13 @@ func (l *Log) checkpoint(keep int64) error {
 	if err := j.retire(m.firstFile); err != nil {
 		return l.mustNotFail(err)
 	}
-	return l.mustNotFail(l.deleteShared(m, complete))
+	if err := l.deleteShared(m, complete); err != nil {
+		return l.mustNotFail(err)
+	}
+	if l.DiskFull() {
+		l.punchShared(m, complete)
+	}
+	return nil
 }
 
 // unpin makes everything durable elsewhere that replicas need from the journal files below first.

@@ -327,7 +327,7 @@ func (j *journal) retire(first uint64) error {
 			continue
 		}
 		j.mu.Lock()
-		enough := f.size != j.log.cfg.JournalFileSize || len(j.spares) >= keep
+		enough := f.size != j.log.cfg.JournalFileSize || len(j.spares) >= keep || f.seq <= j.log.purges.lastFile
 		j.mu.Unlock()
 		if enough {
 			if err := j.log.fs.Remove(name); err != nil {

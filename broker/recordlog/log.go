@@ -176,6 +176,7 @@ type Log struct {
 	space
 
 	shared sharedFiles
+	purges purges
 
 	// The lock order is flushMu or checkpointMu, sharedFiles.mu, Replica.files, Replica.mu, journal.mu.
 	flushMu      semaphore // held during a round of the flusher
@@ -232,6 +233,7 @@ func Open(cfg Config) (_ *Log, err error) {
 		return nil, err
 	}
 	l.openedAt = l.journal.frame
+	l.resumePurge()
 	l.writer.Go(l.journal.run)
 	l.background.Go(func() { l.journal.runEndNotes(l.stop) })
 	l.background.Go(func() { l.runRechecks(l.stop) })

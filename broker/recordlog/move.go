@@ -3,7 +3,6 @@ package recordlog
 import (
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -37,16 +36,19 @@ func (l *Log) runMover(stop <-chan struct{}) {
 		case <-tick.C:
 		}
 		tick.Reset(l.cfg.flushTick)
-		if below := l.moveDue(); below > 0 {
-			err := l.moveAll(below, stop)
-			if err != nil {
-				l.shared.changed.Store(true) // try again
-			}
-			if errors.Is(err, errHeld) {
-				tick.Reset(heldTicks * l.cfg.flushTick)
-			}
+		if err := errors.Join(l.reclaim(stop), l.moveIfDue(stop), l.eraseIfDue(stop)); errors.Is(err, errHeld) {
+			tick.Reset(heldTicks * l.cfg.flushTick)
 		}
 	}
+}
+
+func (l *Log) moveIfDue(stop <-chan struct{}) (err error) {
+	if below := l.moveDue(); below > 0 {
+		if err = l.moveAll(below, stop); err != nil {
+			l.shared.changed.Store(true) // try again
+		}
+	}
+	return err
 }
 
 // moveDue returns the number below which the shared files should be emptied now, or 0. It is time when
@@ -57,8 +59,8 @@ func (l *Log) moveDue() (below uint32) {
 		return 0
 	}
 	now, old := l.cfg.Now().UnixMilli(), false
+	numbers := l.sharedNumbers()
 	sh.mu.Lock()
-	numbers := slices.Sorted(maps.Keys(sh.files))
 	for _, f := range sh.files {
 		old = old || max(now-f.created, f.created-now) >= l.cfg.SegmentAge.Milliseconds()
 	}
@@ -72,8 +74,18 @@ func (l *Log) moveDue() (below uint32) {
 	if !old && max(size, pieces*leastPiece) < l.cfg.sharedBudget && unused < max(total, l.cfg.sharedBudget/64) {
 		return 0
 	}
-	// Until the files are deleted, their pieces are on the disk twice.
-	room := l.shardsDisk.free.Load() / 2
+	return l.movable(numbers, needed)
+}
+
+func (l *Log) sharedNumbers() []uint32 {
+	l.shared.mu.Lock()
+	defer l.shared.mu.Unlock()
+	return slices.Sorted(maps.Keys(l.shared.files))
+}
+
+// movable returns the number below which the disk has room to empty the shared files, or 0.
+func (l *Log) movable(numbers []uint32, needed map[uint32]int64) (below uint32) {
+	sh, room := &l.shared, l.roomToMove()
 	for _, n := range numbers {
 		if room -= needed[n]; room < 0 {
 			sh.changed.Store(true) // the rest must wait for space
@@ -134,9 +146,7 @@ func (l *Log) moveAll(below uint32, stop <-chan struct{}) error {
 			return err
 		}
 	}
-	l.checkpointMu.Lock()
-	defer l.checkpointMu.Unlock()
-	if err := l.checkpoint(math.MaxInt64); err != nil || !held.Load() {
+	if err := l.saveManifest(); err != nil || !held.Load() {
 		return err
 	}
 	return errHeld

@@ -26,12 +26,15 @@ type sharedFiles struct {
 	current atomic.Uint32 // number of the file that takes the next write; it may not exist yet
 	damaged sync.Map      // numbers of the files that go to trash/ instead of being deleted
 
+	reclaimed int64 // unused bytes at the last reclaim; only the mover uses it
+
 	mu    sync.Mutex // guards files, and is held during a write
 	files map[uint32]*sharedFile
 }
 
 type sharedFile struct {
 	size    int64
+	punched int64 // bytes that punchShared has freed
 	created int64 // Unix ms; for a file of an earlier process, the arrival time of its oldest batch
 }
 

@@ -64,7 +64,7 @@ func (h *Host) deleteForgotten(ctx context.Context) {
 			continue
 		}
 		h.logger.Info("deleting replicas of streams that were deleted while this node was down", "replicas", len(gone))
-		if err := h.records.Drop(gone); err != nil {
+		if err := h.records.Purge(gone); err != nil {
 			h.logger.Warn("replicas of deleted streams could not be deleted yet; will retry", "error", err)
 		}
 	}

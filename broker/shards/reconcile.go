@@ -141,6 +141,7 @@ type plan struct {
 	create  []stream.ReplicaKey
 	report  []*pb.ReplicaRef // replicas to report to the metadata as created or verified
 	drop    []stream.ReplicaKey
+	purge   []stream.ReplicaKey // replicas of deleted streams
 	aside   []stream.ReplicaKey // copies that must be set aside before they are dropped
 	suspect []*pb.ReplicaRef    // to report to the metadata as damaged
 	giveUp  []recordlog.Damage
@@ -199,7 +200,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.stop = append(p.stop, id)
 		// An earlier state had the shard, so it was deleted (I16).
 		if deletedStream(state, uint64(id.Stream)) {
-			p.drop = append(p.drop, h.records.KeysOf(id)...)
+			p.purge = append(p.purge, h.records.KeysOf(id)...)
 		}
 		return
 	}
@@ -222,7 +223,7 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 	case state.Stream(shard.StreamId).Status == pb.StreamStatus_STREAM_STATUS_DELETING:
 		p.stop = append(p.stop, id)
 		if onDisk != nil {
-			p.drop = append(p.drop, key)
+			p.purge = append(p.purge, key)
 		}
 		return
 	case mine.State == pb.ReplicaState_REPLICA_STATE_NEW:
@@ -347,6 +348,9 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 	}
 	if len(p.drop) > 0 {
 		failed = append(failed, h.records.Drop(p.drop))
+	}
+	if len(p.purge) > 0 {
+		failed = append(failed, h.records.Purge(p.purge))
 	}
 	if len(p.create) > 0 {
 		failed = append(failed, h.records.Create(p.create))

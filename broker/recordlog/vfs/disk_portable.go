@@ -2,6 +2,8 @@
 
 package vfs
 
+import "golang.org/x/sys/unix"
+
 // directFlag is empty, so all I/O uses the page cache.
 const directFlag = 0
 
@@ -10,3 +12,5 @@ const directFlag = 0
 func (f diskFile) Sync() error { return f.File.Sync() }
 
 func (diskFile) DropCache() {}
+
+func available(s *unix.Statfs_t) int64 { return int64(s.Bavail) * int64(s.Bsize) }

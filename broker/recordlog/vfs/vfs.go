@@ -142,7 +142,7 @@ func (Disk) Free(dir string) (int64, error) {
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, err
 	}
-	return int64(s.Bavail) * int64(s.Bsize), nil
+	return available(&s), nil
 }
 
 // blockSize is the number of bytes that one bad sector makes unreadable.
@@ -174,5 +174,5 @@ func ReadBlocks(f File, b []byte, pos int64) error {
 // IsNoSpace reports whether err means a shortage of disk space or of file
 // descriptors. A retry can succeed later.
 func IsNoSpace(err error) bool {
-	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
+	return IsFull(err) || IsOutOfFiles(err)
 }

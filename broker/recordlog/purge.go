@@ -1,0 +1,145 @@
+package recordlog
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"shardstream/broker/recordlog/vfs"
+	"shardstream/stream"
+)
+
+// A drop deletes a replica's segments. Copies of its batches stay in the shared files, the journal and the
+// spare files, on a quiet node for ever. After a purge, the mover replaces all these files. It overwrites
+// nothing, because a torn write could damage the batches of other replicas.
+
+// purgeName is an empty file in journal/. While it exists, files may have purged records.
+const purgeName = "PURGE"
+
+const (
+	// purgeTicks is the least number of the mover's ticks between a purge and the erasure, so that
+	// a series of deletions shares one erasure.
+	purgeTicks = 5
+	// purgePause is the pause after an erasure, as a multiple of its duration.
+	purgePause = 20
+)
+
+type purges struct {
+	mu    semaphore    // held while a Purge runs, and while the mover removes the file
+	asked atomic.Int64 // number of purges; the file of a previous process counts as one
+
+	lastFile uint64 // the journal files up to this one must not become spares; checkpointMu guards it
+
+	// Only the mover uses these fields.
+	done int64 // value of asked before the last erasure
+	wait int   // ticks until the next erasure
+}
+
+func (l *Log) purgePath() string { return path.Join(l.journalDir(), purgeName) }
+
+// Purge is like Drop, but soon afterwards no file outside trash/ has the replicas' records, also after a crash.
+// A lazy log only drops them, because new journal files would make it large.
+func (l *Log) Purge(keys []stream.ReplicaKey) error {
+	used := func(k stream.ReplicaKey) bool { r := l.Replica(k); return r != nil && r.End() > 0 }
+	if l.cfg.Lazy || !slices.ContainsFunc(keys, used) {
+		return l.Drop(keys)
+	}
+	l.purges.mu.Lock()
+	defer l.purges.mu.Unlock()
+	err := l.spend("journal", func() error {
+		f, err := l.fs.Open(l.purgePath(), vfs.Create)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	})
+	if err == nil {
+		err = l.fs.SyncDir(l.journalDir())
+	}
+	if err := l.mustNotFail(err); err != nil && !errors.Is(err, errFull) { // a full disk needs the drop (I30)
+		return err
+	}
+	defer l.purges.asked.Add(1)
+	return l.Drop(keys)
+}
+
+// resumePurge continues the purge of a previous process.
+func (l *Log) resumePurge() {
+	l.purges.mu, l.purges.wait = make(semaphore, 1), purgeTicks
+	if _, err := l.fs.Stat(l.purgePath()); !errors.Is(err, fs.ErrNotExist) {
+		l.purges.asked.Add(1)
+	}
+}
+
+// eraseIfDue erases purged records. The mover calls it at each tick. It waits while the disk is full, because
+// the journal then needs its spare files.
+func (l *Log) eraseIfDue(stop <-chan struct{}) error {
+	p := &l.purges
+	asked := p.asked.Load()
+	if p.wait--; asked == p.done {
+		p.wait = max(p.wait, purgeTicks)
+	}
+	if p.wait > 0 || l.DiskFull() {
+		return nil
+	}
+	began := time.Now()
+	defer func() { p.wait = max(purgeTicks, int(purgePause*time.Since(began)/l.cfg.flushTick)) }()
+	if err := l.replaceShared(stop); err != nil {
+		return err
+	}
+	if err := l.replaceJournal(); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.done = asked; p.asked.Load() != asked {
+		return nil
+	}
+	l.logger.Info("erased the records of purged streams from the journal and the shared files")
+	return l.fs.Remove(l.purgePath()) // if the file stays, the next start erases again
+}
+
+// replaceShared empties and deletes all shared files. If the disk lacks the room, it takes only the oldest.
+func (l *Log) replaceShared(stop <-chan struct{}) error {
+	next := l.closeShared()
+	old := func() []uint32 {
+		return slices.DeleteFunc(l.sharedNumbers(), func(n uint32) bool { return n >= next })
+	}
+	needed, _, _ := l.countPieces()
+	if below := l.movable(old(), needed); below > 0 {
+		if err := l.moveAll(below, stop); err != nil {
+			return err
+		}
+	}
+	if len(old()) > 0 {
+		return errFull
+	}
+	return nil
+}
+
+// replaceJournal continues the journal in a new file, and deletes all files that were ever written before.
+func (l *Log) replaceJournal() error {
+	l.checkpointMu.Lock()
+	defer l.checkpointMu.Unlock()
+	j := l.journal
+	j.mu.Lock()
+	spares := j.spares
+	j.spares = nil
+	j.mu.Unlock()
+	signal(j.prepare)
+	for _, s := range spares {
+		if err := l.fs.Remove(path.Join(l.journalDir(), s.name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return l.mustNotFail(err)
+		}
+	}
+	// These entries drop a key that no replica has. The first ends the active file, because its callback
+	// runs on the writer. The second begins the next file.
+	last := op{typ: entryDrop, done: func(error) { j.size, l.purges.lastFile = j.pos, j.seq }}
+	if err := errors.Join(j.do(last), j.do(op{typ: entryDrop})); err != nil {
+		return err
+	}
+	return l.checkpoint(0)
+}

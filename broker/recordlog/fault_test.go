@@ -38,6 +38,8 @@ type script struct {
 	epoch map[stream.ReplicaKey]stream.Epoch
 	// unsure marks replicas whose last step may or may not be durable.
 	unsure map[stream.ReplicaKey]bool
+	// leaving has the replicas whose removal has failed. A broker repeats it after a restart.
+	leaving []stream.ReplicaKey
 }
 
 func newScript() *script {
@@ -139,6 +141,9 @@ func (s *script) check(fs *vfs.Mem) error {
 		return err
 	}
 	defer l.Close()
+	if err := l.SetAside(s.leaving); err != nil {
+		return err
+	}
 	if d := l.Damage(); len(d) > 0 {
 		return fmt.Errorf("damage: %v", d)
 	}

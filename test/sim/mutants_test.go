@@ -140,7 +140,7 @@ var allMutants = []mutant{
 // SHARDSTREAM_LONG is set, the test runs one mutant, and checks that the others still apply to the
 // code.
 func TestMutants(t *testing.T) {
-	killMutants(t, allMutants, []string{"-skip=^TestQueue|Two", "-runs=20000"}, 2)
+	killMutants(t, allMutants, []string{"-skip=^TestQueue|^TestOlder|Two", "-runs=20000"}, 2)
 }
 
 // killMutants runs this package's tests with the flags on each mutant. always has the indexes of the

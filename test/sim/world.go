@@ -46,6 +46,8 @@ type world struct {
 	lag   time.Duration // delay of all messages in settle
 	// catchUpBusy makes settle hold back the catch-up lane, as the batches of other shards do.
 	catchUpBusy bool
+	// alarms counts the alarms about each node once a disk has lost writes. While it is nil, an alarm is a violation.
+	alarms map[stream.NodeID]int
 
 	states    []*metadata.State // the metadata after each command, oldest first
 	proposals []*pb.Command     // commands that raft has not committed yet
@@ -334,7 +336,10 @@ func (e env) NeedTick(r *replica.Replica) {
 func (e env) NeedHedge(*replica.Replica) {}
 
 func (e env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
-	e.n.w.fail("alarm at %s of broker %s: %s", r.Key(), suspect, what)
+	if e.n.w.alarms == nil {
+		e.n.w.fail("alarm at %s of broker %s: %s", r.Key(), suspect, what)
+	}
+	e.n.w.alarms[suspect]++
 }
 
 func (c *Counts) add(o Counts) {

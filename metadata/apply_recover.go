@@ -55,6 +55,7 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 		recovery.Ended = append(recovery.Ended, without(sh.GetLastInSync(), c.GetReplicaId())...)
 	}
 	sh.Replicas, sh.LastInSync = replicas, nil
+	sh.LastCopies = otherLastCopies(sh, c.GetReplicaId())
 	sh.InSync, sh.Spare = []uint64{c.GetReplicaId()}, 0
 	sh.Recoveries = append(slices.Clip(sh.GetRecoveries()), recovery)
 	for _, lost := range c.GetDamage() {

@@ -15,8 +15,7 @@ import (
 // LastCopies returns a shard's last copies that wait for an operator.
 func LastCopies(sh *pb.Shard) (kept []*pb.LastCopy) {
 	for _, c := range sh.GetLastCopies() {
-		// A recovery can make the copy a replica again.
-		if c.GetReleasedMs() == 0 && !finished(sh) && replica(sh, c.GetReplicaId()) == nil {
+		if c.GetReleasedMs() == 0 && !finished(sh) {
 			kept = append(kept, c)
 		}
 	}
@@ -84,8 +83,11 @@ func (d *draft) releaseCopy(c *pb.ReleaseCopy) *pb.CommandResult {
 
 func (d *draft) putLastCopy(sh *pb.Shard, c *pb.LastCopy) {
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
-	others := slices.DeleteFunc(slices.Clone(sh.GetLastCopies()), func(o *pb.LastCopy) bool { return o.GetReplicaId() == c.GetReplicaId() })
-	sh.LastCopies = append(others, c)
+	sh.LastCopies = append(otherLastCopies(sh, c.GetReplicaId()), c)
+}
+
+func otherLastCopies(sh *pb.Shard, id uint64) []*pb.LastCopy {
+	return slices.DeleteFunc(slices.Clone(sh.GetLastCopies()), func(c *pb.LastCopy) bool { return c.GetReplicaId() == id })
 }
 
 // LastCopiesOn returns how many last copies on a broker wait for an operator.

@@ -199,6 +199,7 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 		sh.Replicas, sh.InSync = []*pb.Replica{only}, []uint64{only.GetId()}
 		return
 	}
+	sh.LastCopies = nil // a backup does not have them
 	node, end := r.Restored(sh)
 	only.NodeId, only.State = node, pb.ReplicaState_REPLICA_STATE_CREATED
 	sh.Replicas, sh.InSync, sh.Spare, sh.LastInSync = []*pb.Replica{only}, []uint64{only.GetId()}, 0, nil

@@ -42,6 +42,28 @@ groups:
           summary: "{{ $value }} shards have no leader. Clients can neither write nor read them."
           runbook_url: docs/alerts.md#shardstreamshardsoffline
 
+      - alert: ShardstreamLastCopy
+        expr: max by (job) (shardstream_last_copies) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Shards have lost acknowledged records. {{ $value }} copies still have them, and wait to be saved."
+          runbook_url: docs/alerts.md#shardstreamlastcopy
+
+      - alert: ShardstreamLeaderLacksRecords
+        expr: shardstream_shards_lacking_records > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} leads {{ $value }} shards without acknowledged records that a follower has."
+          runbook_url: docs/alerts.md#shardstreamleaderlacksrecords
+
+      - alert: ShardstreamCopyLackedRecords
+        expr: shardstream_replica_alarms > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has found that a broker's disk did not keep its last writes."
+          runbook_url: docs/alerts.md#shardstreamcopylackedrecords
+
       - alert: ShardstreamPutsWait
         expr: max by (job) (shardstream_shards_below_min_in_sync) > 0
         for: 1m

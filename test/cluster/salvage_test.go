@@ -76,8 +76,11 @@ func TestAdviceSalvagesALastCopy_I29(t *testing.T) {
 	args := c.advised(t, what, "cluster salvage")
 	args[slices.Index(args, "--to")+1] = file
 	c.refused(t, "cluster salvage", "recover")
-	c.refused(t, "--kms-keyring", args[1:]...)
-	c.refused(t, "nothing was changed", "salvage", "--release")
+	for why, args := range map[string][]string{"--kms-keyring": args, "not confirmed": {"cluster", "salvage", "--release"}} {
+		if _, errs, code := proctest.Command(program, nil, append(args, "--broker", c.brokers())...); code != 1 || !strings.Contains(errs, why) {
+			t.Errorf("%v: status %d: %s", args, code, errs)
+		}
+	}
 	c.obey(t, append(args, "--kms-keyring", keyring))
 	c.awaitHealthy(t)
 	lines, err := os.ReadFile(file)

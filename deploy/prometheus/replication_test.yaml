@@ -1,0 +1,14 @@
+rule_files: [rules.yaml]
+tests:
+  - name: a last copy pages until it is released, and a leader only if it keeps lacking records
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_last_copies{job="s",instance="a"}', values: 0 0 1 1 0 0 0 0}
+      - {series: 'shardstream_shards_lacking_records{job="s",instance="a"}', values: 1 0 0 0 0 1 1 0}
+      - {series: 'shardstream_replica_alarms{job="s",instance="a"}', values: 0 0 0 0 0 0 0 1}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing",alertname=~".*(LastCopy|Lack).*"})', eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 3m, exp_samples: [{labels: '{alertname="ShardstreamLastCopy"}', value: 1}]}
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 6m, exp_samples: [{labels: '{alertname="ShardstreamLeaderLacksRecords"}', value: 1}]}
+      - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="ShardstreamCopyLackedRecords"}', value: 1}]}

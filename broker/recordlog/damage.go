@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -165,6 +166,17 @@ func (l *Log) OnDamage(f func(Damage)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.onDamage = append(slices.Clip(l.onDamage), f)
+}
+
+// AddLost adds a replica that the journal has lost as a whole, so that an operator can give it up. All
+// offsets that the replica may have used are damage (I4). As with other damage, only a checkpoint stores that.
+func (l *Log) AddLost(key stream.ReplicaKey) Damage {
+	end := cmp.Or(l.recovery.lostRecords, stream.Offset(l.cfg.JournalBudget/stream.RecordHeaderSize))
+	d := Damage{Key: key, Range: stream.OffsetRange{End: end}, File: l.journalDir(), Reason: "the whole replica is missing; the range is only an upper bound"}
+	r := &Replica{log: l, key: key, end: end, durable: end, spilled: end, damage: []Damage{d}}
+	l.add(r)
+	l.suspects.Store(r, nil)
+	return d
 }
 
 // GiveUp durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or

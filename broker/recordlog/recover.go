@@ -29,6 +29,7 @@ type RecoveryReport struct {
 	ManifestCopies []string // paths of damaged copies of the manifest
 
 	damagedFiles []uint64
+	lostRecords  stream.Offset // how many records fit into the destroyed frames
 }
 
 // Recovery returns what Open found. For damage found since then, see Damage.
@@ -100,6 +101,7 @@ func (l *Log) recover() error {
 		l.evict()
 	}
 	l.recovery = s.report
+	l.recovery.lostRecords = s.unnamed.suspectAt.Range.End
 	l.logRecovery()
 	return nil
 }

@@ -96,7 +96,7 @@ func (l *Log) Create(keys []stream.ReplicaKey) error {
 				// Add the replica in the writer's goroutine, so that any checkpoint that
 				// frees this journal entry sees the replica.
 				if err == nil {
-					l.add(key)
+					l.add(&Replica{log: l, key: key})
 				}
 			}})
 		}
@@ -107,11 +107,12 @@ func (l *Log) Create(keys []stream.ReplicaKey) error {
 	return l.journal.doUnless(l.journal.starving(), ops...)
 }
 
-func (l *Log) add(key stream.ReplicaKey) {
+func (l *Log) add(r *Replica) {
+	key := r.key
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.replicas[key] == nil {
-		l.replicas[key], l.sorted = &Replica{log: l, key: key}, nil
+		l.replicas[key], l.sorted = r, nil
 	}
 	if l.keys != nil {
 		l.keys.ReplaceOrInsert(key)

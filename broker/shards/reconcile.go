@@ -233,6 +233,11 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, dama
 		p.report = append(p.report, ref)
 	case onDisk == nil:
 		h.logger.Error("a replica is missing from this node's disk", "shard", id, "replica", mine.Id)
+		if len(state.Brokers()) == 1 { // nobody has a copy, so the operator must be able to accept the loss
+			damaged[key] = append(damaged[key], h.records.AddLost(key))
+			onDisk = h.records.Replica(key)
+			break
+		}
 		if mine.State != pb.ReplicaState_REPLICA_STATE_SUSPECT {
 			p.suspect = append(p.suspect, ref)
 		}

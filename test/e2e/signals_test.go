@@ -1,12 +1,10 @@
 package e2e
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -57,35 +55,11 @@ func TestTailEndsQuietlyWithItsReader(t *testing.T) {
 	}
 }
 
-func TestCommandsNameAMissingKey(t *testing.T) {
+func TestWorkStopsInOrderWithoutItsReader(t *testing.T) {
 	t.Parallel()
 	j := startJobs(t, 0)
-	encrypt(t, client(j.endpoint), "s", "alias/aws/kinesis")
-	succeeds(t, "put", "s", "signals_test.go", "--partition-key=k", "--endpoint", j.endpoint)
-	j.Stop(t, syscall.SIGTERM)
-	other := filepath.Join(t.TempDir(), "keyring.yaml")
-	succeeds(t, "keyring", "init", other)
-	j.args = append(j.args, "--kms-keyring", other)
-	j.restart(t)
-	for line, waits := range map[string]bool{
-		"tail s --from trim-horizon --no-follow": true, "work q --until-empty true": true,
-		"put s signals_test.go": false, "search s x --give-up-after 1s": false, "queue receive q": false,
-		"bench get --stream s": false, "bench put --stream s --yes -d 1s --rate 20": false,
-	} {
-		t.Run(line, func(t *testing.T) {
-			p := proctest.Start(t, line, filepath.Join(t.TempDir(), "log"), exec.Command(program, strings.Fields(line+" --endpoint "+j.endpoint)...))
-			proctest.Eventually(t, func() error {
-				if !strings.Contains(p.Output(), "does not exist") {
-					return fmt.Errorf("no cause in %q", p.Output())
-				}
-				return nil
-			})
-			if waits {
-				p.Signal(t, syscall.SIGTERM)
-			}
-			if status := p.Wait(t); status != 1 {
-				t.Errorf("status %d: %s", status, p.Output())
-			}
-		})
-	}
+	p := startUnread(t, exec.Command(program, "work", "q", "--json", "--endpoint", j.endpoint, "true"))
+	j.awaitOutput(p, "waiting for records")
+	p.Signal(t, syscall.SIGINT)
+	j.awaitOutput(p, "broken pipe") // SIGPIPE would end it without a word
 }

@@ -267,6 +267,9 @@ func TestFindings(t *testing.T) {
 			"warning: the archive fails at broker node-1: the bucket is down|repair the bucket",
 			"note: broker node-2 is 1h0m0s behind with its uploads|speed of the bucket",
 		}, health.ShardCounts{Total: 6}},
+		{"open files", func(v *health.View) { v.Nodes["node-1"].Status.OutOfFiles = true }, []string{
+			"critical: broker node-1 has too many open files|raise its limit",
+		}, health.ShardCounts{Total: 6}},
 		{"disks", func(v *health.View) {
 			v.Nodes["node-1"].Status.DiskFull, v.Nodes["node-1"].Status.DiskFree = true, 100<<20
 			v.Nodes["node-2"].Status.DiskStalled = true

@@ -3,6 +3,7 @@ package recordlog
 import (
 	"errors"
 	"io/fs"
+	"log/slog"
 	"path"
 	"slices"
 	"sync/atomic"
@@ -34,8 +35,9 @@ type purges struct {
 	lastFile uint64 // the journal files up to this one must not become spares; checkpointMu guards it
 
 	// Only the mover uses these fields.
-	done int64 // value of asked before the last erasure
-	wait int   // ticks until the next erasure
+	done   int64 // value of asked before the last erasure
+	warned int64 // value of asked at the last warning
+	wait   int   // ticks until the next erasure
 }
 
 func (l *Log) purgePath() string { return path.Join(l.journalDir(), purgeName) }
@@ -74,23 +76,23 @@ func (l *Log) resumePurge() {
 	}
 }
 
-// eraseIfDue erases purged records. The mover calls it at each tick. It waits while the disk is full, because
-// the journal then needs its spare files.
+// eraseIfDue erases purged records. The mover calls it at each tick.
 func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	p := &l.purges
 	asked := p.asked.Load()
 	if p.wait--; asked == p.done {
 		p.wait = max(p.wait, purgeTicks)
 	}
-	if p.wait > 0 || l.DiskFull() {
+	if p.wait > 0 {
 		return nil
 	}
 	began := time.Now()
 	defer func() { p.wait = max(purgeTicks, int(purgePause*time.Since(began)/l.cfg.flushTick)) }()
-	if err := l.replaceShared(stop); err != nil {
-		return err
-	}
-	if err := l.replaceJournal(); err != nil {
+	if err := l.erase(stop); err != nil {
+		if p.warned != asked && !errors.Is(err, errStopped) {
+			p.warned = asked
+			l.logger.Warn("can't erase the records of purged streams yet; will retry", slog.Any("error", err))
+		}
 		return err
 	}
 	p.mu.Lock()
@@ -100,6 +102,16 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	}
 	l.logger.Info("erased the records of purged streams from the journal and the shared files")
 	return l.fs.Remove(l.purgePath()) // if the file stays, the next start erases again
+}
+
+func (l *Log) erase(stop <-chan struct{}) error {
+	if l.DiskFull() { // the journal needs its spare files
+		return errFull
+	}
+	if err := l.replaceShared(stop); err != nil {
+		return err
+	}
+	return l.replaceJournal()
 }
 
 // replaceShared empties and deletes all shared files. If the disk lacks the room, it takes only the oldest.
@@ -115,7 +127,7 @@ func (l *Log) replaceShared(stop <-chan struct{}) error {
 		}
 	}
 	if len(old()) > 0 {
-		return errFull
+		return errors.New("the disk has too little space to copy the other records of the shared files")
 	}
 	return nil
 }

@@ -225,7 +225,7 @@ func (c *streamPurgeCmd) Run(e *env) error {
 	}
 	for _, s := range found {
 		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
-		if err := c.at(&c.clusterFlags).simple(e, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now", s.Deletion.Name, s.Id)); err != nil {
+		if err := c.at(&c.clusterFlags).simple(e, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, and log when they have erased its last records", s.Deletion.Name, s.Id)); err != nil {
 			return err
 		}
 	}

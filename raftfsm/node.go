@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -175,7 +174,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	cfg = cfg.withDefaults()
 	f := &failure{cfg: cfg, failed: make(chan struct{})}
-	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+	if err := makeDir(cfg.Dir); err != nil {
 		return nil, err
 	}
 	if err := durable.SyncDir(filepath.Dir(cfg.Dir)); err != nil {

@@ -59,7 +59,7 @@ type snapMeta struct {
 // openSnapStore opens or creates the directory. It removes unfinished snapshots
 // and verifies all others.
 func openSnapStore(dir string, fatal func(error)) (*snapStore, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := makeDir(dir); err != nil {
 		return nil, err
 	}
 	s := &snapStore{dir: dir, fatal: fatal}
@@ -86,6 +86,18 @@ func openSnapStore(dir string, fatal func(error)) (*snapStore, error) {
 	}
 	// The previous process may have ended between a snapshot's rename and the sync.
 	return s, durable.SyncDir(dir)
+}
+
+// makeDir is like os.MkdirAll, which would report a failed stat as "file exists".
+func makeDir(dir string) error {
+	err := os.Mkdir(dir, 0o700)
+	switch {
+	case errors.Is(err, os.ErrExist):
+		return nil
+	case errors.Is(err, os.ErrNotExist):
+		return os.MkdirAll(dir, 0o700)
+	}
+	return err
 }
 
 // names returns the files with the suffix, the newest snapshot first.

@@ -140,6 +140,10 @@ func openStoreWith(cfg Config, fatal func(error)) (_ *store, err error) {
 		b, err := raftboltdb.New(raftboltdb.Options{Path: s.path, NoSync: cfg.Ephemeral, BoltOptions: &bbolt.Options{
 			Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoGrowSync: cfg.Ephemeral,
 		}})
+		if errors.Is(err, bolterrors.ErrInvalid) {
+			// checkBolt has accepted the file. bbolt drops the errors of its first reads (I27).
+			return errors.New("can't read its first pages")
+		}
 		if err != nil {
 			return err
 		}

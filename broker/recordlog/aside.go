@@ -3,6 +3,7 @@ package recordlog
 import (
 	"errors"
 	"io/fs"
+	"path"
 	"slices"
 	"strings"
 
@@ -62,9 +63,22 @@ func (l *Log) moveAside(key stream.ReplicaKey) error {
 		// directory. That move may not be durable yet.
 		err = l.syncTrash(dir)
 	} else {
-		err = l.toTrash(dir, "aside-"+strings.ReplaceAll(key.String(), "/", "-"))
+		err = l.toTrash(dir, asideName(key))
 	}
 	return setAsideError(l.mustNotFail(err))
+}
+
+func asideName(key stream.ReplicaKey) string {
+	return "aside-" + strings.ReplaceAll(key.String(), "/", "-")
+}
+
+// isAside reports whether SetAside is known to have moved a replica's folder. A start still lists the replica
+// if the previous process has ended before the drop.
+func (l *Log) isAside(key stream.ReplicaKey) bool {
+	return slices.ContainsFunc([]string{"trash", "shards/trash"}, func(trash string) bool {
+		_, err := l.fs.Stat(path.Join(l.cfg.Dir, trash, asideName(key)))
+		return err == nil
+	})
 }
 
 func setAsideError(err error) error {

@@ -26,3 +26,16 @@ func TestTrashIsNotOverwrittenAfterAFailedStat_I16(t *testing.T) {
 		t.Fatalf("the trash has %q; error: %v", got, err)
 	}
 }
+
+// SetAside can leave a stream's folder empty before its drop is durable. That is no missing mount.
+func TestStartAfterAnInterruptedSetAside_I27(t *testing.T) {
+	cfg := small(vfs.NewMem())
+	l := open(t, cfg)
+	r := spilledReplica(t, l, 3)
+	must(t, checkpointNow(l), l.moveAside(r.key))
+	l = crashed(t, l, cfg)
+	must(t, l.SetAside(l.KeysOf(r.key.Shard)))
+	if len(l.Replicas()) > 0 {
+		t.Fatal("the replica is still there")
+	}
+}

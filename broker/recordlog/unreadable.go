@@ -296,8 +296,8 @@ func (l *Log) checkFolders(s *state) error {
 		wanted := func(seg segment) bool {
 			return len(subtract(stream.OffsetRange{Start: max(seg.base, m.start), End: seg.end}, m.holes, m.damage)) > 0
 		}
-		if slices.ContainsFunc(own(m.segs), wanted) {
-			needed[path.Dir(l.replicaDir(m.key))] = true
+		if dir := path.Dir(l.replicaDir(m.key)); !needed[dir] && slices.ContainsFunc(own(m.segs), wanted) && !l.isAside(m.key) {
+			needed[dir] = true
 		}
 		if slices.ContainsFunc(m.segs[len(own(m.segs)):], wanted) {
 			needed[sharedDir(l.cfg.Dir)] = true

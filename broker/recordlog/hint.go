@@ -1,13 +1,21 @@
 package recordlog
 
-import "shardstream/stream"
+import (
+	"time"
+
+	"shardstream/stream"
+)
 
 // The stored high watermark is only a hint. It shortens a new leader's wait, and lets a replica
-// refuse to cut committed records (I7). SetHW causes no write: a later frame, a checkpoint or Close
+// refuse to cut committed records (I7). SetHW wakes nobody: a later frame, a checkpoint or Close
 // stores the hint.
 
 // maxHints limits the number of high watermarks in one frame.
 const maxHints = 128
+
+// lateHints is how long after an empty frame the idle journal looks for hints once more. A follower learns
+// the high watermark of the last put after that frame, and needs it as proof after a crash (I29).
+const lateHints = 100 * time.Millisecond
 
 // SetHW raises the high watermark to o. Only a cut or Restart lowers the high watermark.
 func (r *Replica) SetHW(o stream.Offset) {
@@ -36,6 +44,12 @@ func (r *Replica) HW() stream.Offset {
 }
 
 func (r *Replica) hwLocked() stream.Offset { return max(r.start, min(r.hw, r.durable)) }
+
+func (l *Log) hasHints() bool {
+	l.queueMu.Lock()
+	defer l.queueMu.Unlock()
+	return len(l.hintQueue) > 0
+}
 
 // addHints puts high watermarks into the frame that is about to be written.
 func (j *journal) addHints() {

@@ -244,15 +244,19 @@ func (j *journal) run() {
 		if b == nil {
 			// Only a later frame proves that the last frame was durable. Write an empty frame, so
 			// that recovery does not mistake damage for a torn tail.
+			pause := j.log.cfg.idleFrame
 			if j.empty.Load() {
-				<-j.wake
-				continue
+				pause = max(pause, lateHints)
 			}
-			idle.Reset(j.log.cfg.idleFrame)
+			idle.Reset(pause)
 			select {
 			case <-j.wake:
 				continue
 			case <-idle.C:
+			}
+			if j.empty.Load() && !j.log.hasHints() {
+				<-j.wake
+				continue
 			}
 			j.addHints()
 			b, _ = j.take(true)

@@ -113,7 +113,7 @@ func (s *script) use(l *Log) (err error) {
 	for range 2 { // seals a segment
 		try(s.add(l.Replica(key(1)), 30_000))
 	}
-	for i, remove := range []func([]stream.ReplicaKey) error{l.Drop, l.SetAside} {
+	for i, remove := range []func([]stream.ReplicaKey) error{l.Purge, l.SetAside} {
 		k := key(4 + i)
 		if try(l.Create([]stream.ReplicaKey{k})) && try(l.Adopt([]Adoption{{k, 1}})) {
 			try(appendWait(l.Replica(k), batch(k.Shard, 1, 0, 1000, 1, 9000)))
@@ -123,6 +123,7 @@ func (s *script) use(l *Log) (err error) {
 		}
 	}
 	try(checkpointNow(l))
+	time.Sleep((purgeTicks + 2) * l.cfg.flushTick) // for the erasure, and for doubts to become damage
 	read()
 	return err
 }

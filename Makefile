@@ -89,7 +89,7 @@ $(GOTESTSUM): tools/go.mod
 
 # The suites that mostly wait run beside those that mostly compute. All share the build of the program.
 test: build $(GOTESTSUM) ## All tests, in the short form (about 11 minutes on two cores).
-	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-console test-conformance test-compat test-packages \
+	@$(MAKE) -k --no-print-directory -j2 test-unit test-e2e test-cluster test-combinations test-sweep test-console test-conformance test-compat test-packages \
 	  || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
@@ -102,7 +102,7 @@ ifeq ($(RACE),)
 	@echo "NOTE: no C compiler, so no cgo: the tests run WITHOUT the race detector."
 endif
 
-TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
+TESTED = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-soak` runs them with it.
 PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
@@ -114,6 +114,7 @@ test-unit: race-note $(GOTESTSUM) ## Tests of every package, most with the race 
 	@GOGC=400 SHARDSTREAM_SEEDS=3 $(RACE_ENV) $(GOTEST) $(RACE) -short -skip '$(LARGE)' $$($(TESTED) | grep -vE '$(PLAIN)')
 	@GOGC=400 $(GOTEST) $$($(TESTED) | grep -E '$(PLAIN)')
 	@GOGC=400 $(GOTEST) -run 'Bubble|$(MODELS)|$(LARGE)' ./broker ./gateway
+	@GOGC=400 $(GOTEST) -run '^TestSweep$$' ./broker/recordlog
 
 # -count=1, because the test cache does not notice changes of the binary.
 test-conformance: $(GOTESTSUM) ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
@@ -132,6 +133,10 @@ test-cluster: $(GOTESTSUM) ## Kill, pause and break clusters of real processes u
 
 test-combinations: $(GOTESTSUM) ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 	@$(GOTEST_EACH) -count=1 ./test/model
+
+.PHONY: test-sweep
+test-sweep: $(GOTESTSUM) ## Fail a seeded sample of the binary's file operations, restart it, and count the records.
+	@$(GOTEST) -count=1 ./test/sweep
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.
 .PHONY: test-portable
@@ -236,6 +241,8 @@ test-soak: build ## The long form of the cluster tests and simulations: 20 round
 	done
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 20m -run '^TestSweep$$' ./broker/recordlog
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m ./test/sweep
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds ./gateway/mappings/pump -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e

@@ -1,0 +1,176 @@
+package sweep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/fileerrors"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+// cluster is a `dev` node or a group of brokers. The faults hit the first node, and the client calls its gateway.
+type cluster struct {
+	t     *testing.T
+	dir   string
+	nodes []*node
+	k     *kinesis.Client
+	http  *http.Client
+	acked []history.Read
+}
+
+type node struct {
+	*proctest.Process
+	dir, admin string
+	args       []string
+}
+
+// newCluster prepares a cluster without starting it. With 0 brokers, it has a `dev` node. It gets a copy of
+// the files and records of a stopped cluster, unless from is nil.
+func newCluster(t *testing.T, brokers int, from *cluster) *cluster {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	c := &cluster{t: t, dir: dir, http: &http.Client{Transport: &http.Transport{}, Timeout: proctest.MaxWait}}
+	if from != nil {
+		must(t, os.CopyFS(dir, os.DirFS(from.dir)))
+		c.acked = slices.Clone(from.acked)
+	}
+	count := max(brokers, 1)
+	ports := slices.Collect(slices.Chunk(proctest.Addresses(t, 5*count), count))
+	api, admin, grpc, raft, gossip := ports[0], ports[1], ports[2], ports[3], ports[4]
+	for i := range count {
+		name := fmt.Sprint("n", i)
+		n := &node{dir: filepath.Join(dir, name), admin: admin[i], args: []string{"dev", "--listen", api[i]}}
+		if brokers > 0 {
+			n.args = []string{
+				"broker", "--gateway-listen", api[i], "--raft-listen", raft[i], "--gossip-listen", gossip[i],
+				"--join", strings.Join(gossip, ","), "--bootstrap-expect", strconv.Itoa(brokers),
+			}
+		}
+		// With these sizes, a few puts cause spills, checkpoints and new journal files.
+		n.args = append(n.args, "--node-id", name, "--data-dir", n.dir, "--http-listen", admin[i], "--grpc-listen", grpc[i],
+			"--journal-budget", "512KiB", "--tail-cache", "256KiB", "--disk-reserve", "1MiB", "--transition-delay", "0s", "--request-timeout", "1s")
+		c.nodes = append(c.nodes, n)
+	}
+	c.k = proctest.Client("http://"+api[0], c.http)
+	return c
+}
+
+// start starts all nodes that do not run. The injector, which may be nil, gets the first node's operations.
+func (c *cluster) start(in *fileerrors.Injector) {
+	for i, n := range c.nodes {
+		if n.Process != nil && n.Err() == nil {
+			continue
+		}
+		cmd, log := exec.Command(program, n.args...), filepath.Join(c.t.TempDir(), "log")
+		cmd.Env = proctest.ClientEnv("dev", "dev", "GOGC=800") // a run is short, and processor time limits the sweep
+		if i == 0 && in != nil {
+			n.Process = startIntercepted(c.t, log, cmd, n.dir, in)
+		} else {
+			n.Process = proctest.Start(c.t, "node", log, cmd)
+		}
+	}
+}
+
+// stop stops the first node in order, if it still runs.
+func (c *cluster) stop() {
+	_ = c.nodes[0].Cmd.Process.Signal(syscall.SIGTERM)
+	c.nodes[0].Wait(c.t)
+}
+
+// retry repeats a step until it succeeds, the first node ends, or giveUp returns true.
+func (c *cluster) retry(giveUp func() bool, step step) error {
+	for pause := 5 * time.Millisecond; ; pause = min(pause*5/4, 100*time.Millisecond) {
+		err := step(c.t.Context())
+		if err == nil || giveUp() {
+			return err
+		}
+		select {
+		case <-c.nodes[0].Exited:
+			return errors.New("the node has ended")
+		case <-time.After(pause):
+		}
+	}
+}
+
+// patience returns a function that reports whether a sound node would have answered by now.
+func (c *cluster) patience() func() bool {
+	seconds := proctest.Count(c.t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))
+	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	return func() bool { return time.Now().After(end) }
+}
+
+// do runs steps until one fails. It repeats a failed step unless excused returns true, because a busy machine
+// causes timeouts.
+func (c *cluster) do(excused func() bool, steps ...step) {
+	c.t.Helper()
+	for i, step := range steps {
+		late := c.patience()
+		if err := c.retry(func() bool { return excused() || late() }, step); err != nil {
+			if !excused() {
+				c.t.Fatalf("step %d: %v\n%s", i, err, c.nodes[0].LastLines(20))
+			}
+			return
+		}
+	}
+}
+
+// ready fails until the first node is ready. A broker with peers is then in sync.
+func (c *cluster) ready(context.Context) error {
+	response, err := c.http.Get("http://" + c.nodes[0].admin + "/readyz")
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New("/readyz: " + response.Status)
+	}
+	return nil
+}
+
+// restartAndCount starts the first node without a fault. Each shard must take a record, and serve all that it has acknowledged.
+func (c *cluster) restartAndCount() (o fileerrors.Outcome) {
+	before := c.nodes[0].Process
+	c.start(nil)
+	late := c.patience()
+	err := c.retry(late, c.ready)
+	if len(c.acked) == 0 {
+		err = errors.Join(err, c.retry(late, c.create(kept, shards)))
+	}
+	served := map[history.Read]bool{}
+	for shard := range shards {
+		if failed := errors.Join(c.retry(late, c.put(kept, shard, 10)), c.retry(late, c.read(shard, served))); failed != nil {
+			err = errors.Join(err, failed)
+			o.Offline++
+		}
+	}
+	for _, r := range c.acked {
+		if o.Acknowledged++; !served[r] {
+			o.Lost++
+		}
+	}
+	if err != nil || o.Lost > 0 {
+		c.t.Errorf("%+v: %v\nwith the fault:\n%s\nafter the restart:\n%s", o, err, before.LastLines(15), c.nodes[0].LastLines(15))
+	}
+	return o
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,58 @@
+package sweep
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"testing"
+
+	"shardstream/test/harness/mutants"
+	"shardstream/test/harness/proctest"
+)
+
+const unreadable = "broker/recordlog/unreadable.go"
+
+var verdictStays = mutants.Edit{"broker/shards/reconcile.go", "onDisk.Sound()", "false"}
+
+// defects lists the mutants, each with the tests of the short form that must find it.
+var defects = []struct {
+	mutants.Mutant
+	tests string
+}{
+	{mutants.Mutant{Name: "unreadable-journal", Rule: "a start fails if it can't read the journal (I27)", Edits: []mutants.Edit{
+		{unreadable, "(failed == nil || l.cfg.giveUp || repairable && waited)", "(true || waited)"},
+	}}, "TestDev/reads/start,read,journal"},
+	{mutants.Mutant{Name: "unreadable-segment", Rule: "a failed read is no lasting damage (I27)", Edits: []mutants.Edit{
+		{"broker/recordlog/damage.go", "case d.unread && !l.cfg.giveUp:", "case false:"}, verdictStays,
+	}}, "TestDev/reads/shards"},
+	{mutants.Mutant{Name: "late-mount", Rule: "a missing folder is no lasting damage (I27)", Edits: []mutants.Edit{
+		{unreadable, "err = l.checkFolders(s)", "err = nil"}, verdictStays,
+	}}, "TestDev/mount/shards,"},
+}
+
+// TestMutants checks that the sweep finds lost records if a rule is missing. The short form only checks that
+// the edits still apply.
+func TestMutants(t *testing.T) {
+	for _, d := range defects {
+		t.Run(d.Name, func(t *testing.T) {
+			_, err := d.Overlay(proctest.Repository(), t.TempDir())
+			if must(t, err); !long {
+				return
+			}
+			t.Parallel()
+			mutant, err := build(t.TempDir(), d.Edits...)
+			must(t, err)
+			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run="+d.tests)
+			cmd.Env = append(os.Environ(), "SHARDSTREAM_PROGRAM="+mutant, "SHARDSTREAM_PATIENCE=10")
+			out, err := cmd.CombinedOutput()
+			if note := regexp.MustCompile(`SKIPPED: .*`).Find(out); note != nil {
+				t.Skipf("%s", note)
+			}
+			loss := regexp.MustCompile(`\{Acknowledged:\d+ Lost:[1-9].*?\}`).Find(out)
+			if err == nil || loss == nil {
+				t.Fatalf("the sweep finds no loss without this rule: %s\n%s", d.Rule, out)
+			}
+			t.Logf("%s", loss)
+		})
+	}
+}

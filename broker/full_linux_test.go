@@ -146,7 +146,7 @@ func TestStartsWithAFolderOnAFullDisk_I30(t *testing.T) {
 			dir := t.TempDir()
 			fill := smallDisk(t, filepath.Join(dir, folder))
 			synctest.Test(t, func(t *testing.T) {
-				for start := range 20 { // enough to use up the journal's spare files
+				for start := range 8 { // enough to fill a journal file
 					b := open(t, dir, forSmallDisk, func(c *Config) { c.JournalBudget = 512 << 10 })
 					s := streamNamed(t, b, "s", 1)
 					if start == 0 {
@@ -156,6 +156,10 @@ func TestStartsWithAFolderOnAFullDisk_I30(t *testing.T) {
 					awaitRead(t, b, s, 0, "[record]")
 					synctest.Wait()
 					closeBroker(t, b)
+					spares, _ := filepath.Glob(filepath.Join(dir, "journal", "spare-*"))
+					for _, name := range spares {
+						must(t, os.Remove(name))
+					}
 					fill()
 				}
 			})

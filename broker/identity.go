@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/broker/ballast"
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/durable"
 	"shardstream/stream"
 )
@@ -185,8 +186,11 @@ func writeFileDurably(path string, content []byte) error {
 	if err := durableStep(path); err != nil {
 		return err
 	}
-	err := ballast.In(filepath.Dir(path)).Spend(func() error { return durable.WriteFile(path, content) })
-	return errors.Join(err, durableStep(path))
+	write := func() error { return durable.WriteFile(path, content) }
+	if filepath.Base(path) == recallFile { // it can wait for space, and changes so often that it would use up the ballast
+		return errors.Join(write(), durableStep(path))
+	}
+	return errors.Join(ballast.In(filepath.Dir(path)).Spend(write), durableStep(path))
 }
 
 // lockDir locks the directory for this process. The kernel releases the lock when the
@@ -202,7 +206,7 @@ func lockDir(dir string) (release func() error, err error) {
 		f.Close()
 		return nil, fmt.Errorf("data directory %s is in use by another shardstream (process %s): stop it first, or use another --data-dir", dir, string(holder))
 	}
-	if err := os.WriteFile(path, []byte(fmt.Sprint(os.Getpid())), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(fmt.Sprint(os.Getpid())), 0o644); err != nil && !vfs.IsFull(err) { // the id is only a hint
 		f.Close()
 		return nil, fmt.Errorf("can't write %s: %w", path, err)
 	}

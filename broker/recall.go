@@ -12,13 +12,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/google/uuid"
 
 	"shardstream/broker/controller"
 	"shardstream/broker/member"
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -205,8 +205,8 @@ func (r *recalls) run(ctx context.Context, meta *raftfsm.Node, fail func(error))
 	for {
 		state, changed := meta.Watch()
 		if now := fromMetadata(state, meta.Servers()); due || r.hasNews(now) {
-			// If the disk is full, try again at the next tick.
-			if err := r.learn(now); err != nil && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+			// If disk space or file descriptors are short, try again at the next tick.
+			if err := r.learn(now); err != nil && !vfs.IsNoSpace(err) {
 				fail(fmt.Errorf("can't save what this node remembers of the others: %w", err))
 				return
 			}

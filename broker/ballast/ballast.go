@@ -28,7 +28,7 @@ const Name = "BALLAST"
 const (
 	maxSize = 32 << 20
 	// firstStep is small, because the program that has filled the disk takes what a write leaves.
-	firstStep   = 64 << 10
+	firstStep   = 4 << 10
 	refillEvery = 10 * time.Second
 )
 

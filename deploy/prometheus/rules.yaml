@@ -19,7 +19,10 @@ groups:
           runbook_url: docs/alerts.md#shardstreambrokerdown
 
       - alert: ShardstreamBrokersDown
-        expr: count by (job) (up{job="shardstream-broker"} == 0) > 1
+        # The second part is for a single node.
+        expr: >-
+          count by (job) (up{job="shardstream-broker"} == 0) > 1
+          or count by (job) (up{job="shardstream-broker"} == 0) == count by (job) (up)
         for: 30s
         labels: {severity: page}
         annotations:

@@ -1,0 +1,59 @@
+// Package datadir does to a broker's data directory what operators and their machines do by mistake.
+package datadir
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// Copy copies a directory to a new path, and keeps its links. The broker must be stopped or frozen.
+func Copy(dir, to string) error {
+	if out, err := exec.Command("cp", "-a", dir, to).CombinedOutput(); err != nil {
+		return fmt.Errorf("cp: %w: %s", err, out)
+	}
+	return nil
+}
+
+// Replace removes dir, and moves another directory to its place.
+func Replace(dir, with string) error {
+	return errors.Join(os.RemoveAll(dir), os.Rename(with, dir))
+}
+
+// Unmount leaves an empty folder, as a missing mount does. The function mount brings the files back, and
+// hides what was written meanwhile.
+func Unmount(dir, folder string) (mount func() error, _ error) {
+	path, away := filepath.Join(dir, folder), dir+"-unmounted"
+	return func() error { return Replace(path, away) }, errors.Join(os.Rename(path, away), os.Mkdir(path, 0o755))
+}
+
+// LinkJournal moves the journal out of the directory, and leaves a link to it. The broker must be stopped,
+// also for undo.
+func LinkJournal(dir string) (undo func() error, _ error) {
+	path, away := filepath.Join(dir, "journal"), dir+"-journal"
+	target := filepath.Join("..", filepath.Base(away)) // also right in a copy beside dir
+	return func() error { return Replace(path, away) }, errors.Join(os.Rename(path, away), os.Symlink(target, path))
+}
+
+// CutJournal cuts off the second half of what the newest journal file contains. With zeros, the file keeps
+// its size.
+func CutJournal(dir string, zeros bool) error {
+	const page = 4096
+	files, _ := filepath.Glob(filepath.Join(dir, "journal", "J-*.log")) // a bad pattern finds no file
+	if len(files) == 0 {
+		return fmt.Errorf("%s has no journal", dir)
+	}
+	newest := files[len(files)-1]
+	content, err := os.ReadFile(newest)
+	if err != nil {
+		return err
+	}
+	pages := len(bytes.TrimRight(content, "\x00")) / page
+	if err := os.Truncate(newest, int64(pages/2+1)*page); err != nil || !zeros {
+		return err
+	}
+	return os.Truncate(newest, int64(len(content)))
+}

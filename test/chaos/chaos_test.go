@@ -18,6 +18,7 @@ import (
 	"shardstream/test/chaos/powerfs"
 	"shardstream/test/chaos/run"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/verdict"
 )
 
 // short lists the nemeses that TestShort runs. The last one combines faults.
@@ -53,7 +54,7 @@ func TestShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := run.Config{
-		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true,
+		Dir: dir, Brokers: 3, Shards: 3, Writers: 3, Length: 6500 * time.Millisecond, Aim: true, Rules: verdict.RulesFor(t, "../.."),
 		Acknowledge: os.Getenv("SHARDSTREAM_ACKNOWLEDGE"), Leaders: os.Getenv("SHARDSTREAM_LEADERS"),
 		Program: proctest.Build(t), PowerFS: build(t, dir, "shardstream/test/chaos/powerfs/cmd/powerfs"),
 	}

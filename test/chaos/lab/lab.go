@@ -182,6 +182,15 @@ func (l *Lab) AddBroker(ctx context.Context) (*Broker, error) {
 	return b, b.Ready(ctx)
 }
 
+// Twin prepares a process with a broker's name and settings, but on the clients' host and with another data
+// directory. The caller starts and kills it.
+func (l *Lab) Twin(b *Broker, dir string) *Broker {
+	twin := &Broker{Process: l.process(b.Name, l.Clients, ""), Disk: b.Disk}
+	twin.Log = filepath.Join(l.cfg.Dir, b.Name+"-twin.log")
+	twin.env, twin.args = b.env, append(l.brokerArgs(twin), "--data-dir", dir)
+	return twin
+}
+
 func (l *Lab) process(name string, host *network.Host, ready string) *Process {
 	return &Process{
 		Name: name, Host: host, Log: filepath.Join(l.cfg.Dir, name+".log"),
@@ -240,6 +249,8 @@ func (l *Lab) TakeKeys(gateway *Process) error { return os.Remove(l.keyringOf(ga
 func (l *Lab) GiveKeys(gateway *Process) error { return os.Link(l.keyring(), l.keyringOf(gateway)) }
 
 func (l *Lab) brokers() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	var list []string
 	for _, b := range l.Brokers {
 		list = append(list, b.Host.Address+":"+grpcPort)
@@ -249,6 +260,8 @@ func (l *Lab) brokers() string {
 
 // Processes returns all processes, brokers first.
 func (l *Lab) Processes() []*Process {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	var all []*Process
 	for _, b := range l.Brokers {
 		all = append(all, b.Process)
@@ -381,9 +394,13 @@ func (l *Lab) Healthy(ctx context.Context) error {
 	return err
 }
 
+func (p *Process) MetricsURL() string {
+	return "http://" + p.Host.Address + ":" + httpPort + "/metrics"
+}
+
 // Metric returns the value of a metric. name includes the labels.
 func (l *Lab) Metric(ctx context.Context, p *Process, name string) (float64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Host.Address+":"+httpPort+"/metrics", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.MetricsURL(), nil)
 	if err != nil {
 		return 0, err
 	}

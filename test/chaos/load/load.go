@@ -47,6 +47,9 @@ type Config struct {
 	Probe   time.Duration
 	Padding int // maximum number of bytes that are added to a record's data; default 200
 	Seed    uint64
+	// Observe gets the result of each call of the probers and of the readers that poll a shard. The subject
+	// is "STREAM/SHARD", or "STREAM/" if the shard is unknown.
+	Observe func(client, subject string, called time.Time, served bool)
 	Style
 }
 

@@ -81,6 +81,12 @@ func (p *position) step(ctx context.Context) (ended bool, children []string) {
 	k := p.l.client(p.n)
 	one, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
+	called, served := time.Now(), false
+	defer func() {
+		if ctx.Err() == nil {
+			p.l.cfg.Observe("reads of "+p.r.Shard+" by "+p.r.Reader, p.l.cfg.Stream+"/"+p.r.Shard, called, served)
+		}
+	}()
 	if p.iterator == nil {
 		in := &kinesis.GetShardIteratorInput{StreamName: &p.l.cfg.Stream, ShardId: &p.r.Shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
 		switch {
@@ -107,6 +113,8 @@ func (p *position) step(ctx context.Context) (ended bool, children []string) {
 	}
 	asked := p.l.Now()
 	out, err := k.GetRecords(one, &kinesis.GetRecordsInput{ShardIterator: p.iterator})
+	refused, _ := judgeError(err) // such as for a shard's limits
+	served = err == nil || refused
 	if err != nil {
 		if !isExpired(err) {
 			p.l.readFailed(ctx, "GetRecords of "+p.r.Shard, err)

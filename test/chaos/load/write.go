@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -125,7 +126,7 @@ func ProbedThrough(key string) (gateway int, is bool) {
 func (l *Load) probe(ctx context.Context, gateway int, hashKey string) {
 	ticker := time.NewTicker(l.cfg.Probe)
 	defer ticker.Stop()
-	key := ProbeKey(hashKey, gateway)
+	key, shard := ProbeKey(hashKey, gateway), ""
 	for n := 0; ctx.Err() == nil; n++ {
 		select {
 		case <-ticker.C:
@@ -137,8 +138,11 @@ func (l *Load) probe(ctx context.Context, gateway int, hashKey string) {
 		}
 		entry := types.PutRecordsRequestEntry{PartitionKey: &key, Data: fmt.Appendf(nil, "%s/%d", key, n), ExplicitHashKey: &hashKey}
 		one, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
-		l.rec.put(l.putAll(one, l.client(gateway), []types.PutRecordsRequestEntry{entry}, false)...)
+		put := l.putAll(one, l.client(gateway), []types.PutRecordsRequestEntry{entry}, false)[0]
 		cancel()
+		l.rec.put(put)
+		shard = cmp.Or(put.Place.Shard, shard)
+		l.cfg.Observe("puts to hash key "+hashKey, l.cfg.Stream+"/"+shard, l.started.Add(put.Called), put.Outcome != judge.Unknown)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 type Op string
 
 const (
+	OpRead    Op = "read"
 	OpWrite   Op = "write"
 	OpSync    Op = "sync"    // fsync or fdatasync of a file
 	OpSyncDir Op = "syncdir" // fsync of a directory
@@ -30,7 +31,7 @@ type Failure struct {
 }
 
 func (f Failure) validate() error {
-	if !slices.Contains([]Op{OpWrite, OpSync, OpSyncDir}, f.Op) {
+	if !slices.Contains([]Op{OpRead, OpWrite, OpSync, OpSyncDir}, f.Op) {
 		return fmt.Errorf("there is no operation %q", f.Op)
 	}
 	if _, err := path.Match(f.Pattern, ""); err != nil {

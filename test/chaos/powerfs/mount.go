@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -133,12 +135,18 @@ func (m *Mount) Lie(on bool) {
 }
 
 // Fail makes operations fail. A sync that fails loses the data that it should have written. A
-// write that fails writes half of its data.
+// write that fails writes half of its data. For reads, Fail empties the kernel's cache.
 func (m *Mount) Fail(f Failure) error {
 	if err := f.validate(); err != nil {
 		return err
 	}
 	m.disk.faults.set(func() { m.disk.faults.failures = append(m.disk.faults.failures, &f) })
+	if f.Op == OpRead {
+		m.disk.mu.Lock()
+		known := slices.Collect(maps.Keys(m.disk.known))
+		m.disk.mu.Unlock()
+		m.invalidate(known...)
+	}
 	return nil
 }
 

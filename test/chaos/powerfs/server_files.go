@@ -35,6 +35,9 @@ func (s *server) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 	}
 	d := s.disk
 	defer d.mu.Unlock()
+	if d.faults.fails(OpRead, h.node.path()) {
+		return nil, fuse.EIO
+	}
 	f, err := d.backing(h.node)
 	if err != nil {
 		return nil, status(err)

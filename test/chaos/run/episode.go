@@ -21,6 +21,7 @@ import (
 	"shardstream/test/chaos/judge"
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/load"
+	"shardstream/test/harness/verdict"
 )
 
 type Config struct {
@@ -32,10 +33,11 @@ type Config struct {
 	Brokers int
 	Shards  int32
 	Writers int
-	Length  time.Duration // how long the nemesis causes faults
-	Healing time.Duration // how long the cluster may take to become healthy afterwards; default 90 s
-	Probe   time.Duration // see load.Config
-	Tell    func(string)  // gets a line for each event; may be nil
+	Length  time.Duration  // how long the nemesis causes faults
+	Healing time.Duration  // how long the cluster may take to become healthy afterwards; default 90 s
+	Probe   time.Duration  // see load.Config
+	Tell    func(string)   // gets a line for each event; may be nil
+	Rules   *verdict.Rules // nil: alerts are not checked
 
 	Insecure bool // turns off TLS between the nodes
 	Aim      bool // faults prefer the leader of the queue, the lease store or the stream to a random broker
@@ -58,6 +60,7 @@ type Result struct {
 	Started       time.Time // time 0 of the events
 	Took          time.Duration
 	Strikes       int // number of faults
+	Outages       int // clients that failed for so long that the cluster had to report it
 	Put           int // records
 	Acknowledged  int
 	Unknown       int
@@ -113,7 +116,7 @@ const acknowledgeVariable, leadersVariable = "SHARDSTREAM_ACKNOWLEDGE", "SHARDST
 // Episode runs one nemesis. It returns an error if the episode could not run.
 func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, error) {
 	started := time.Now()
-	cfg.Shards = cmp.Or(n.Shards, cfg.Shards)
+	cfg.Shards, cfg.Healing = cmp.Or(n.Shards, cfg.Shards), cmp.Or(cfg.Healing, 90*time.Second)
 	r := &Result{Nemesis: n.Name, What: n.What, Seed: seed}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d", n.Name, seed))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -166,6 +169,9 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	defer condition.pace.Stop()
 	w := &World{Lab: l, Rand: rand.New(rand.NewPCG(seed, 1)), Events: events, condition: condition, cfg: cfg, dir: dir}
 	lc := load.Config{Stream: stream, Shards: cfg.Shards, HTTP: l.HTTP(30 * time.Second), Writers: cfg.Writers, Seed: seed, Padding: n.Padding, Probe: cfg.Probe, Style: style}
+	w.watcher = watch(ctx, l, cfg.Rules)
+	defer w.watcher.Stop()
+	lc.Observe = w.watcher.Observe
 	for i := range l.Gateways {
 		lc.Endpoints = append(lc.Endpoints, l.Endpoint(i))
 	}
@@ -197,7 +203,7 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	}
 	clients.Start(ctx)
 	w.strike(ctx, cfg, n, r)
-	w.settle(ctx, clients, n, r)
+	uncured := w.settle(ctx, clients, n, r)
 	_ = condition.pace.Stop() // an error from closing the clock's file does not matter
 	r.Events, r.Took = events.All(), time.Since(started)
 	r.Started = clients.Started()
@@ -211,6 +217,8 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	r.Put, r.Acknowledged, r.Unknown = clients.Counts()
 	r.Complaints = clients.Complaints()
 	r.Violations, r.Counts = h.Check()
+	r.wrongVerdict(uncured)
+	r.judgeVerdict(w.watcher)
 	ops := clients.StreamOps()
 	r.StreamCalls = len(ops)
 	if text := judge.CheckStreams(ops, time.Minute); text != "" {
@@ -301,8 +309,9 @@ func (w *World) strike(ctx context.Context, cfg Config, n Nemesis, r *Result) {
 }
 
 // settle heals everything, waits until the cluster is healthy, checks that it accepts writes
-// and reshards, reads every shard to its end, and drains the queue.
-func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Result) {
+// and reshards, reads every shard to its end, and drains the queue. It returns an error if a finding or
+// an alert remains.
+func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Result) (uncured error) {
 	problem := func(format string, args ...any) {
 		r.Problems = append(r.Problems, fmt.Sprintf(format, args...))
 	}
@@ -318,7 +327,7 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 			problem("the disk of %s could not be healed: %v", b.Name, err)
 		}
 	}
-	healing, cancel := w.pace.WithTimeout(ctx, cmp.Or(w.cfg.Healing, 90*time.Second))
+	healing, cancel := w.pace.WithTimeout(ctx, w.cfg.Healing)
 	defer cancel()
 	limit := 2 * time.Minute
 	if err := w.awaitHealthy(healing); err != nil {
@@ -350,6 +359,11 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	}
 	w.Events.Add("read to the end", "clients")
 	clients.Stop()
+	curing, cancelCure := w.pace.WithTimeout(ctx, limit)
+	defer cancelCure()
+	uncured = w.watcher.Cured(curing, n.Leaves...)
+	w.watcher.Stop()
+	w.Events.Add("verdict checked", "cluster")
 	for _, p := range w.Processes() {
 		for _, crash := range p.Crashes() {
 			if !w.mayEnd(p) {
@@ -365,6 +379,7 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	if err := w.stopAll(ctx); err != nil {
 		problem("%v", err)
 	}
+	return uncured
 }
 
 // reshardable retries a reshard until it succeeds or ctx ends.

@@ -69,7 +69,7 @@ func lagNemeses() []Nemesis {
 			wait.For(ctx, w.span(time.Second, 3*time.Second))
 			return w.powerOn(ctx, two[1:])
 		}},
-		{Name: "other-acknowledge", What: "brokers restart with the other value of --acknowledge, and the leader is killed while a follower lags", Strike: func(ctx context.Context, w *World) error {
+		{Name: "other-acknowledge", Leaves: []string{"^--acknowledge is two on"}, What: "brokers restart with the other value of --acknowledge, and the leader is killed while a follower lags", Strike: func(ctx context.Context, w *World) error {
 			for _, b := range w.some(1 + w.Rand.IntN(len(w.Brokers))) {
 				other := map[bool]string{true: "all", false: "two"}[b.Getenv(acknowledgeVariable) == "two"]
 				w.Events.Add("--acknowledge "+other, b.Name)

@@ -27,11 +27,7 @@ func lifeNemeses() []Nemesis {
 				if ctx.Err() != nil {
 					return nil
 				}
-				w.Events.Add("SIGTERM", b.Name)
-				stopping, cancel := w.within(ctx, time.Minute)
-				err := b.Stop(stopping)
-				cancel()
-				if err != nil {
+				if err := w.stop(ctx, b); err != nil {
 					return err
 				}
 				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
@@ -43,7 +39,7 @@ func lifeNemeses() []Nemesis {
 			}
 			return nil
 		}},
-		{Name: "upgrade", Needs: Previous, What: "each broker in turn is updated to the new release, and after each update a broker is killed", Strike: func(ctx context.Context, w *World) error {
+		{Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are updated"}, What: "each broker in turn is updated to the new release, and after each update a broker is killed", Strike: func(ctx context.Context, w *World) error {
 			for _, b := range w.Brokers {
 				if ctx.Err() != nil {
 					return nil
@@ -321,11 +317,14 @@ func (w *World) replaceBroker(ctx context.Context, meanwhile func(old *lab.Broke
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	w.Events.Add("remove", old.Name)
-	if err := old.Stop(ctx); err != nil {
+	if err := w.watcher.Follow(ctx, "cluster remove", func(args []string) error {
+		if err := old.Stop(ctx); err != nil {
+			return err
+		}
+		_, err := w.Cluster(ctx, args[1], args[2:]...)
 		return err
-	}
-	if out, err := w.Cluster(ctx, "remove", old.Name); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
+	}); err != nil {
+		return err
 	}
 	w.Forget(old)
 	return w.Healthy(ctx)

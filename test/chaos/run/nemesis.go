@@ -13,6 +13,7 @@ import (
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/network"
+	"shardstream/test/harness/verdict"
 )
 
 // Nemesis is a kind of fault. An episode causes it again and again.
@@ -29,6 +30,8 @@ type Nemesis struct {
 	Shards  int32 // if set, it replaces Config.Shards
 	// Stall is added to maxStall.
 	Stall time.Duration
+	// Leaves has regular expressions for findings and alerts whose cause the nemesis does not end.
+	Leaves []string
 	// Check runs at the end of the episode, if it is set. It returns a description of a problem, or
 	// "".
 	Check func(ctx context.Context, w *World) string
@@ -56,9 +59,10 @@ type World struct {
 	Pause func(on bool)
 
 	*condition
-	cfg   Config
-	dir   string         // of the episode
-	ended []*lab.Process // may have ended by themselves, because their disks had faults
+	watcher *verdict.Watcher
+	cfg     Config
+	dir     string         // of the episode
+	ended   []*lab.Process // may have ended by themselves, because their disks had faults
 
 	ledgers []string    // the streams at whose leaders faults aim
 	target  *lab.Broker // a leader before the current fault; may be nil
@@ -188,7 +192,7 @@ func (w *World) up(ctx context.Context, victims []*lab.Broker) error {
 // Nemeses returns all nemeses, in the order in which a run uses them. Those that are most
 // likely to find bugs come first.
 func Nemeses() []Nemesis {
-	all := slices.Concat(lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
+	all := slices.Concat(fileNemeses(), lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
 	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
 }
 

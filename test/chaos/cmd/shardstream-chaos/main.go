@@ -25,6 +25,7 @@ import (
 	"shardstream/test/chaos/report"
 	"shardstream/test/chaos/run"
 	"shardstream/test/harness/mutants"
+	"shardstream/test/harness/verdict"
 )
 
 func main() { os.Exit(command(os.Args[1:])) }
@@ -125,8 +126,15 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 		return false, fmt.Errorf("start it in the repository, because it builds from there: %w", err)
 	}
 	o.root = strings.TrimSpace(string(root))
-	if cfg.Clocks, err = o.buildMutant(ctx, run.SetClocks); err != nil {
+	if cfg.Rules, err = verdict.LoadRules(o.root); errors.Is(err, exec.ErrNotFound) {
+		fmt.Println("NOTE: the alerts are not checked:", err)
+	} else if err != nil {
 		return false, err
+	}
+	if o.saboteurs == "" && slices.ContainsFunc(chosen, func(n run.Nemesis) bool { return n.Needs == run.Clocks }) {
+		if cfg.Clocks, err = o.buildMutant(ctx, run.SetClocks); err != nil {
+			return false, err
+		}
 	}
 	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
 	cfg.Queues, cfg.Leases, cfg.Aim, cfg.Auto = o.queues, o.leases, o.aim, o.auto
@@ -206,12 +214,15 @@ func (o options) choose() ([]run.Nemesis, error) {
 }
 
 func printResult(r *run.Result) {
-	verdict := "ok"
+	outcome := "ok"
 	if !r.OK() {
-		verdict = "FAILED"
+		outcome = "FAILED"
 	}
 	fmt.Printf("%-20s seed %-8d %-12s TLS %-3s %3d faults %7d put %6d unknown, without writes %8s, of that with a majority %6s, machine %3.0f%%, load %q: %s\n",
-		r.Nemesis, r.Seed, r.Settings, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, verdict)
+		r.Nemesis, r.Seed, r.Settings, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, 100*r.Pace, r.Load, outcome)
+	if r.Outages > 0 {
+		fmt.Printf("    outages that the cluster had to report: %d\n", r.Outages)
+	}
 	if r.Leases.Calls > 0 {
 		fmt.Printf("    leases: %+v\n", r.Leases)
 	}

@@ -277,7 +277,7 @@ func TestFindings(t *testing.T) {
 		}, []string{
 			"critical: the disk of broker node-1 is almost full (100 MiB free)|free disk space",
 			"critical: the disk of broker node-2 does not answer|kernel's log",
-			"warning: broker node-3 has stored records that failed their checksums, in 1 replica|cluster recover",
+			"warning: broker node-3 has stored records that are unreadable or failed their checksums, in 1 replica|cluster recover",
 		}, health.ShardCounts{Total: 6}},
 		{"another cluster's node", func(v *health.View) { v.Nodes["node-2"].Status.ClusterId = "other" }, []string{
 			"critical: broker node-2 at 10.0.0.2:7070 belongs to another cluster, other|",

@@ -236,7 +236,8 @@ func (x *examiner) progress() {
 	behind := make(map[string]*CatchUp)
 	damaged, damagedIDs := make(map[string][]*pb.ReplicaRef), make(map[uint64]bool)
 	for _, node := range sortedKeys(x.v.Nodes) {
-		for _, r := range x.v.Nodes[node].Status.GetReplicas() {
+		status := x.v.Nodes[node].Status
+		for _, r := range slices.Concat(status.GetReplicas(), status.GetOnDisk()) {
 			if r.Damaged {
 				damaged[node] = append(damaged[node], r.Replica)
 				damagedIDs[r.Replica.GetReplicaId()] = true
@@ -270,7 +271,7 @@ func (x *examiner) progress() {
 			remedies[x.replacement(node, ref, damagedIDs)]++
 		}
 		for _, do := range sortedKeys(remedies) {
-			x.find(Warning, do, "broker %s has stored records that failed their checksums, in %s", node, text.Plural(remedies[do], "replica"))
+			x.find(Warning, do, "broker %s has stored records that are unreadable or failed their checksums, in %s", node, text.Plural(remedies[do], "replica"))
 		}
 	}
 }

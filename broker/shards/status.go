@@ -10,7 +10,7 @@ import (
 )
 
 // Status returns the status of the replicas that this node serves, and of the other copies
-// on its disk, if the request asks for them.
+// on its disk, if the request asks for them. A damaged copy is not served, but comes with the replicas.
 func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaStatus) {
 	if req.Replicas {
 		h.each(func(s *hosted) {
@@ -25,11 +25,11 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 			}
 		})
 	}
-	if req.OnDisk {
+	if req.OnDisk || req.Replicas && len(h.records.Damage()) > 0 {
 		for _, log := range h.records.Replicas() {
 			key := log.Key()
 			hosted := h.shard(key.Shard)
-			if (req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream) && (hosted == nil || hosted.Key() != key) {
+			if (req.StreamId == 0 || stream.StreamID(req.StreamId) == key.Shard.Stream) && (hosted == nil || hosted.Key() != key) && (req.OnDisk || log.Damaged()) {
 				others = append(others, copyStatus(log))
 			}
 		}

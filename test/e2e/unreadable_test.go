@@ -1,0 +1,44 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+// TestMissingShardsFolder_I27 follows the advice of a node that does not start. The status must show the
+// damage, and the shard must return without a command when its files do.
+func TestMissingShardsFolder_I27(t *testing.T) {
+	n, h := filled(t, 60, 50, 10_000, "--journal-budget", "8MiB", "--tail-cache", "1MiB")
+	n.Stop(t, syscall.SIGTERM)
+	segment, away := largest(t, n, "shards", ""), filepath.Join(t.TempDir(), "away")
+	folder := filepath.Dir(filepath.Dir(segment))
+	if err := os.Rename(folder, away); err != nil {
+		t.Fatal(err)
+	}
+	if out := succeeds(t, "log", "give-up", n.dir); !strings.Contains(out, "1 damaged range") {
+		t.Errorf("log give-up: %s", out)
+	}
+	n.restart(t)
+	awaitStatus := func(damaged bool) {
+		proctest.Eventually(t, func() error {
+			out, stderr, status := proctest.Command(program, nil, "cluster", "status", "--broker", n.operator)
+			if (status != 0) != damaged || strings.Contains(out, "stored records") != damaged {
+				return fmt.Errorf("cluster status: %d: %s%s", status, out, stderr)
+			}
+			return nil
+		})
+	}
+	awaitStatus(true)
+	if err := os.CopyFS(folder, os.DirFS(away)); err != nil {
+		t.Fatal(err)
+	}
+	awaitStatus(false)
+	onlyLost(t, h, history.MustReadAll(t, client(n.endpoint), "flipped"), 0)
+}

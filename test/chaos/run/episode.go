@@ -361,6 +361,9 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	clients.Stop()
 	curing, cancelCure := w.pace.WithTimeout(ctx, limit)
 	defer cancelCure()
+	if w.clocksLost { // the records seem to be days old
+		n.Leaves = append(n.Leaves, "^Shardstream(ReadersBehind|ConsumerBehind|.*RecordsAboutToExpire)$")
+	}
 	uncured = w.watcher.Cured(curing, n.Leaves...)
 	w.watcher.Stop()
 	w.Events.Add("verdict checked", "cluster")

@@ -14,7 +14,6 @@ import (
 	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/gateway/kms"
-	"shardstream/gateway/operation"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -143,7 +142,7 @@ func (c *salvageCmd) save(ctx context.Context, v *health.View, report *salvageRe
 		return err
 	}
 	out := bufio.NewWriter(file)
-	s := salvager{view: v, keys: &operation.Service{Keys: keys}, out: json.NewEncoder(out)}
+	s := salvager{view: v, keys: keys, out: json.NewEncoder(out)}
 	var failed []error
 	for _, l := range report.Copies {
 		if err := s.read(ctx, l); err != nil {
@@ -169,7 +168,7 @@ type salvagedRecord struct {
 
 type salvager struct {
 	view  *health.View
-	keys  *operation.Service
+	keys  *kms.Keys
 	out   *json.Encoder
 	saved uint64
 }
@@ -210,9 +209,12 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 func (s *salvager) write(ctx context.Context, l health.LastCopy, b stream.Batch) error {
 	of := s.view.Meta.Stream(l.Ref.StreamId)
 	if b.Encrypted() {
-		key, err := s.keys.OpenKey(func() context.Context { return ctx }, s.view.Meta, of, of.FindDataKey(b.DataKey()))
+		k := of.FindDataKey(b.DataKey())
+		key, err := s.keys.Get(func() context.Context { return ctx }, kms.DataKey{
+			KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(), Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: of.Name},
+		})
 		if err != nil {
-			return fmt.Errorf("the records are encrypted, and need the gateways' --kms-keyring or --kms-endpoint: %w", err)
+			return fmt.Errorf("the records are encrypted, so this command needs the gateways' --kms-keyring or --kms-endpoint: %w", err)
 		}
 		if b, err = b.Decrypt(nil, key); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/internal/durable"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
 	"shardstream/internal/reload"
@@ -95,7 +96,7 @@ func selfSigned(dir, host string) (*tls.Config, string, error) {
 		if err != nil {
 			return nil, "", err
 		}
-		if err := errors.Join(os.WriteFile(certPath, certPEM, 0o644), os.WriteFile(keyPath, keyPEM, 0o600)); err != nil {
+		if err := replacePair(certPath, keyPath, certPEM, keyPEM); err != nil {
 			return nil, "", err
 		}
 		if pair, err = tls.X509KeyPair(certPEM, keyPEM); err != nil {
@@ -103,4 +104,16 @@ func selfSigned(dir, host string) (*tls.Config, string, error) {
 		}
 	}
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, certPath, nil
+}
+
+// replacePair removes the key first and writes it last, so that the start after an error or a crash makes a new pair.
+func replacePair(certPath, keyPath string, certPEM, keyPEM []byte) error {
+	if err := os.Remove(keyPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := durable.WriteFile(certPath, certPEM); err != nil {
+		return err
+	}
+	_ = os.Chmod(certPath, 0o644) // some mounted volumes have fixed modes
+	return durable.WriteFile(keyPath, keyPEM)
 }

@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -30,6 +31,8 @@ type cluster struct {
 	k     *kinesis.Client
 	http  *http.Client
 	acked []history.Read
+
+	encrypts bool
 }
 
 type node struct {
@@ -67,6 +70,13 @@ func newCluster(t *testing.T, brokers int, from *cluster) *cluster {
 	}
 	c.k = proctest.Client("http://"+api[0], c.http)
 	return c
+}
+
+// withKeys makes a `dev` node create a certificate and a keyring in its data directory.
+func withKeys(c *cluster) {
+	c.nodes[0].args, c.encrypts = append(c.nodes[0].args, "--tls"), true
+	c.http.Transport = &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	c.k = proctest.Client(strings.Replace(*c.k.Options().BaseEndpoint, "http:", "https:", 1), c.http)
 }
 
 // start starts all nodes that do not run. The injector, which may be nil, gets the first node's operations.

@@ -85,9 +85,12 @@ func used(t *testing.T, brokers int) *cluster {
 var wrongVerdict = regexp.MustCompile(`.*(panic: |corrupt data|records are damaged|is an old copy;|in use by another).*`)
 
 // life returns a run in which the first node starts, works and stops. The run begins with a copy of from, which may be nil.
-func life(brokers int, from *cluster) fileerrors.Run {
+func life(brokers int, from *cluster, options ...func(*cluster)) fileerrors.Run {
 	return func(t *testing.T, in *fileerrors.Injector, o *fileerrors.Outcome) {
 		c := newCluster(t, brokers, from)
+		for _, apply := range options {
+			apply(c)
+		}
 		first := c.nodes[0]
 		in.Phase("start")
 		c.start(in)
@@ -142,6 +145,10 @@ func besideRecords(p fileerrors.Point) bool {
 	return !strings.HasPrefix(p.File, "journal") && !strings.HasPrefix(p.File, "shards")
 }
 
+func ofKeys(p fileerrors.Point) bool {
+	return strings.HasPrefix(p.File, "tls") || strings.Contains(p.File, "keyring")
+}
+
 func inFounding(p fileerrors.Point) bool { return inStart(p) && besideRecords(p) }
 
 func TestDev(t *testing.T) {
@@ -149,6 +156,7 @@ func TestDev(t *testing.T) {
 	run := life(0, from)
 	sweep(t, "used", run, everywhere, 40, 1200)
 	sweep(t, "new", life(0, nil), inStart, 8, 300)
+	sweep(t, "keys", life(0, nil, withKeys), ofKeys, 4, 70)
 	// No seed may leave these faults out.
 	t.Run("reads", func(t *testing.T) {
 		var faults []fileerrors.Fault

@@ -48,7 +48,12 @@ func unless(code string, err error) error {
 func (c *cluster) create(stream string, shards int32) step {
 	return func(ctx context.Context) error {
 		_, err := c.k.CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: &stream, ShardCount: &shards})
-		return unless("ResourceInUseException", err)
+		if err = unless("ResourceInUseException", err); err == nil && c.encrypts {
+			_, err = c.k.StartStreamEncryption(ctx, &kinesis.StartStreamEncryptionInput{
+				StreamName: &stream, EncryptionType: types.EncryptionTypeKms, KeyId: new("alias/aws/kinesis"),
+			})
+		}
+		return err
 	}
 }
 

@@ -15,7 +15,7 @@ func TestComplete(t *testing.T) {
 	for line, want := range map[string]string{
 		"wor":                           "work", // work-guard is hidden
 		"--log-level debug clu":         "cluster",
-		"log ":                          "verify",
+		"log ":                          "verify give-up",
 		"hel":                           "help",
 		"help clu":                      "cluster",
 		"help cluster mai":              "maintenance",

@@ -76,26 +76,20 @@ func (w *World) revive(ctx context.Context) error {
 	return w.awaitHealthy(ctx)
 }
 
-// snapshot copies a directory while its broker is frozen.
-func snapshot(b *lab.Broker, dir, to string) error {
-	b.Pause()
-	defer b.Resume()
-	if datadir.Copy(dir, to) == nil {
-		return nil
-	}
-	return errors.Join(os.RemoveAll(to), datadir.Copy(dir, to)) // a rename was still under way
-}
-
+// olderDisk must be quick: every 10 s, the metadata notes how far each disk is, and then recognises the copy.
 func olderDisk(ctx context.Context, w *World) error {
 	all, err := w.leaderFirst(ctx)
 	if err != nil {
 		return err
 	}
 	older, dir := all[0], all[0].Disk.Path()
-	if err := errors.Join(snapshot(older, dir, dir+"-older"), w.revive(ctx)); err != nil {
+	older.Pause()
+	err = datadir.Copy(dir, dir+"-older")
+	older.Resume()
+	if err != nil {
 		return err
 	}
-	wait.For(ctx, time.Second)
+	wait.For(context.WithoutCancel(ctx), time.Second)
 	// Both other disks must get all that this one forgets. Otherwise --acknowledge two may lose records.
 	w.Pause(true)
 	w.linger(ctx, 400*time.Millisecond)

@@ -20,10 +20,13 @@ func (s Saboteur) NeedsQueue() bool { return strings.HasPrefix(s.Name, "queue-")
 // NeedsLeases reports whether only the clients of the lease store can detect the saboteur.
 func (s Saboteur) NeedsLeases() bool { return strings.HasPrefix(s.Name, "leases-") }
 
+// NeedsVerdict reports whether the check of the verdict must detect the saboteur, whatever other checks find.
+func (s Saboteur) NeedsVerdict() bool { return strings.HasPrefix(s.Name, "verdict-") }
+
 // NeedsAcknowledge returns the only value of --acknowledge with which the saboteur does harm, or "".
 func (s Saboteur) NeedsAcknowledge() string {
 	switch s.Name {
-	case "truncate-to-hw": // with two, the next leader fetches the records that one follower has lost
+	case "truncate-to-hw", OlderLeader.Name: // with two, the next leader fetches the records that one replica has lost
 		return "all"
 	case "no-fetch":
 		return "two"
@@ -31,10 +34,22 @@ func (s Saboteur) NeedsAcknowledge() string {
 	return ""
 }
 
+// With these defects, a cluster harms its clients and does not say so. The model test uses them too.
+var (
+	OlderLeader = mutants.Mutant{
+		Name: "verdict-older-leader", Rule: "proof that a leader lacks committed records changes the leader (I29)",
+		Edits: []mutants.Edit{
+			{"broker/replica/replica.go", "r.unconfirmed = r.epoch > 0", "r.unconfirmed = false"},
+			{"broker/replica/proof.go", "if other.hw <= to {", "if true {"},
+		},
+	}
+)
+
 // All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
 // events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
 	return []Saboteur{
+		{OlderLeader, []string{"older-disk"}},
 		{mutants.Mutant{
 			Name: "ack-before-fsync", Rule: "an acknowledged record is on disks that were synced (I2)",
 			Edits: []mutants.Edit{{"broker/recordlog/journal.go", "if !j.log.cfg.mutantNoSync {", "if false {"}},

@@ -6,16 +6,34 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
 // Copy copies a directory to a new path, and keeps its links. The broker must be stopped or frozen.
+// To be quick, Copy omits the files that only reserve space.
 func Copy(dir, to string) error {
-	if out, err := exec.Command("cp", "-a", dir, to).CombinedOutput(); err != nil {
-		return fmt.Errorf("cp: %w: %s", err, out)
+	if err := copyOnce(dir, to); !errors.Is(err, os.ErrNotExist) {
+		return err
 	}
-	return nil
+	return errors.Join(os.RemoveAll(to), copyOnce(dir, to)) // a signal takes a moment to freeze a process
+}
+
+func copyOnce(dir, to string) error {
+	return filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		switch copied := to + strings.TrimPrefix(path, dir); {
+		case err != nil || info.Name() == "BALLAST" || strings.HasPrefix(info.Name(), "spare-"):
+			return err
+		case info.IsDir():
+			return os.Mkdir(copied, info.Mode())
+		case info.Mode()&os.ModeSymlink != 0:
+			target, err := os.Readlink(path)
+			return errors.Join(err, os.Symlink(target, copied))
+		default:
+			content, err := os.ReadFile(path)
+			return errors.Join(err, os.WriteFile(copied, content, info.Mode()))
+		}
+	})
 }
 
 // Replace removes dir, and moves another directory to its place.

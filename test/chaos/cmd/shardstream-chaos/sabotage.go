@@ -61,7 +61,7 @@ func (o options) catch(ctx context.Context, cfg run.Config, s saboteur.Saboteur)
 			return "", false, err
 		}
 		printResult(r)
-		if r.OK() {
+		if r.OK() || s.NeedsVerdict() && r.Counts[run.Verdict] == 0 {
 			continue
 		}
 		var checks []string

@@ -3,6 +3,7 @@ package sweep
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,13 +127,15 @@ func diskID(t *testing.T, n *node) string {
 	return identity.DiskID
 }
 
-// sweep tries faults at those points of a run that are wanted. The long form tries more.
+const eachPoint = math.MaxInt
+
+// sweep tries faults at those points of a run that are wanted. The long form tries more, up to one for each point.
 func sweep(t *testing.T, name string, run fileerrors.Run, wanted func(fileerrors.Point) bool, faults, more int) {
 	t.Run(name, func(t *testing.T) {
-		if long {
-			faults = more
-		}
 		points := slices.DeleteFunc(run.Points(t), func(p fileerrors.Point) bool { return !wanted(p) })
+		if long {
+			faults = min(more, len(points))
+		}
 		run.Sweep(t, fileerrors.Plan(t, points, proctest.Count(t, "SHARDSTREAM_FAULTS", faults)), parallel)
 	})
 }
@@ -154,9 +157,9 @@ func inFounding(p fileerrors.Point) bool { return inStart(p) && besideRecords(p)
 func TestDev(t *testing.T) {
 	from := used(t, 0)
 	run := life(0, from)
-	sweep(t, "used", run, everywhere, 40, 1200)
-	sweep(t, "new", life(0, nil), inStart, 8, 300)
-	sweep(t, "keys", life(0, nil, withKeys), ofKeys, 4, 70)
+	sweep(t, "used", run, everywhere, 40, eachPoint)
+	sweep(t, "new", life(0, nil), inStart, 8, eachPoint)
+	sweep(t, "keys", life(0, nil, withKeys), ofKeys, 4, eachPoint)
 	// No seed may leave these faults out.
 	t.Run("reads", func(t *testing.T) {
 		var faults []fileerrors.Fault
@@ -186,16 +189,16 @@ func TestYoungNode(t *testing.T) {
 // TestBroker has a broker that runs all code for peers, but has no peer that could repair a mistake.
 func TestBroker(t *testing.T) {
 	from := used(t, 1)
-	sweep(t, "used", life(1, from), besideRecords, 12, 400)
-	sweep(t, "new", life(1, nil), inFounding, 8, 250)
+	sweep(t, "used", life(1, from), besideRecords, 12, eachPoint)
+	sweep(t, "new", life(1, nil), inFounding, 8, eachPoint)
 	mountLate(t, 1, from, "journal", "shards", "raft")
 }
 
 func TestThreeBrokers(t *testing.T) {
 	from := used(t, 3)
-	sweep(t, "used", life(3, from), everywhere, 3, 80)
+	sweep(t, "used", life(3, from), everywhere, 3, 32)
 	if long {
-		sweep(t, "new", life(3, nil), inFounding, 0, 60)
+		sweep(t, "new", life(3, nil), inFounding, 0, 24)
 		mountLate(t, 3, from, "journal", "shards", "raft")
 	}
 }

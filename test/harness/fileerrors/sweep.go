@@ -43,11 +43,19 @@ func (run Run) Points(t *testing.T) []Point {
 	return in.points
 }
 
+// defaultSeed is fixed in the short form. Each run of the long form tries other faults.
+func defaultSeed() string {
+	if os.Getenv("SHARDSTREAM_LONG") == "" {
+		return "1"
+	}
+	return fmt.Sprint(os.Getpid())
+}
+
 // Plan returns up to n faults, which SHARDSTREAM_SEED selects. Each point gets a fault before any point
 // gets another. Two faults of a point have a short and a long span, and five have all errors.
 func Plan(t *testing.T, points []Point, n int) (faults []Fault) {
 	t.Helper()
-	seed := cmp.Or(os.Getenv("SHARDSTREAM_SEED"), "1")
+	seed := cmp.Or(os.Getenv("SHARDSTREAM_SEED"), defaultSeed())
 	t.Logf("SHARDSTREAM_SEED=%s, %d points", seed, len(points))
 	// With a hash, one more point in a run does not change the faults of the others.
 	hash := func(p Point) int {

@@ -21,6 +21,7 @@ import (
 
 	"shardstream/broker/ballast"
 	"shardstream/broker/controller"
+	"shardstream/broker/datadir"
 	"shardstream/broker/founding"
 	"shardstream/broker/leases"
 	"shardstream/broker/link"
@@ -64,7 +65,7 @@ type Broker struct {
 	push       *shards.Replication
 	recovery   *recoveryService
 	grpc       *grpc.Server
-	unlock     func() error
+	dir        *datadir.Dir
 
 	// These are nil on a lone node.
 	group    *member.Group
@@ -132,7 +133,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		}
 	}()
 	b.abort = abort
-	if b.unlock, err = lockDir(cfg.DataDir); err != nil {
+	if b.dir, err = datadir.Lock(cfg.DataDir); err != nil {
 		return b, err
 	}
 	if b.identity, err = loadIdentity(cfg.DataDir, cfg.NodeID, cfg.DefaultNodeID, cfg.Lone); err != nil {
@@ -156,6 +157,10 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if err != nil {
 		return b, err
 	}
+	if err := b.dir.Settle(); err != nil {
+		return b, err
+	}
+	b.running.Go(func() { b.dir.Watch(running, b.fail) })
 	if err := b.awaitMetadata(ctx, running, raftConfig); err != nil {
 		return b, err
 	}

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"shardstream/broker/datadir"
 )
 
 // TestNewNodeWithFoldersOnOtherDisks starts a node whose folders are links to empty file systems.
@@ -17,4 +20,49 @@ func TestNewNodeWithFoldersOnOtherDisks(t *testing.T) {
 		}
 	}
 	closeBroker(t, open(t, dir))
+}
+
+func TestNodeStopsWithoutItsFiles(t *testing.T) {
+	for _, name := range []string{".", "LOCK", "identity.json", "journal", "shards", "raft", "raft/raft.db"} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "data")
+			b := open(t, dir)
+			if err := os.Rename(filepath.Join(dir, name), dir+".moved"); err != nil {
+				t.Fatal(err)
+			}
+			if err := <-b.Failed(); !strings.Contains(err.Error(), dir) {
+				t.Errorf("the failure names no file: %v", err)
+			}
+			if b.Close(t.Context()) == nil {
+				t.Error("the stop reports no error")
+			}
+		})
+	}
+}
+
+func TestCopyWithLinkedFolderIsRefused(t *testing.T) {
+	for _, folder := range []string{"journal", "raft", "shards"} {
+		dir, copied, disk := t.TempDir(), t.TempDir(), t.TempDir()
+		if err := errors.Join(os.Symlink(disk, filepath.Join(dir, folder)), os.Symlink(disk, filepath.Join(copied, folder))); err != nil {
+			t.Fatal(err)
+		}
+		refused := func(lock func(string) (*datadir.Dir, error), want string) {
+			t.Helper()
+			if _, err := lock(copied); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir) {
+				t.Fatalf("%s: got %v, want %q and the owner", folder, err, want)
+			}
+		}
+		b := open(t, dir)
+		refused(datadir.Lock, "is in use")
+		refused(datadir.LockStopped, "is in use")
+		closeBroker(t, b)
+		refused(datadir.Lock, "remove the link")
+		if err := os.Rename(dir, dir+".moved"); err != nil {
+			t.Fatal(err)
+		}
+		closeBroker(t, open(t, dir+".moved"))
+		if err := errors.Join(os.Remove(filepath.Join(dir+".moved", folder)), datadir.CheckOwner(copied)); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/broker/ballast"
-	"shardstream/broker/recordlog/vfs"
+	"shardstream/broker/datadir"
 	"shardstream/internal/durable"
 	"shardstream/stream"
 )
@@ -84,7 +84,7 @@ func newIdentity(dir, path string, explicit, fallback stream.NodeID, lone bool) 
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return identity{}, fmt.Errorf("can't check that the data directory is empty: %w", err)
 		}
-		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" && e.Name() != datadir.OwnerName }) {
 			return identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}
@@ -191,26 +191,6 @@ func writeFileDurably(path string, content []byte) error {
 		return errors.Join(write(), durableStep(path))
 	}
 	return errors.Join(ballast.In(filepath.Dir(path)).Spend(write), durableStep(path))
-}
-
-// lockDir locks the directory for this process. The kernel releases the lock when the
-// process ends.
-func lockDir(dir string) (release func() error, err error) {
-	path := filepath.Join(dir, "LOCK")
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, fmt.Errorf("can't open %s: %w", path, err)
-	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		holder, _ := os.ReadFile(path)
-		f.Close()
-		return nil, fmt.Errorf("data directory %s is in use by another shardstream (process %s): stop it first, or use another --data-dir", dir, string(holder))
-	}
-	if err := os.WriteFile(path, []byte(fmt.Sprint(os.Getpid())), 0o644); err != nil && !vfs.IsFull(err) { // the id is only a hint
-		f.Close()
-		return nil, fmt.Errorf("can't write %s: %w", path, err)
-	}
-	return f.Close, nil
 }
 
 // asNumber returns the name that releases before 1.0.0 stored for an unquoted node-id in a config file: 1 for 01.

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"shardstream/broker/datadir"
 	"shardstream/stream"
 )
 
@@ -68,15 +69,15 @@ func TestNewerFormatIsRefused(t *testing.T) {
 
 func TestSecondProcessIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	unlock, err := lockDir(dir)
+	locked, err := datadir.Lock(dir)
 	must(t, err)
-	if _, err := lockDir(dir); err == nil || !strings.Contains(err.Error(), "in use by another shardstream") {
+	if _, err := datadir.Lock(dir); err == nil || !strings.Contains(err.Error(), "in use by another shardstream") {
 		t.Fatal(err)
 	}
-	must(t, unlock())
-	unlock, err = lockDir(dir)
+	must(t, locked.Close())
+	locked, err = datadir.Lock(dir)
 	must(t, err)
-	unlock()
+	locked.Close()
 }
 
 // TestMakeDirDurably creates directories, accepts existing ones, and refuses files.

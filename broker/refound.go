@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/datadir"
 	"shardstream/broker/member"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
@@ -185,11 +186,11 @@ func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fil
 	if err != nil {
 		return err
 	}
-	unlock, err := lockDir(dir)
+	locked, err := datadir.Lock(dir)
 	if err != nil {
 		return err
 	}
-	defer unlock() // the process's end releases the lock too
+	defer locked.Close() // the process's end releases the lock too
 	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), metadata.FeatureLevel
 	state = state.Refound(r)
 	if err := fill(state); err != nil {

@@ -15,7 +15,7 @@ import (
 // and for running calls.
 func (b *Broker) Close(ctx context.Context) error {
 	b.handOver(ctx)
-	return b.shutDown(ctx)
+	return errors.Join(b.dir.Check(), b.shutDown(ctx))
 }
 
 // drainTimeout is how long a stop waits for running calls.
@@ -163,8 +163,8 @@ func (b *Broker) release(left <-chan struct{}) error {
 	if b.records != nil {
 		errs = append(errs, b.records.Close())
 	}
-	if b.unlock != nil {
-		errs = append(errs, b.unlock())
+	if b.dir != nil {
+		errs = append(errs, b.dir.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -122,7 +122,7 @@ func (j *journal) roll(need int64, wait bool) error {
 		func() error { return j.log.spend("journal", rename) },
 		func() error { return j.log.fs.SyncDir(dir) },
 		func() error { return j.markNewest(seq) },
-		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct); return err },
+		func() (err error) { file, err = j.log.fs.Open(name, vfs.Write|vfs.Direct|vfs.Pinned); return err },
 	} {
 		for err := step(); err != nil; err = step() {
 			if i == 0 && errors.Is(err, fs.ErrNotExist) {

@@ -114,7 +114,7 @@ func (l *Log) continueJournal(s *state) error {
 
 // continueIn makes the journal continue at pos in an existing file.
 func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
-	file, err := l.fs.Open(f.name, vfs.Write|vfs.Direct)
+	file, err := l.fs.Open(f.name, vfs.Write|vfs.Direct|vfs.Pinned)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"shardstream/broker/datadir"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/text"
 )
@@ -29,11 +30,14 @@ func (c *logGiveUpCmd) Run(e *env) error {
 	if _, err := os.Stat(filepath.Join(c.Dir, "identity.json")); err != nil {
 		return fmt.Errorf("%s is not the data directory of a node: %w", c.Dir, err)
 	}
-	unlock, err := lockStopped(c.Dir)
+	locked, err := datadir.LockStopped(c.Dir)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer locked.Close()
+	if err := datadir.CheckOwner(c.Dir); err != nil {
+		return err
+	}
 	damage, err := recordlog.GiveUpUnreadable(c.Dir, nil)
 	if err != nil {
 		return err

@@ -1,16 +1,13 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/broker/datadir"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/text"
 	"shardstream/stream"
@@ -37,11 +34,11 @@ Examples:
 }
 
 func (c *logVerifyCmd) Run(e *env) error {
-	unlock, err := lockStopped(c.Dir)
+	locked, err := datadir.LockStopped(c.Dir)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer locked.Close()
 	var done, total atomic.Int64
 	stop := text.Progress(e.progress(!c.JSON), func(time.Duration) string {
 		return fmt.Sprintf("%s of %s read", text.Bytes(done.Load()), text.Bytes(total.Load()))
@@ -61,23 +58,6 @@ func (c *logVerifyCmd) Run(e *env) error {
 		return fmt.Errorf("%s is damaged: %s, %s", c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
 	}
 	return nil
-}
-
-// lockStopped takes the lock that a running node holds: files that change during the
-// check would look damaged. A directory without a lock file has no running node.
-func lockStopped(dir string) (unlock func(), err error) {
-	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return func() {}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		_ = f.Close()
-		return nil, fmt.Errorf("%s is in use by a running node: stop it first", dir)
-	}
-	return func() { _ = f.Close() }, nil // closing unlocks
 }
 
 // verifyReport is what --json prints.

@@ -40,6 +40,8 @@ const (
 	// Direct bypasses the page cache if the file system supports direct I/O. The address, position
 	// and length of all reads and writes must then be multiples of 4096.
 	Direct
+	// Pinned makes Sync fail if the name no longer leads to the file. Only Disk checks that.
+	Pinned
 )
 
 type Entry struct {
@@ -68,7 +70,10 @@ type Disk struct{}
 
 type diskFile struct{ *os.File }
 
-func (Disk) Open(name string, mode Mode) (File, error) {
+func (d Disk) Open(name string, mode Mode) (File, error) {
+	if mode&Pinned != 0 {
+		return d.openPinned(name, mode)
+	}
 	flags := os.O_RDONLY
 	if mode&(Write|Create) != 0 {
 		flags = os.O_RDWR

@@ -72,6 +72,9 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	case registered != incarnationMark{}:
 		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
 	}
+	if err := b.refuseRegisteredTwin(ctx); err != nil {
+		return err
+	}
 	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, resumes); err != nil {
 		return err
 	}
@@ -107,6 +110,9 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 		copied, err = b.askPeers(ctx, b.group, registered, damage != nil)
 	} else {
 		copied, err = b.askAnybody(ctx, b.group, registered)
+	}
+	if err == nil && !neverRegistered {
+		err = b.refuseMovedTwin(ctx)
 	}
 	if err != nil || !copied && damage == nil {
 		return err

@@ -22,7 +22,8 @@ type Contents struct {
 	Incarnation         uint64
 	Voters              []string // server ids
 	LastTerm, LastIndex uint64
-	TimeMs              int64 // of the last command, Unix ms
+	TimeMs              int64  // of the last command, Unix ms
+	GRPCAddress         string // of the node's last registration; only Verify sets it
 }
 
 // Verify reads a whole raft directory and fails with Kind Corrupt if it finds
@@ -33,7 +34,7 @@ func Verify(dir, node string) (c Contents, err error) {
 		if err != nil {
 			return errNewer
 		}
-		c = Contents{state.Broker(node).GetIncarnation(), votingServers(meta.Configuration), meta.Term, meta.Index, state.Cluster().GetNowMs()}
+		c = Contents{state.Broker(node).GetIncarnation(), votingServers(meta.Configuration), meta.Term, meta.Index, state.Cluster().GetNowMs(), state.Broker(node).GetGrpcAddress()}
 		return nil
 	}, func(entry *raft.Log) error {
 		c.LastTerm, c.LastIndex = entry.Term, entry.Index
@@ -45,6 +46,9 @@ func Verify(dir, node string) (c Contents, err error) {
 			return nil
 		}
 		c.TimeMs = max(c.TimeMs, command.GetTimeMs())
+		if b := command.GetRegisterBroker().GetBroker(); b.GetNodeId() == node {
+			c.GRPCAddress = b.GetGrpcAddress()
+		}
 		switch r := command.GetRegisterBroker(); {
 		case r.GetBroker().GetNodeId() != node:
 		case r.ExpectedIncarnation == nil: // older releases do not set this field

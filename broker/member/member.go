@@ -243,6 +243,18 @@ func (g *Group) Watch() ([]Member, <-chan struct{}) {
 	return members, g.changed
 }
 
+// Namesakes returns the other processes with this node's id that gossip takes for alive.
+func (g *Group) Namesakes() (others []Member) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for name, m := range g.seen {
+		if name != g.self && m.NodeID == g.facts.NodeID && m.State == Alive {
+			others = append(others, m)
+		}
+	}
+	return others
+}
+
 // SeedsTried returns a channel that is closed when the node has tried each address of each
 // seed once.
 func (g *Group) SeedsTried() <-chan struct{} { return g.seedsTried }

@@ -15,7 +15,8 @@ const (
 	// fetchBytes is about the most bytes of batches in one answer to a Fetch.
 	fetchBytes = 1 << 20
 	// fetchLimit is how long a leader with enough witnesses waits for the next batches of a longer log.
-	fetchLimit = 10 * time.Second
+	// Puts wait meanwhile. If that follower answers later, spares decides.
+	fetchLimit = 2 * time.Second
 )
 
 // compare fetches from a follower whose log continues the leader's. It ends the comparison once no such

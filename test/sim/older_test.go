@@ -257,3 +257,22 @@ var olderMutants = []mutant{
 func TestMutantsOfI29(t *testing.T) {
 	killMutants(t, olderMutants, []string{"-run=^TestOlder"})
 }
+
+// TestSilentLongerLogStopsNoPuts_I29 cuts an unconfirmed leader off from a follower that has just offered more records.
+func TestSilentLongerLogStopsNoPuts_I29(t *testing.T) {
+	defer report(t)
+	o := newOutage(1, false, true, 0, 2)
+	older, intact := o.nodes[0], o.nodes[1]
+	o.boot(o.nodes...)
+	o.appoint(older)
+	for o.alarms[older.id] == 0 && o.clock < time.Minute {
+		o.wait(healStep)
+	}
+	o.breakLink(older, intact)
+	if o.run(3*time.Second, false); !older.only().Leading() || o.Counts.Fetches > 0 {
+		t.Errorf("after %d fetches, the leader has %+v", o.Counts.Fetches, older.only().Status())
+	}
+	if o.mend(); o.end() > 0 {
+		t.Error("the shard has not got the records back")
+	}
+}

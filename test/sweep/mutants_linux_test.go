@@ -20,7 +20,7 @@ var defects = []struct {
 	tests string
 }{
 	{mutants.Mutant{Name: "unreadable-journal", Rule: "a start fails if it can't read the journal (I27)", Edits: []mutants.Edit{
-		{unreadable, "(failed == nil || l.cfg.giveUp || repairable && waited)", "(true || waited)"},
+		{unreadable, "(failed == nil || l.cfg.giveUp || repairable && waited)", "(true || waited)"}, verdictStays,
 	}}, "TestDev/reads/start,read,journal"},
 	{mutants.Mutant{Name: "unreadable-segment", Rule: "a failed read is no lasting damage (I27)", Edits: []mutants.Edit{
 		{"broker/recordlog/damage.go", "case d.unread && !l.cfg.giveUp:", "case false:"}, verdictStays,

@@ -75,7 +75,7 @@ func (d *Dir) lockFolders() error {
 		name := filepath.Join(d.path, folder)
 		switch err := d.lockFile(name, os.O_RDONLY); {
 		case errors.Is(err, syscall.EWOULDBLOCK):
-			if owner := otherOwner(d.path, folder); owner != "" {
+			if owner, _ := otherOwner(d.path, folder); owner != "" {
 				return fmt.Errorf("%s is in use by the shardstream in %s: %s", name, owner, copyAdvice)
 			}
 			return fmt.Errorf("%s is in use by another shardstream: stop it first", name)
@@ -97,11 +97,10 @@ func (d *Dir) lockFile(name string, flags int) error {
 		return errors.Join(err, f.Close())
 	}
 	d.places[name] = found
-	if slices.ContainsFunc(d.locked, func(held *os.File) bool {
-		info, err := held.Stat()
-		return err == nil && os.SameFile(info, found)
-	}) {
-		return f.Close()
+	for _, held := range d.locked {
+		if info, err := held.Stat(); err != nil || os.SameFile(info, found) {
+			return errors.Join(err, f.Close())
+		}
 	}
 	d.locked = append(d.locked, f)
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -121,6 +120,8 @@ func (d *Dir) Settle() error {
 	store := filepath.Join(d.path, "raft", "raft.db")
 	if found, err := os.Stat(store); err == nil { // an ephemeral node may have none
 		d.places[store] = found
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	return markOwner(d.path)
 }

@@ -18,7 +18,11 @@ const copyAdvice = "a copy needs its own folders, as 'cp -aL' makes them"
 // CheckOwner returns an error if a folder of dir belongs to another data directory.
 func CheckOwner(dir string) error {
 	for _, folder := range folders {
-		if owner := otherOwner(dir, folder); owner != "" {
+		owner, err := otherOwner(dir, folder)
+		if err != nil {
+			return err
+		}
+		if owner != "" {
 			return fmt.Errorf("%s belongs to the data directory %s: %s; if the node has moved here for good, remove the link %s",
 				filepath.Join(dir, folder), owner, copyAdvice, filepath.Join(owner, folder))
 		}
@@ -28,13 +32,16 @@ func CheckOwner(dir string) error {
 
 // otherOwner returns the data directory that last used a folder of dir, if that is another directory
 // and still leads to the folder. So a directory that was renamed keeps its folders.
-func otherOwner(dir, folder string) string {
-	text, _ := os.ReadFile(filepath.Join(dir, folder, OwnerName))
+func otherOwner(dir, folder string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(dir, folder, OwnerName))
+	if err != nil && !os.IsNotExist(err) {
+		return "", err
+	}
 	owner := string(text)
 	if owner == "" || same(owner, dir) || !same(filepath.Join(owner, folder), filepath.Join(dir, folder)) {
-		return ""
+		return "", nil
 	}
-	return owner
+	return owner, nil
 }
 
 func same(a, b string) bool {

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	_ "shardstream/test/harness/bubble"
 	"shardstream/test/harness/fileerrors"
 )
 

@@ -27,3 +27,17 @@ func TestReplacedJournalAcknowledgesNothing_I28(t *testing.T) {
 		}
 	}
 }
+
+// A checkpoint must not free the journal's copy of records whose segment has no name.
+func TestRemovedSegmentStopsTheLog_I28(t *testing.T) {
+	cfg := small(vfs.Disk{})
+	cfg.Dir = t.TempDir()
+	l := open(t, cfg)
+	r := create(t, l, key(0))
+	add(t, r, 1, 10<<10)
+	must(t, flushNow(r), os.RemoveAll(l.replicaDir(r.key)))
+	add(t, r, 2, 10<<10)
+	if err := flushNow(r); l.journal.err() == nil {
+		t.Errorf("the log still writes; the flush returned %v", err)
+	}
+}

@@ -75,10 +75,10 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 }
 
 func (c *segCache) openFile(name string) (vfs.File, error) {
-	file, err := c.log.fs.Open(name, vfs.Write)
+	file, err := c.log.fs.Open(name, vfs.Write|vfs.Pinned)
 	if vfs.IsOutOfFiles(err) {
 		c.closeIdle()
-		if file, err = c.log.fs.Open(name, vfs.Write); vfs.IsOutOfFiles(err) {
+		if file, err = c.log.fs.Open(name, vfs.Write|vfs.Pinned); vfs.IsOutOfFiles(err) {
 			c.log.setFull(err)
 		}
 	}

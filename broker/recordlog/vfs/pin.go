@@ -22,7 +22,7 @@ func CheckPlace(name string, found fs.FileInfo) error {
 
 // pinnedFile is a file that was opened with Pinned.
 type pinnedFile struct {
-	File
+	diskFile
 	name  string
 	found fs.FileInfo
 }
@@ -36,12 +36,12 @@ func (d Disk) openPinned(name string, mode Mode) (File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return pinnedFile{f, name, found}, nil
+	return pinnedFile{f.(diskFile), name, found}, nil
 }
 
 // Sync checks the name last, so that the bytes were durable while the file had its name.
 func (f pinnedFile) Sync() error {
-	if err := f.File.Sync(); err != nil {
+	if err := f.diskFile.Sync(); err != nil {
 		return err
 	}
 	return CheckPlace(f.name, f.found)

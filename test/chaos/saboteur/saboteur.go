@@ -36,6 +36,10 @@ func (s Saboteur) NeedsAcknowledge() string {
 
 // With these defects, a cluster harms its clients and does not say so. The model test uses them too.
 var (
+	RemovedFiles = mutants.Mutant{
+		Name: "verdict-removed-files", Rule: "a node acknowledges only into files that its next start reads (I28)",
+		Edits: []mutants.Edit{{"broker/recordlog/vfs/pin.go", "switch now, err := os.Stat(name); {", "switch now, err := found, error(nil); {"}},
+	}
 	OlderLeader = mutants.Mutant{
 		Name: "verdict-older-leader", Rule: "proof that a leader lacks committed records changes the leader (I29)",
 		Edits: []mutants.Edit{
@@ -49,6 +53,7 @@ var (
 // events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
 	return []Saboteur{
+		{RemovedFiles, []string{"removed-all"}},
 		{OlderLeader, []string{"older-disk"}},
 		{mutants.Mutant{
 			Name: "ack-before-fsync", Rule: "an acknowledged record is on disks that were synced (I2)",

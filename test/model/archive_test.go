@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // archive gives most seeds an archive, which gets the records of closed shards within seconds. The
@@ -90,12 +91,28 @@ func archive(w *world) {
 	w.offer("put the lost chunks back", 2, func() bool { return len(w.lost) > 0 }, putBack)
 	w.offerOn("give the lost chunks up", 3, func(s *stream) bool { return w.lost[s.name] != nil }, func(s *stream) {
 		var announced struct{ AcceptLoss int } // 0 if a disk still had the records
+		giveUp := func(args []string) error {
+			w.await(func() error {
+				if err := w.ask(&announced, append(args, s.name)...); err != nil {
+					return err
+				}
+				return w.ask(&announced, append(args, s.name, "--accept-loss", fmt.Sprint(announced.AcceptLoss))...)
+			})
+			return nil
+		}
+		var readable bool
 		w.await(func() error {
-			if err := w.ask(&announced, "archive", "give-up", s.name); err != nil {
-				return err
+			_, readable = w.readWithin(s, time.Second)
+			if st, _ := w.status(); !readable && !st.warnsOf("critical") {
+				return fmt.Errorf("reads fail without a critical finding: %v", st.Findings)
 			}
-			return w.ask(&announced, "archive", "give-up", s.name, "--accept-loss", fmt.Sprint(announced.AcceptLoss))
+			return nil
 		})
+		if readable {
+			w.must(giveUp([]string{"archive", "give-up"}))
+		} else {
+			w.follow("archive give-up", giveUp)
+		}
 		w.note("%d records", announced.AcceptLoss)
 		shard := w.lost[s.name][0].ShardID
 		clear(w.lost)
@@ -138,6 +155,7 @@ type description struct {
 type shardDescription struct {
 	State      string
 	Start, End uint64
+	Replicas   []struct{ Node string }
 }
 
 func (w *world) describe(s *stream) (d description) {

@@ -114,17 +114,19 @@ func (w *world) forceMajority() {
 	w.note("%s is left", survivor.name)
 	w.loseDisks(gone...)
 	w.returns++
-	recovery := []string{"cluster", "recover", "--gone", gone[0].name, "--gone", gone[1].name}
-	w.await(func() error { // the survivor may still believe in the raft leader
-		out, err := w.operate(append(recovery, "--json")...)
-		if !strings.Contains(out, `"founder"`) {
-			return fmt.Errorf("cluster recover: %s%v", out, err)
-		}
+	w.follow("cluster recover --gone "+gone[0].name+" --gone "+gone[1].name, func(recovery []string) error {
+		w.await(func() error { // the survivor may still believe in the raft leader
+			out, err := w.operate(append(recovery, "--json")...)
+			if !strings.Contains(out, `"founder"`) {
+				return fmt.Errorf("cluster recover: %s%v", out, err)
+			}
+			return nil
+		})
+		w.await(func() error {
+			_, err := w.operate(append(recovery, "--force-majority", "--accept-loss", "0")...)
+			return err
+		})
+		w.start()
 		return nil
 	})
-	w.await(func() error {
-		_, err := w.operate(append(recovery, "--force-majority", "--accept-loss", "0")...)
-		return err
-	})
-	w.start()
 }

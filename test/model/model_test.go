@@ -31,11 +31,13 @@ var features = []func(*world){
 	keys,
 	backups,
 	disks,
+	faults,
+	verdicts,
 }
 
 // shortSeeds has the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-var shortSeeds = map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15}
+var shortSeeds = map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101])}
 
 // program is the path of the shardstream program.
 var program = os.Getenv("SHARDSTREAM_PROGRAM")

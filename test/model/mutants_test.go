@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/test/chaos/saboteur"
 	"shardstream/test/harness/mutants"
+	"shardstream/test/harness/verdict"
 )
 
 // defects are variants of the product that each lack one protection. The model must find each of them.
@@ -46,6 +48,8 @@ var defects = []struct {
 		{"broker/backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
 		{"broker/backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
 	}}, 10, `back up: .*chunk`},
+	{saboteur.RemovedFiles, 100, "removed: " + verdict.ErrNoFinding.Error()},
+	{saboteur.OlderLeader, 101, "older: " + verdict.ErrRemains.Error()},
 }
 
 // TestMutants checks that the model finds each defect. Unless SHARDSTREAM_LONG is set, it only checks

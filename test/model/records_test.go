@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/verdict"
 )
 
 // record is the model of a record. Its value is unique. Its place is empty after a put that has failed,
@@ -93,6 +94,7 @@ func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
 		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.returns}
 		in.Records = append(in.Records, types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(value)})
 	}
+	called := time.Now()
 	out, err := w.client(admin).PutRecords(w.t.Context(), in)
 	for i, key := range keys {
 		if out != nil && out.Records[i].ErrorCode == nil {
@@ -103,6 +105,7 @@ func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
 			err = errors.New(*out.Records[i].ErrorMessage)
 		}
 	}
+	w.watcher.Observe("puts to "+s.name, s.name+"/", called, err == nil)
 	s.records = slices.Concat(s.records, batch)
 	return failed, err
 }
@@ -111,16 +114,22 @@ func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
 // attempt, and reports whether it has succeeded.
 func (w *world) read(s *stream) (reads []history.Read, ok bool) {
 	if !w.readable(s) {
-		ctx, cancel := context.WithTimeout(w.t.Context(), 300*time.Millisecond)
-		defer cancel()
-		reads, err := history.ReadAll(ctx, w.client(admin), s.name)
-		return reads, err == nil
+		return w.readWithin(s, 300*time.Millisecond)
 	}
 	w.await(func() (err error) {
+		called := time.Now()
 		reads, err = history.ReadAll(w.t.Context(), w.client(admin), s.name)
+		w.watcher.Observe("reads of "+s.name, s.name+"/", called, err == nil)
 		return err
 	})
 	return reads, true
+}
+
+func (w *world) readWithin(s *stream, d time.Duration) (_ []history.Read, ok bool) {
+	ctx, cancel := context.WithTimeout(w.t.Context(), d)
+	defer cancel()
+	reads, err := history.ReadAll(ctx, w.client(admin), s.name)
+	return reads, err == nil
 }
 
 // verify compares a stream with its model, and learns the outcome of the puts that have failed.
@@ -136,7 +145,9 @@ func (w *world) verify(s *stream) {
 		}
 	}
 	if wrong := h.Check(reads); len(wrong) > 0 {
-		w.failf("%d of %d records are wrong, such as: %s", len(wrong), len(s.records), wrong[0])
+		ctx, cancel := context.WithTimeout(w.t.Context(), verdict.MaxSilence)
+		defer cancel()
+		w.failf("%d of %d records are wrong, such as: %s; error of the verdict: %v", len(wrong), len(s.records), wrong[0], w.watcher.AwaitReport(ctx, s.name+"/"))
 	}
 	for _, r := range reads {
 		places[r.Value] = r.Place

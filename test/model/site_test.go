@@ -41,6 +41,7 @@ type site struct {
 type node struct {
 	name, dir, grpc, ready string
 	args                   []string
+	admin                  string // the address of its --http-listen
 	archive                string // its --archive, or ""
 
 	*proctest.Process // the last run
@@ -57,15 +58,15 @@ func newSite(w *world, name string, cluster bool) *site {
 	})
 	s.brokerFlags = []string{"--journal-budget", "16777216", "--disk-reserve", "67108864", "--keep-deleted", "24h"}
 	s.gatewayFlags = []string{"--listen", free[0], "--transition-delay", "0s", "--request-timeout", "2m"}
-	s.gateway = &node{name: name, ready: s.endpoint + "/_shardstream/readyz"}
+	s.gateway = &node{name: name, admin: free[1], ready: s.endpoint + "/_shardstream/readyz"}
 	if !cluster {
 		s.brokers = []*node{s.gateway}
-		s.gateway.dir, s.gateway.grpc, s.gateway.args = w.path(name), free[1], []string{"dev", "--grpc-listen", free[1]}
+		s.gateway.dir, s.gateway.grpc, s.gateway.args = w.path(name), free[2], []string{"dev", "--grpc-listen", free[2], "--http-listen", free[1]}
 		return s
 	}
 	for i, name := range []string{"a", "b", "c"} {
 		own := free[2+4*i:]
-		s.brokers = append(s.brokers, &node{name: name, dir: w.path(name), grpc: own[0], ready: "http://" + own[3] + "/readyz", args: []string{
+		s.brokers = append(s.brokers, &node{name: name, dir: w.path(name), grpc: own[0], admin: own[3], ready: "http://" + own[3] + "/readyz", args: []string{
 			"broker", "--grpc-listen", own[0], "--raft-listen", own[1], "--gossip-listen", own[2], "--http-listen", own[3],
 			"--join", strings.Join([]string{free[4], free[8], free[12]}, ","), "--bootstrap-expect", "3",
 		}})
@@ -130,9 +131,13 @@ func (s *site) start() {
 	s.settle()
 }
 
-func (s *site) restart(n *node) {
+func (s *site) stop(n *node) {
 	s.http.CloseIdleConnections()
 	n.Stop(s.w.t, syscall.SIGTERM)
+}
+
+func (s *site) restart(n *node) {
+	s.stop(n)
 	s.start()
 }
 

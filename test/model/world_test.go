@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/verdict"
 )
 
 // world is one run: the product's processes, the model of what they must have, and the draw.
@@ -23,6 +24,8 @@ type world struct {
 	seed  uint64
 	dir   string
 	rand  *rand.Rand // new for each step, so that the choices of one step do not shift those of the next
+
+	watcher *verdict.Watcher
 
 	operations []*operation
 	promises   []promise
@@ -62,10 +65,11 @@ type promise struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, seed: seed, dir: t.TempDir(), checking: "start", lost: map[string][]record{}}
-	t.Cleanup(w.report)
 	w.rand = w.source("setup")
 	w.streams = newTable[stream](w)
 	w.site = newSite(w, "production", seed%2 == 1)
+	w.watcher = w.watch()
+	t.Cleanup(w.report)
 	for _, add := range features {
 		add(w)
 	}
@@ -128,6 +132,9 @@ func (w *world) play(steps int) {
 // draw chooses by weight among the possible operations. Each one rolls its own number, so a new
 // operation leaves a seed's steps as they are until it wins.
 func (w *world) draw(step int) (winner *operation) {
+	if script := slices.DeleteFunc(slices.Clone(scripts[w.seed]), omitted); step < len(script) {
+		return w.operations[slices.IndexFunc(w.operations, func(op *operation) bool { return op.name == script[step] })]
+	}
 	var best float64
 	for _, op := range w.operations {
 		if roll := w.source("draw", step, op.name).ExpFloat64() / op.weight; op.can() && !omitted(op.name) && (winner == nil || roll < best) {
@@ -177,10 +184,14 @@ func (w *world) must(err error) {
 	}
 }
 
+func (w *world) patience() time.Duration {
+	return time.Duration(proctest.Count(w.t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))) * time.Second
+}
+
 // await calls try until it returns nil. SHARDSTREAM_PATIENCE limits that, in seconds.
 func (w *world) await(try func() error) {
 	w.t.Helper()
-	patience := time.Duration(proctest.Count(w.t, "SHARDSTREAM_PATIENCE", int(proctest.MaxWait.Seconds()))) * time.Second
+	patience := w.patience()
 	deadline := time.Now().Add(patience)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		err := try()
@@ -199,6 +210,9 @@ func (w *world) await(try func() error) {
 func (w *world) report() {
 	if !w.t.Failed() {
 		return
+	}
+	if _, wrong := w.watcher.Outages(); wrong != nil {
+		w.t.Log("wrong verdicts:", wrong)
 	}
 	var b strings.Builder
 	for i, step := range w.steps {

@@ -1,0 +1,81 @@
+package model
+
+import (
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/chaos/powerfs"
+	"shardstream/test/harness/datadir"
+	"shardstream/test/harness/proctest"
+)
+
+// onFaultyDisks kills the brokers, and calls f while powerfs serves their directories. Afterwards the
+// brokers lose power.
+func (w *world) onFaultyDisks(f func([]*powerfs.Mount)) {
+	if err := powerfs.Available(); err != nil {
+		w.note("omitted: %v", err)
+		return
+	}
+	w.endBrokers()
+	var disks []*powerfs.Mount
+	for _, n := range w.brokers {
+		platter := n.dir + "-platter"
+		w.must(errors.Join(os.Rename(n.dir, platter), os.Mkdir(n.dir, 0o755)))
+		disk, err := powerfs.New(n.dir, platter)
+		w.must(err)
+		defer func() {
+			w.must(disk.Close())
+			w.must(errors.Join(os.RemoveAll(filepath.Join(platter, ".powerfs")), datadir.Replace(n.dir, platter)))
+		}()
+		disks = append(disks, disk)
+	}
+	defer w.endBrokers()
+	f(disks)
+}
+
+func (w *world) failReads(s *stream) {
+	w.onFaultyDisks(func(disks []*powerfs.Mount) {
+		files := pick(w, []string{"J-*.log", "J-*.log", "*.seg", "*.tails"})
+		w.note("%s", files)
+		for _, disk := range disks {
+			w.must(disk.Fail(powerfs.Failure{Op: powerfs.OpRead, Pattern: files, Skip: w.rand.IntN(2)}))
+		}
+		w.startImpaired(s)
+	})
+}
+
+// fillDisks starts the brokers without a free byte. They must serve reads, and the purge that they
+// advise must make room for puts.
+func (w *world) fillDisks(s *stream) {
+	w.onFaultyDisks(func(disks []*powerfs.Mount) {
+		defer func(flags []string) { w.brokerFlags = flags }(w.brokerFlags)
+		w.brokerFlags = append(w.brokerFlags, "--disk-reserve", "2MiB", "--journal-budget", "4MiB")
+		w.start()
+		ballast, data := w.newName("ballast"), make([]byte, 1_000_000)
+		rand.Read(data)
+		proctest.CreateStream(w.t, w.api, ballast, 1)
+		for range 20 {
+			_, err := w.api.PutRecord(w.t.Context(), &kinesis.PutRecordInput{StreamName: &ballast, PartitionKey: &ballast, Data: data})
+			w.must(err)
+		}
+		w.settle()
+		w.endBrokers()
+		for _, disk := range disks {
+			disk.Full(0)
+		}
+		w.launch(w.brokers...)
+		w.verify(s)
+		w.reported(s)
+		w.follow("stream purge", func(args []string) error {
+			_, err := w.api.DeleteStream(w.t.Context(), &kinesis.DeleteStreamInput{StreamName: &ballast})
+			w.must(err)
+			_, err = w.operate(append(args, ballast)...)
+			return err
+		})
+		w.put(s, 4)
+	})
+}

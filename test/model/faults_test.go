@@ -75,12 +75,17 @@ func (w *world) whileFrozen(nodes []*node, f func()) {
 	f()
 }
 
-// removeFiles moves the directories away. When the brokers have had time to notice that, it copies and removes
-// them. So only brokers that go on lose records.
+// removeFiles swaps the directories for copies. When the brokers have had time to notice that, it removes
+// the originals. So only brokers that go on lose records.
 func (w *world) removeFiles(s *stream) {
-	for _, n := range w.brokers {
-		w.must(os.Rename(n.dir, n.dir+"-moved"))
-	}
+	var removes, restores []func() error
+	w.whileFrozen(w.brokers, func() {
+		for _, n := range w.brokers {
+			remove, restore, err := datadir.Swap(n.dir)
+			w.must(err)
+			removes, restores = append(removes, remove), append(restores, restore)
+		}
+	})
 	noticing, cancel := context.WithTimeout(w.t.Context(), verdict.MaxSilence)
 	defer cancel()
 	for _, n := range w.brokers {
@@ -90,8 +95,8 @@ func (w *world) removeFiles(s *stream) {
 		}
 	}
 	w.whileFrozen(w.brokers, func() {
-		for _, n := range w.brokers {
-			w.must(errors.Join(datadir.Copy(n.dir+"-moved", n.dir+"-copy"), os.RemoveAll(n.dir+"-moved")))
+		for _, remove := range removes {
+			w.must(remove())
 		}
 	})
 	if slices.ContainsFunc(w.brokers, (*node).runs) {
@@ -100,8 +105,8 @@ func (w *world) removeFiles(s *stream) {
 	}
 	w.reported(s) // puts fail, or their records are lost
 	w.endBrokers()
-	for _, n := range w.brokers {
-		w.must(datadir.Replace(n.dir, n.dir+"-copy"))
+	for _, restore := range restores {
+		w.must(restore())
 	}
 }
 

@@ -24,7 +24,7 @@ func fileNemeses() []Nemesis {
 	return []Nemesis{
 		{Name: "older-disk", Args: quickCopies, Strike: olderDisk, What: "all brokers are killed, and one returns early with a disk that is a second older"},
 		{Name: "removed-files", Strike: removeFiles, What: "the data directory of a running broker is removed, or a folder of it; the broker must stop"},
-		{Name: "removed-all", Strike: removeAll, What: "the data directories of all running brokers are moved away and removed, and come back from copies"},
+		{Name: "removed-all", Strike: removeAll, What: "the data directories of all running brokers are swapped for copies, and then removed"},
 		{
 			Name: "read-errors", Needs: Disks, Padding: 2 << 10, Args: append([]string{"--scrub-interval", "2s"}, thinArgs...), Strike: failReads,
 			What: "one or all brokers can't read their records for a while, at work or at a start",
@@ -124,31 +124,36 @@ func removeFiles(ctx context.Context, w *World) error {
 	return errors.Join(w.wipe([]*lab.Broker{b}), w.revive(ctx))
 }
 
-// removeAll makes the copies noticeTime after the move. So only a broker that goes on loses records.
-func removeAll(ctx context.Context, w *World) (err error) {
-	for _, b := range w.Brokers {
-		w.afflict("directory moved away", b)
-		err = errors.Join(err, os.Rename(b.Disk.Path(), b.Disk.Path()+"-moved"))
-	}
+// removeAll removes the files noticeTime after their move. So only a broker that goes on loses records.
+func removeAll(ctx context.Context, w *World) error {
+	remove, restore := make([]func() error, len(w.Brokers)), make([]func() error, len(w.Brokers))
 	w.Pause(true) // otherwise a broker would soon need a new file, and fail for that reason
+	err := w.eachFrozen(func(i int) (err error) {
+		w.afflict("directory swapped", w.Brokers[i])
+		remove[i], restore[i], err = datadir.Swap(w.Brokers[i].Disk.Path())
+		return err
+	})
 	w.ends(ctx, noticeTime, w.Brokers...)
-	for _, b := range w.Brokers {
-		b.Pause()
-	}
-	for _, b := range w.Brokers {
-		dir := b.Disk.Path()
-		err = errors.Join(err, datadir.Copy(dir+"-moved", dir+"-copy"), os.RemoveAll(dir+"-moved"))
-	}
-	for _, b := range w.Brokers {
-		b.Resume()
-	}
+	err = errors.Join(err, w.eachFrozen(func(i int) error { return remove[i]() }))
 	w.Pause(false)
 	w.ends(ctx, 3*time.Second, w.Brokers...)
 	w.kill(w.Brokers, nil)
-	for _, b := range w.Brokers {
-		err = errors.Join(err, datadir.Replace(b.Disk.Path(), b.Disk.Path()+"-copy"))
+	for _, f := range restore {
+		err = errors.Join(err, f())
 	}
 	return errors.Join(err, w.revive(ctx))
+}
+
+// eachFrozen calls f with the index of each broker, while all brokers are paused.
+func (w *World) eachFrozen(f func(int) error) (err error) {
+	for _, b := range w.Brokers {
+		b.Pause()
+		defer b.Resume()
+	}
+	for i := range w.Brokers {
+		err = errors.Join(err, f(i))
+	}
+	return err
 }
 
 // oneOrAll returns one broker, whose fault the others can repair, or all brokers.

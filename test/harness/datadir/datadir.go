@@ -41,6 +41,16 @@ func Replace(dir, with string) error {
 	return errors.Join(os.RemoveAll(dir), os.Rename(with, dir))
 }
 
+// Swap moves the directory of a frozen broker away, and leaves a copy. So the broker's paths still work, and
+// only its open files are in the wrong place. The function remove removes those files, and keeps what they
+// have by then. The function restore puts that back, once the broker has ended.
+func Swap(dir string) (remove, restore func() error, _ error) {
+	moved, kept := dir+"-moved", dir+"-kept"
+	remove = func() error { return errors.Join(Copy(moved, kept), os.RemoveAll(moved)) }
+	restore = func() error { return Replace(dir, kept) }
+	return remove, restore, errors.Join(os.Rename(dir, moved), Copy(moved, dir))
+}
+
 // Unmount leaves an empty folder, as a missing mount does. The function mount brings the files back, and
 // hides what was written meanwhile.
 func Unmount(dir, folder string) (mount func() error, _ error) {

@@ -140,7 +140,12 @@ func hasState(dir string) (held bool, err error) {
 	}
 	_, boltErr := os.Stat(filepath.Join(dir, boltFile))
 	_, markErr := os.Stat(filepath.Join(dir, markFile))
-	if errors.Is(boltErr, os.ErrNotExist) && errors.Is(markErr, os.ErrNotExist) {
+	for _, err := range []error{boltErr, markErr} {
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return false, err
+		}
+	}
+	if boltErr != nil && markErr != nil {
 		return false, nil
 	}
 	// A node creates the files before it joins a cluster, so check their contents.

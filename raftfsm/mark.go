@@ -74,6 +74,8 @@ func openMark(path string, isNew bool) (*mark, error) {
 		}
 	} else if errors.Is(err, os.ErrNotExist) {
 		return nil, damaged(path, "it is missing")
+	} else if err != nil {
+		return nil, err
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

@@ -2,7 +2,11 @@
 
 package vfs
 
-import "golang.org/x/sys/unix"
+import (
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+)
 
 // directFlag is empty, so all I/O uses the page cache.
 const directFlag = 0
@@ -14,3 +18,5 @@ func (f diskFile) Sync() error { return f.File.Sync() }
 func (diskFile) DropCache() {}
 
 func available(s *unix.Statfs_t) int64 { return int64(s.Bavail) * int64(s.Bsize) }
+
+func surelyAt(string, fs.FileInfo) bool { return false }

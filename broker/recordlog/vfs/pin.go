@@ -11,6 +11,9 @@ import (
 // CheckPlace returns an error if name no longer leads to the file that was found there (I28). If found
 // is nil, any file will do. An I/O error proves nothing about the name, so CheckPlace ignores it.
 func CheckPlace(name string, found fs.FileInfo) error {
+	if found != nil && surelyAt(name, found) {
+		return nil
+	}
 	switch now, err := os.Stat(name); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		return fmt.Errorf("%s was removed or moved while the node ran: put it back before the next start", name)

@@ -197,3 +197,25 @@ func TestAdviceCompletesARestore(t *testing.T) {
 		return nil
 	})
 }
+
+// TestAdviceFinishesARecovery loses the majority, and leaves `cluster recover` after its first question.
+func TestAdviceFinishesARecovery(t *testing.T) {
+	t.Parallel()
+	d := &disaster{cluster: startCluster(t, 3, patientGateway...), t: t}
+	d.createWithLoad(t, 1, 0).writable(t, "before")
+	d.awaitReplicated(t)
+	d.lose(d.nodes[:2]...)
+	args := append(d.advised(t, "no majority", "cluster recover"), "--broker", d.brokers())
+	proctest.Eventually(t, func() error { // the survivor may still believe in the raft leader
+		if out, errs, _ := proctest.Command(program, strings.NewReader("node-3\n"), args...); !strings.Contains(out, "The brokers start again") {
+			return fmt.Errorf("cluster recover says: %s%s", out, errs)
+		}
+		return nil
+	})
+	d.awaitNoFinding(t, "no majority")
+	const what = "offline since the cluster's recovery"
+	d.obey(t, d.advised(t, what, "cluster recover"))
+	d.awaitFinding(t, what, "start a second broker")
+	d.startAll(d.nodes[0])
+	d.awaitNoFinding(t, "offline")
+}

@@ -213,6 +213,16 @@ func TestFlippedBitInSegment(t *testing.T) {
 		t.Errorf("a wrong confirmation: status %d: %s", status, stderr)
 	}
 
+	awaitAdvice := func(want int) { // of the findings about the offline shard and about the damage
+		proctest.Eventually(t, func() error {
+			out, _, status := proctest.Command(program, nil, "cluster", "status", "--broker", n.operator)
+			if strings.Count(out, "shardstream cluster recover") != want || (status == 0) != (want == 0) {
+				return fmt.Errorf("cluster status: status %d: %s", status, out)
+			}
+			return nil
+		})
+	}
+	awaitAdvice(2)
 	lost := uint64(0)
 	for _, d := range found {
 		lost += d.Records
@@ -221,6 +231,7 @@ func TestFlippedBitInSegment(t *testing.T) {
 	if status != 0 || !strings.Contains(out, "Given up") {
 		t.Fatalf("cluster recover: status %d: %s%s", status, out, stderr)
 	}
+	awaitAdvice(0)
 	reads := history.MustReadAll(t, client(n.endpoint), "flipped")
 	if len(reads) != acknowledged-int(lost) {
 		t.Errorf("%d of %d records were read, but %d were given up", len(reads), acknowledged, lost)

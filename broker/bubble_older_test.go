@@ -1,6 +1,10 @@
 package broker
 
 import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,22 +25,8 @@ func TestBubbleLastCopyOutlivesItsReplica_I29(t *testing.T) {
 		c.ensureStream("s", 1)
 		id := c.state().StreamByName("s").Id
 		c.putTo(id, "old")
-		c.awaitSpare(1)
-		time.Sleep(100 * time.Millisecond)
-		older, late, intact := c.members(id)
-		snapshot := older.disk.Clone()
-		c.net.setCut(older.machine, late.machine, true)
-		c.putTo(id, "a", "b", "c")
-		for _, n := range c.nodes {
-			n.kill()
-		}
-		older.process.Wait()
-		older.disk = snapshot
-		c.net.setCut(older.machine, late.machine, false)
-		bringUp(slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == intact })...)
-		c.putTo(id, "new")
-		propose(t, late.broker(), &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: intact.name}}})
-		c.await("the replica is replaced", func() bool { return metadata.ReplicaOn(c.state().Shard(id, 0), stream.NodeID(intact.name)) == nil })
+		late, intact := c.continueWithout(id, func(_, _ *bubbleNode) { c.putTo(id, "a", "b", "c") })
+		c.replace(id, intact)
 
 		bringUp(intact)
 		c.await("the metric counts a last copy", func() bool { return countShards(c.state()).lastCopies == 1 })
@@ -59,4 +49,84 @@ func TestBubbleLastCopyOutlivesItsReplica_I29(t *testing.T) {
 		propose(t, late.broker(), &pb.Command{Op: &pb.Command_ReleaseCopy{ReleaseCopy: &pb.ReleaseCopy{StreamId: id, ReplicaId: ref.ReplicaId}}})
 		c.await("the copy is set aside", func() bool { return !intact.broker().host.Holds(id) && countShards(c.state()).lastCopies == 0 })
 	}, withTwo)
+}
+
+// continueWithout lets a stream's first shard lose what write puts, and take a new record. Only intact, which is down, has the lost ones.
+func (c *bubbleCluster) continueWithout(id uint64, write func(older, intact *bubbleNode)) (late, intact *bubbleNode) {
+	c.awaitSpare(1)
+	time.Sleep(100 * time.Millisecond)
+	older, late, intact := c.members(id)
+	snapshot := older.disk.Clone()
+	c.net.setCut(older.machine, late.machine, true)
+	write(older, intact)
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	older.process.Wait()
+	older.disk = snapshot
+	c.net.setCut(older.machine, intact.machine, false)
+	c.net.setCut(older.machine, late.machine, false)
+	bringUp(slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == intact })...)
+	c.putTo(id, "new")
+	return late, intact
+}
+
+// replace drains a node, and waits until a stream's first shard has no replica there.
+func (c *bubbleCluster) replace(id uint64, n *bubbleNode) {
+	propose(c.t, c.raftLeader().broker(), &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: n.name}}})
+	c.await("the replica is replaced", func() bool { return metadata.ReplicaOn(c.state().Shard(id, 0), stream.NodeID(n.name)) == nil })
+}
+
+// TestBubbleLastCopyAfterARecovery_I29 loses the first records after a recovery, whose offsets an operator had given up.
+func TestBubbleLastCopyAfterARecovery_I29(t *testing.T) {
+	inBubbleCluster(t, 5, func(c *bubbleCluster) {
+		c.ensureStream("s", 1)
+		id := c.state().StreamByName("s").Id
+		c.putTo(id, "old")
+		c.awaitSpare(1)
+		time.Sleep(100 * time.Millisecond)
+		leader, _, third := c.members(id)
+		leader.kill()
+		third.kill()
+		c.await("the shard is offline", func() bool { return metadata.IsOffline(c.state().Shard(id, 0)) })
+		propose(c.t, c.raftLeader().broker(), health.Losses(c.view(), nil, []string{leader.name, third.name})[0].Command("operator", ""))
+		bringUp(leader, third)
+
+		_, intact := c.continueWithout(id, func(_, _ *bubbleNode) { c.putTo(id, "a", "b", "c") })
+		c.replace(id, intact)
+		bringUp(intact)
+		time.Sleep(5 * time.Second)
+		if got := c.view().LastCopies(); len(got) != 1 || got[0].Records != 3 {
+			c.t.Errorf("the last copies are %+v", got)
+		}
+	}, withTwo)
+}
+
+// TestBubbleLossWithoutProofIsLogged_I29 cuts the only intact broker off before it hears of the commit.
+func TestBubbleLossWithoutProofIsLogged_I29(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		t.Run(fmt.Sprint("replaced=", replaced), func(t *testing.T) {
+			log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+			must(t, err)
+			defer log.Close()
+			inBubbleCluster(t, 4, func(c *bubbleCluster) {
+				c.ensureStream("s", 1)
+				id := c.state().StreamByName("s").Id
+				_, intact := c.continueWithout(id, func(older, intact *bubbleNode) {
+					c.putTo(id, "a")
+					c.net.setCut(older.machine, intact.machine, true)
+				})
+				if replaced {
+					c.replace(id, intact)
+				}
+				bringUp(intact)
+				time.Sleep(5 * time.Second)
+			}, withTwo, func(c *bubbleCluster) { c.logger = slog.New(slog.NewTextHandler(log, nil)) })
+			lines, err := os.ReadFile(log.Name())
+			must(t, err)
+			if got := string(lines); strings.Count(got, "dropped the records of unfinished puts") != 1 || !strings.Contains(got, "offset=0 records=1 ") {
+				t.Errorf("the log does not name the record once:\n%s", got)
+			}
+		})
+	}
 }

@@ -46,6 +46,7 @@ func (x *examiner) shards() {
 	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
 	irreplaceable := make(map[string]bool) // silent leaders of a shard that no other broker can take over
 	alone, leaders := groups{}, x.v.Leaders()
+	stalled, stalls := groups{}, x.stalls()
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.StreamByName(name)
 		for _, shard := range s.Shards {
@@ -87,6 +88,8 @@ func (x *examiner) shards() {
 			} else if leader != "" && live < int(shard.MinInSync) {
 				x.h.Shards.BelowMinInSync++
 				waiting.add(someOf(min(int(shard.MinInSync)-live, len(p.silent)), p.silent), name)
+			} else if r := stalls[shard.Leader]; r != nil && r.Epoch == shard.Epoch {
+				stalled.add(x.stallRemedy(shard, r), name)
 			}
 			if metadata.IsUnderReplicated(shard, x.live) {
 				x.h.Shards.UnderReplicated++
@@ -127,6 +130,10 @@ func (x *examiner) shards() {
 		}
 		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
 	}
+	for _, do := range sortedKeys(stalled) {
+		t := stalled[do]
+		x.find(Critical, do, "puts to %s wait, and reads may too, although the leader runs: %s", text.Plural(t.count, "shard"), t)
+	}
 	for _, do := range sortedKeys(stranded) {
 		t := stranded[do]
 		x.find(Critical, do,
@@ -147,6 +154,36 @@ func (x *examiner) shards() {
 		t := under[do]
 		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
+}
+
+// stalls returns the reports of the elected replicas that have kept clients waiting for a long time, by replica id.
+func (x *examiner) stalls() map[uint64]*pb.ReplicaStatus {
+	reports := make(map[uint64]*pb.ReplicaStatus)
+	for _, n := range x.v.Nodes {
+		for _, r := range n.Status.GetReplicas() {
+			if r.StalledMs > 0 {
+				reports[r.GetReplica().GetReplicaId()] = r
+			}
+		}
+	}
+	return reports
+}
+
+func (x *examiner) stallRemedy(shard *pb.Shard, leader *pb.ReplicaStatus) string {
+	if x.noMajority {
+		return "start voters until the metadata has a majority"
+	}
+	var awaited []string
+	for _, f := range leader.Followers {
+		if slices.Contains(shard.InSync, f.ReplicaId) && (!f.Attached || f.DurableEnd < leader.DurableEnd) {
+			awaited = append(awaited, f.NodeId)
+		}
+	}
+	do := "check the log and the disk of the leader, broker " + metadata.LeaderNode(shard)
+	if slices.Sort(awaited); len(awaited) > 0 {
+		do += "; it waits for " + strings.Join(awaited, ", ") + ", so check the disks there, and the network in between"
+	}
+	return do
 }
 
 func (x *examiner) fencedNodes() (nodes []string) {

@@ -144,7 +144,11 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 		// that cut is durable, a crash would bring the old records back.
 		r.up.cutting = true
 		r.repeats.cut(to)
+		end, lastArrival := r.log.End(), r.log.LastArrival()
 		err = r.log.CutAsync(to, done)
+		if err == nil && to < end {
+			r.env.Dropped(r.key, to, end, lastArrival)
+		}
 	}
 	if err != nil {
 		r.refuse(from, r.epoch, session, stream.KindOf(err), err.Error())

@@ -29,6 +29,12 @@ func Lacked(leader, other *pb.ReplicaStatus) *pb.LastCopy {
 	return lacked(summaryOf(leader), summaryOf(other))
 }
 
+// OnlyFrom returns the offset from which only such a copy has its records, whether they were committed or not.
+func OnlyFrom(leader, other *pb.ReplicaStatus) stream.Offset {
+	to, _, _ := reconcile(summaryOf(leader), summaryOf(other), false)
+	return max(to, stream.Offset(other.Start))
+}
+
 // offers reports whether the leader may append the rest of a follower's log to a log of its own. A replica
 // outside the in-sync set can have another history, or records after the end of a closed shard.
 func (r *Replica) offers(c *cursor, own logSummary) bool {

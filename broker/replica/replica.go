@@ -100,6 +100,9 @@ type Env interface {
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is
 	// wrong. An operator should examine the suspect node.
 	Alarm(r *Replica, suspect stream.NodeID, what string)
+	// Dropped reports that a follower has cut off records of which nobody knows that they were committed.
+	// That is normal after a failover, but is also the only trace of a loss without proof (I29).
+	Dropped(key stream.ReplicaKey, from, end stream.Offset, lastArrival int64)
 }
 
 // View is the part of a shard's metadata that a replica needs.
@@ -157,6 +160,7 @@ type Replica struct {
 
 	mu       sync.Mutex // guards the fields below
 	view     View
+	viewAt   time.Duration // when the view's epoch began, or its sealing
 	role     role
 	epoch    stream.Epoch // the adopted epoch, or the epoch being adopted
 	adopting bool         // epoch is not durable yet
@@ -221,6 +225,9 @@ func (r *Replica) SetView(v View) {
 	defer r.unlock()
 	if v.Version < r.view.Version {
 		return
+	}
+	if v.Epoch != r.view.Epoch || v.Sealing != r.view.Sealing {
+		r.viewAt = r.env.Elapsed()
 	}
 	r.view = v
 	r.wakeWatches()
@@ -338,6 +345,18 @@ func (r *Replica) Behind() bool {
 	return r.lead != nil && slices.ContainsFunc(r.lead.cursors, func(c *cursor) bool { return c.durable < r.log.End() })
 }
 
+// stalled returns how long an elected replica has kept puts or readers waiting, or 0.
+func (r *Replica) stalled() time.Duration {
+	switch l := r.lead; {
+	case r.view.Leader != r.key.Replica || r.view.Epoch != r.epoch:
+	case r.role != leading, r.hw < l.epochStart, r.view.Sealing:
+		return r.env.Elapsed() - r.viewAt
+	case l.first != nil:
+		return r.env.Elapsed() - l.first.since
+	}
+	return 0
+}
+
 // Status describes a replica for operators.
 type Status struct {
 	Epoch         stream.Epoch
@@ -349,6 +368,7 @@ type Status struct {
 	DurableEnd    stream.Offset
 	End           stream.Offset
 	Followers     []FollowerStatus // empty unless Leading
+	Stalled       time.Duration    // see stalled
 }
 
 // FollowerStatus describes a follower as its leader sees it.
@@ -370,7 +390,7 @@ func (r *Replica) Status() Status {
 	defer r.unlock()
 	s := Status{
 		Epoch: r.epoch, Leading: r.role == leading, Following: r.role == following, Stranded: r.view.Stranded,
-		Start: r.log.Start(), HighWatermark: r.hw, DurableEnd: r.log.DurableEnd(), End: r.log.End(),
+		Start: r.log.Start(), HighWatermark: r.hw, DurableEnd: r.log.DurableEnd(), End: r.log.End(), Stalled: r.stalled(),
 	}
 	if r.lead != nil {
 		now := r.env.Elapsed()

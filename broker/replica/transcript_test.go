@@ -340,6 +340,8 @@ func (m *machine) ProposeSeal(_ *Replica, _ stream.Epoch, _ uint64, final stream
 	m.stage.say("%s asks the metadata to close the shard at %d", m.name, final)
 }
 
+func (m *machine) Dropped(stream.ReplicaKey, stream.Offset, stream.Offset, int64) {}
+
 func (m *machine) Alarm(_ *Replica, suspect stream.NodeID, what string) {
 	m.stage.say("%s: ALARM about broker %s: %s", m.name, suspect, what)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/text"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -24,6 +25,11 @@ func (e *env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.alarms[suspect] = alarm{&pb.Alarm{Suspect: string(suspect), StreamId: uint64(id.Stream), Shard: id.Number, What: what}, e.Elapsed()}
+}
+
+func (e *env) Dropped(key stream.ReplicaKey, from, end stream.Offset, lastArrival int64) {
+	e.logger.Info("dropped the records of unfinished puts, which the shard's leader does not have",
+		"shard", key.Shard, "offset", uint64(from), "records", uint64(end-from), "last_arrival", text.Time(lastArrival))
 }
 
 // Alarms returns the last alarm about each broker, if it is recent.

@@ -32,7 +32,7 @@ func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, g
 		case last != nil && last.ReleasedMs == 0:
 		case last != nil, slices.Contains(ended, key):
 			p.aside, p.drop = append(p.aside, key), append(p.drop, key)
-		case log == nil || log.Damaged() || log.HW() == log.Start() || !state.AllHave(metadata.FeatureVerdicts):
+		case log == nil || log.Damaged() || log.End() == log.Start() || !state.AllHave(metadata.FeatureVerdicts):
 			p.drop = append(p.drop, key)
 		default:
 			h.mu.Lock()
@@ -117,7 +117,11 @@ func (h *Host) compareLeftovers(ctx context.Context, leader string, id stream.St
 			continue
 		}
 		last := replica.Lacked(theirs, own)
-		if given, _ := metadata.LastRecovery(shard); last == nil || given != nil && last.Start <= given.Start { // an operator has given them up
+		if from, end := replica.OnlyFrom(theirs, own), stream.Offset(own.End); last == nil && from < end {
+			h.env.Dropped(KeyOf(own.Replica), from, end, own.LastArrivalMs)
+		}
+		// An operator has given up the records from before a recovery, but not those that took their offsets.
+		if given, _ := metadata.LastRecovery(shard); last == nil || given != nil && last.Start <= given.Start && own.LastArrivalMs <= given.AtMs {
 			drop = append(drop, KeyOf(own.Replica))
 			continue
 		}

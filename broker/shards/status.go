@@ -2,12 +2,16 @@ package shards
 
 import (
 	"slices"
+	"time"
 
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
+
+// longStall is the time from which the status reports that a leader keeps clients waiting.
+const longStall = 10 * time.Second
 
 // Status returns the status of the replicas that this node serves, and of the other copies
 // on its disk, if the request asks for them. A damaged copy is not served, but comes with the replicas.
@@ -38,7 +42,7 @@ func (h *Host) Status(req *pb.NodeStatusRequest) (served, others []*pb.ReplicaSt
 }
 
 func isTroubled(r *pb.ReplicaStatus) bool {
-	return r.Damaged || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 || f.Ahead > 0 })
+	return r.Damaged || r.StalledMs > 0 || slices.ContainsFunc(r.Followers, func(f *pb.FollowerStatus) bool { return f.CatchingUp || f.BarredMs > 0 || f.Ahead > 0 })
 }
 
 // isCutOff reports whether a follower on a live broker has not finished its handshake.
@@ -82,6 +86,9 @@ func replicaStatus(records *recordlog.Log, h *hosted) *pb.ReplicaStatus {
 		Replica: refOf(key),
 		Role:    roleMessage(st), Epoch: uint32(st.Epoch), Start: uint64(st.Start), HighWatermark: uint64(st.HighWatermark),
 		DurableEnd: uint64(st.DurableEnd), End: uint64(st.End),
+	}
+	if st.Stalled >= longStall {
+		m.StalledMs = st.Stalled.Milliseconds()
 	}
 	log := records.Replica(key)
 	if log == nil {

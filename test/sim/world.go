@@ -335,6 +335,8 @@ func (e env) NeedTick(r *replica.Replica) {
 // NeedHedge does nothing, because MarkReady sends late batches at any time.
 func (e env) NeedHedge(*replica.Replica) {}
 
+func (e env) Dropped(stream.ReplicaKey, stream.Offset, stream.Offset, int64) {}
+
 func (e env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
 	if e.n.w.alarms == nil {
 		e.n.w.fail("alarm at %s of broker %s: %s", r.Key(), suspect, what)

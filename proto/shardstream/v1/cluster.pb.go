@@ -1342,7 +1342,9 @@ type ReplicaStatus struct {
 	LastArrivalMs int64                  `protobuf:"varint,12,opt,name=last_arrival_ms,json=lastArrivalMs,proto3" json:"last_arrival_ms,omitempty"` // of the last record; 0 if there is none
 	// Epochs of the records, oldest first. Only set if the request has on_disk: they
 	// serve to compare copies.
-	Epochs        []*EpochStart `protobuf:"bytes,13,rep,name=epochs,proto3" json:"epochs,omitempty"`
+	Epochs []*EpochStart `protobuf:"bytes,13,rep,name=epochs,proto3" json:"epochs,omitempty"`
+	// How long the elected replica has kept puts or readers waiting. 0 unless that is far longer than a failover.
+	StalledMs     int64 `protobuf:"varint,14,opt,name=stalled_ms,json=stalledMs,proto3" json:"stalled_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1466,6 +1468,13 @@ func (x *ReplicaStatus) GetEpochs() []*EpochStart {
 		return x.Epochs
 	}
 	return nil
+}
+
+func (x *ReplicaStatus) GetStalledMs() int64 {
+	if x != nil {
+		return x.StalledMs
+	}
+	return 0
 }
 
 type FollowerStatus struct {
@@ -2157,7 +2166,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12!\n" +
 	"\fgrpc_address\x18\x04 \x01(\tR\vgrpcAddress\x12\x12\n" +
-	"\x04zone\x18\x05 \x01(\tR\x04zone\"\xe5\x03\n" +
+	"\x04zone\x18\x05 \x01(\tR\x04zone\"\x84\x04\n" +
 	"\rReplicaStatus\x124\n" +
 	"\areplica\x18\x01 \x01(\v2\x1a.shardstream.v1.ReplicaRefR\areplica\x12/\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x1b.shardstream.v1.ReplicaRoleR\x04role\x12\x14\n" +
@@ -2174,7 +2183,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	" \x01(\rR\tlastEpoch\x12\x14\n" +
 	"\x05bytes\x18\v \x01(\x04R\x05bytes\x12&\n" +
 	"\x0flast_arrival_ms\x18\f \x01(\x03R\rlastArrivalMs\x122\n" +
-	"\x06epochs\x18\r \x03(\v2\x1a.shardstream.v1.EpochStartR\x06epochs\"\xa3\x02\n" +
+	"\x06epochs\x18\r \x03(\v2\x1a.shardstream.v1.EpochStartR\x06epochs\x12\x1d\n" +
+	"\n" +
+	"stalled_ms\x18\x0e \x01(\x03R\tstalledMs\"\xa3\x02\n" +
 	"\x0eFollowerStatus\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +

@@ -19,7 +19,7 @@ type VerifyReport struct {
 	Batches  int64
 	Bytes    int64    // segment bytes verified
 	Damage   []Damage // records that are lost
-	Problems []string // faults that lose no records, such as a bad index or an unknown file
+	Problems []string // faults without a range of records, such as a bad index or an unknown file
 }
 
 // OK reports whether Verify found no faults. A torn last frame is not a fault.
@@ -38,8 +38,12 @@ func Verify(dir string, fsys vfs.FS, progress func(done, total int64)) (VerifyRe
 		return report, stream.Errorf(stream.NotFound, "recordlog.Verify", "%s is not the data directory of a node: %w", dir, err)
 	}
 	s, err := loadState(fsys, dir, false)
-	if err != nil || s == nil {
+	if err != nil {
 		return report, err
+	}
+	if s == nil {
+		report.Problems = []string{path.Join(dir, "journal") + " is empty, so any records of this node are missing: check the disk and its mounts"}
+		return report, nil
 	}
 	defer func() { _ = s.scan.close() }() // the files are read-only
 	v := verifier{fs: fsys, dir: dir, report: &report, progress: progress}

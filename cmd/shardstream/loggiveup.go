@@ -22,6 +22,8 @@ damaged journal files to trash/. 'shardstream log verify' shows the ranges befor
 The node then starts, and serves its other shards. A cluster copies the damaged replicas again. On a single node,
 their shards stay offline until you accept the loss with 'shardstream cluster recover'.
 
+It does not help if a journal file is missing or empty, or if both copies of the manifest are lost.
+
 Examples:
   shardstream log give-up /var/lib/shardstream`
 }
@@ -40,6 +42,10 @@ func (c *logGiveUpCmd) Run(e *env) error {
 	}
 	damage, err := recordlog.GiveUpUnreadable(c.Dir, nil)
 	if err != nil {
+		return err
+	}
+	if len(damage) == 0 { // only the metadata knows of replicas that are missing as a whole
+		_, err = fmt.Fprintf(e.stdout, "%s has no damaged range, but may lack whole replicas: start the node, and see `shardstream cluster status`\n", c.Dir)
 		return err
 	}
 	_, err = fmt.Fprintf(e.stdout, "%s has %s: start the node, and see `shardstream cluster status`\n", c.Dir, text.Plural(len(damage), "damaged range"))

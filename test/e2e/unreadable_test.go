@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -41,4 +42,17 @@ func TestMissingShardsFolder_I27(t *testing.T) {
 	}
 	awaitStatus(false)
 	onlyLost(t, h, history.MustReadAll(t, client(n.endpoint), "flipped"), 0)
+}
+
+// TestVerifyEmptyJournal_I27 checks a node whose records were all in a journal that is not mounted.
+func TestVerifyEmptyJournal_I27(t *testing.T) {
+	n, _ := filled(t, 1, 1, 100)
+	n.Stop(t, syscall.SIGTERM)
+	journal := filepath.Join(n.dir, "journal")
+	if err := errors.Join(os.RemoveAll(journal), os.Mkdir(journal, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if out, stderr, status := proctest.Command(program, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "mounts") {
+		t.Errorf("log verify: %d: %s%s", status, out, stderr)
+	}
 }

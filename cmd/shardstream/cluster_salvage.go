@@ -65,8 +65,7 @@ func (c *salvageCmd) Run(e *env) error {
 	if c.Node != "" && len(report.Copies) == 0 && v.Meta.Broker(c.Node) == nil {
 		return usagef("--node %s: there is no such broker", c.Node)
 	}
-	talk := *e
-	talk.stdout = jsonFlag{c.JSON}.notes(e)
+	talk := env{ctx: e.ctx, stdin: e.stdin, stdout: jsonFlag{c.JSON}.notes(e), stderr: e.stderr}
 	if err = c.salvage(&talk, v, &report); c.JSON {
 		return errors.Join(err, printJSON(e.stdout, report))
 	}

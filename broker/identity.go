@@ -17,6 +17,7 @@ import (
 
 	"shardstream/broker/ballast"
 	"shardstream/broker/datadir"
+	"shardstream/broker/recordlog"
 	"shardstream/internal/durable"
 	"shardstream/stream"
 )
@@ -79,12 +80,13 @@ func loadIdentity(dir string, explicit, fallback stream.NodeID, lone bool) (id i
 func newIdentity(dir, path string, explicit, fallback stream.NodeID, lone bool) (identity, error) {
 	// If there is data without identity.json, the file was lost. This disk must not become
 	// a new, empty node. An empty folder is a mount point or a link to a new disk.
+	noData := []string{"lost+found", datadir.OwnerName, recordlog.PairedName}
 	for _, sub := range []string{"journal", "raft", "shards"} {
 		entries, err := os.ReadDir(filepath.Join(dir, sub))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return identity{}, fmt.Errorf("can't check that the data directory is empty: %w", err)
 		}
-		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" && e.Name() != datadir.OwnerName }) {
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !slices.Contains(noData, e.Name()) }) {
 			return identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}

@@ -232,6 +232,9 @@ func Open(cfg Config) (_ *Log, err error) {
 	if err := l.recover(); err != nil {
 		return nil, err
 	}
+	if err := l.markPaired(); err != nil {
+		return nil, err
+	}
 	l.openedAt = l.journal.frame
 	l.resumePurge()
 	l.writer.Go(l.journal.run)

@@ -26,6 +26,9 @@ const (
 	purgeTicks = 5
 	// purgePause is the pause after an erasure, as a multiple of its duration.
 	purgePause = 20
+	// purgeGap is the least number of ticks between two erasures. Each erasure costs new journal files,
+	// and pads the segments of slow replicas.
+	purgeGap = 45
 )
 
 type purges struct {
@@ -87,7 +90,7 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 		return nil
 	}
 	began := time.Now()
-	defer func() { p.wait = max(purgeTicks, int(purgePause*time.Since(began)/l.cfg.flushTick)) }()
+	defer func() { p.wait = max(p.wait, purgeTicks, int(purgePause*time.Since(began)/l.cfg.flushTick)) }()
 	if err := l.erase(stop); err != nil {
 		if p.warned != asked && !errors.Is(err, errStopped) {
 			p.warned = asked
@@ -95,6 +98,7 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 		}
 		return err
 	}
+	p.wait = purgeGap
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.done = asked; p.asked.Load() != asked {
@@ -107,6 +111,10 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 func (l *Log) erase(stop <-chan struct{}) error {
 	if l.DiskFull() { // the journal needs its spare files
 		return errFull
+	}
+	// After a checkpoint, it would no longer help to put the journal's file back (I27).
+	if l.recovery.DamagedFrames > 0 && slices.ContainsFunc(l.Damage(), func(d Damage) bool { return !d.inSegment() }) {
+		return errors.New("the journal has damage that is neither repaired nor given up")
 	}
 	if err := l.replaceShared(stop); err != nil {
 		return err

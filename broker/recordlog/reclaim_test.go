@@ -159,3 +159,14 @@ func TestShortageOfFilesIsNoFullDisk(t *testing.T) {
 		t.Error("the verdict outlives the shortage")
 	}
 }
+
+func TestFrequentPurgesShareErasures(t *testing.T) {
+	h := newThin(t, 60, manual)
+	h.append(t)
+	for _, k := range keysOf(h.Replicas()) {
+		must(t, h.Purge([]stream.ReplicaKey{k}), h.eraseIfDue(nil))
+	}
+	if n := h.counters.checkpoints.Load(); n < 2 || n > 4 {
+		t.Errorf("%d checkpoints in 60 ticks, want those of two erasures", n)
+	}
+}

@@ -109,7 +109,7 @@ func TestSmallTailsShareOneWriteAndSync(t *testing.T) {
 		must(t, checkpointNow(h.Log))
 		cost[n] = h.fs.Writes() + h.fs.Syncs() - before
 		stored := h.Stats().AppendBytes
-		if files, bytes := h.files("/shards/"); files != 1 || bytes < stored || bytes > stored+pageSize {
+		if files, bytes := h.files("/shards/"); files != 2 || bytes < stored || bytes > stored+pageSize { // one file is PairedName
 			t.Errorf("%d replicas: %d bytes are in %d files of %d bytes", n, stored, files, bytes)
 		}
 		h.check(t)

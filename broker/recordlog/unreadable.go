@@ -233,9 +233,11 @@ func (l *Log) shareIfHeld(r *Replica, err error) error {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()
 	for until := r.DurableEnd(); ; {
+		r.files.Lock() // wait for the mover, or addPiece would refuse one copy after another
 		r.mu.Lock()
 		run, spilled, changed := r.unspilledDurableLocked(nil), r.spilled, r.dirty || r.beforeCut != nil
 		r.mu.Unlock()
+		r.files.Unlock()
 		if changed || len(run.batches) == 0 || spilled >= until {
 			return nil
 		}
@@ -315,7 +317,7 @@ func (l *Log) checkFolders(s *state) error {
 			return l.refuseStart(errors.New(dir + " is missing or empty, but should have records"))
 		}
 	}
-	return nil
+	return l.checkPaired()
 }
 
 // GiveUpUnreadable lets a stopped node start again after Open has refused. It turns what is unreadable

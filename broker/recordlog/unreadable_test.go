@@ -294,3 +294,47 @@ func TestOlderJournalFileAfterAKill_I13(t *testing.T) {
 		}
 	})
 }
+
+func TestLateMountBeforeTheFirstSegment_I27(t *testing.T) {
+	cfg := small(vfs.NewMem())
+	want := inJournal(t, cfg)
+	must(t, cfg.FS.Rename("/data/shards", "/away"))
+	wantRefusal(t, cfg)
+	must(t, cfg.FS.Mkdir("/data/shards/lost+found"))
+	wantRefusal(t, cfg)
+	if damage, err := GiveUpUnreadable(cfg.Dir, cfg.FS); err != nil || len(damage) > 0 {
+		t.Fatal(damage, err)
+	}
+	wantBatches(t, open(t, cfg).Replica(key(1)), want)
+}
+
+// The mover can hold a replica's files for as long as a bad sector blocks its read.
+func TestHeldTailIsWrittenOnce_I27(t *testing.T) {
+	h := newThin(t, 1, manual)
+	h.append(t)
+	r := h.Replica(key(0))
+	r.files.Lock()
+	time.AfterFunc(20*time.Millisecond, r.files.Unlock)
+	must(t, h.shareIfHeld(r, errHeld))
+	if size := h.Stats().SharedBytes; size != pageSize {
+		t.Errorf("one batch takes %d bytes", size)
+	}
+}
+
+func TestErasureWaitsForALostJournalFile_I27(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		cfg := small(fs)
+		want := inJournal(t, cfg)
+		whole := content(t, fs, journalPath(1))
+		must(t, replaceFile(fs, "/data/journal", journalName(1), whole[:bytes.Index(whole, want[3])/pageSize*pageSize]))
+		l := open(t, cfg)
+		add(t, create(t, l, key(2)), 1, 100)
+		must(t, l.Purge([]stream.ReplicaKey{key(2)}))
+		time.Sleep(time.Second)
+		must(t, l.Close(), replaceFile(fs, "/data/journal", journalName(1), whole))
+		l = open(t, cfg)
+		wantBatches(t, l.Replica(key(1)), want)
+		waitFor(t, func() bool { _, err := fs.Stat(l.purgePath()); return err != nil })
+	})
+}

@@ -164,6 +164,9 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if err := b.awaitMetadata(ctx, running, raftConfig); err != nil {
 		return b, err
 	}
+	if err := b.checkMetadataAge(ctx); err != nil {
+		return b, err
+	}
 	incarnation, err := b.register(ctx)
 	if err != nil {
 		return b, fmt.Errorf("can't register this node in the metadata: %w", err)

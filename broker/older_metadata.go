@@ -1,0 +1,39 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"shardstream/stream"
+)
+
+// checkMetadataAge finds a raft/ that is older than the record log, as after a restore that has missed a linked
+// journal. Such metadata would give out epochs and replica ids a second time (I4, I8). A node with peers gets
+// the newer metadata from them.
+func (b *Broker) checkMetadataAge(ctx context.Context) error {
+	logs := b.records.Replicas()
+	if len(logs) == 0 || len(b.meta.Servers()) > 1 {
+		return nil
+	}
+	state, err := b.control.Newest(ctx)
+	for lacksLeader(ctx, b.logger, err) {
+		state, err = b.control.Newest(ctx)
+	}
+	if err != nil || len(state.Brokers()) != 1 || state.Broker(string(b.identity.NodeID)) == nil {
+		return err
+	}
+	var unknown []stream.ReplicaKey
+	for _, log := range logs {
+		key := log.Key()
+		if shard := state.Shard(uint64(key.Shard.Stream), key.Shard.Number); uint64(key.Replica) >= state.Cluster().GetNextReplicaId() {
+			unknown = append(unknown, key)
+		} else if shard != nil && uint32(log.Epoch()) > shard.Epoch { // the shard could serve nothing
+			return fmt.Errorf("the metadata in %s is older than the records in journal/: put back all folders from the same time, or restore a backup", b.raftDir())
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	b.logger.Error("raft/ is older than the records; moving the shards that it does not know to trash/", "replicas", unknown)
+	return b.records.SetAside(unknown)
+}

@@ -1,0 +1,48 @@
+package broker
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// olderCopy runs a node twice. It returns a copy of its directory from between the runs, with the newest journal.
+func olderCopy(t *testing.T, first, second func(*Broker)) string {
+	dir, copied := t.TempDir(), t.TempDir()
+	b := open(t, dir)
+	first(b)
+	closeBroker(t, b)
+	must(t, os.CopyFS(copied, os.DirFS(dir)))
+	b = open(t, dir)
+	second(b)
+	closeBroker(t, b)
+	journal := filepath.Join(copied, "journal")
+	must(t, errors.Join(os.RemoveAll(journal), os.CopyFS(journal, os.DirFS(filepath.Join(dir, "journal")))))
+	return copied
+}
+
+func TestOlderMetadataIsRefused_I4(t *testing.T) {
+	use := func(b *Broker) { put(t, b, streamNamed(t, b, "orders", 1), 0, "a") }
+	copied := olderCopy(t, use, use)
+	b, err := Open(t.Context(), Config{DataDir: copied, DefaultNodeID: "test", Lone: true})
+	if err == nil {
+		closeBroker(t, b)
+	}
+	if err == nil || !strings.Contains(err.Error(), "is older than the records") {
+		t.Fatalf("the start returns %v", err)
+	}
+}
+
+func TestNewStreamGetsNoRecordsOfAForgottenOne_I8(t *testing.T) {
+	copied := olderCopy(t, func(*Broker) {}, func(b *Broker) { put(t, b, streamNamed(t, b, "payroll", 1), 0, "secret") })
+	b := open(t, copied)
+	defer closeBroker(t, b)
+	if kept, _ := filepath.Glob(filepath.Join(copied, "trash", "aside-*", "*.seg")); len(kept) != 1 {
+		t.Fatalf("trash/ has %v", kept)
+	}
+	s := streamNamed(t, b, "orders", 1)
+	put(t, b, s, 0, "new")
+	awaitRead(t, b, s, 0, "[new]")
+}

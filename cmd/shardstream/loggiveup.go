@@ -12,6 +12,7 @@ import (
 
 type logGiveUpCmd struct {
 	Dir string `arg:"" help:"Data directory, as given to --data-dir."`
+	jsonFlag
 }
 
 func (logGiveUpCmd) Help() string {
@@ -48,6 +49,8 @@ func (c *logGiveUpCmd) Run(e *env) error {
 		_, err = fmt.Fprintf(e.stdout, "%s has no damaged range, but may lack whole replicas: start the node, and see `shardstream cluster status`\n", c.Dir)
 		return err
 	}
-	_, err = fmt.Fprintf(e.stdout, "%s has %s: start the node, and see `shardstream cluster status`\n", c.Dir, text.Plural(len(damage), "damaged range"))
-	return err
+	report := struct {
+		DamagedRanges int `json:"damagedRanges"`
+	}{len(damage)}
+	return c.printf(e, report, "%s has %s: start the node, and see `shardstream cluster status`", c.Dir, text.Plural(len(damage), "damaged range"))
 }

@@ -95,7 +95,7 @@ var arrows = map[string][]string{
 	"broker/recordlog/vfs":   {"internal/durable"},
 	"broker/replica":         {"broker/recordlog", "internal/prefetch", "proto/shardstream/v1", "stream"},
 	"broker/restart":         {"internal/text", "metadata", "proto/shardstream/v1", "raftfsm", "stream"},
-	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/text", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 
 	"admin":                   {"internal/mtls", "proto/shardstream/v1"},
 	"admin/health":            {"admin", "internal/mtls", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},

@@ -95,8 +95,8 @@ func TestAdviceReplacesBrokers(t *testing.T) {
 
 func TestAdviceCancelsABlockedDrain(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
-	c.createStream(t, stream, 1)
+	c := startCluster(t, 3, patientGateway...)
+	c.createWithLoad(t, 1, 0).writable(t, "before") // even a full disk can take an empty replica
 	c.flags = []string{"--disk-reserve", "1000TiB"}
 	c.grow(t)
 	c.repeat(t, "drain", "node-1")

@@ -45,12 +45,12 @@ func (c *logGiveUpCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
+	found := text.Plural(len(damage), "damaged range")
 	if len(damage) == 0 { // only the metadata knows of replicas that are missing as a whole
-		_, err = fmt.Fprintf(e.stdout, "%s has no damaged range, but may lack whole replicas: start the node, and see `shardstream cluster status`\n", c.Dir)
-		return err
+		found = "no damaged range, but may lack whole replicas"
 	}
 	report := struct {
 		DamagedRanges int `json:"damagedRanges"`
 	}{len(damage)}
-	return c.printf(e, report, "%s has %s: start the node, and see `shardstream cluster status`", c.Dir, text.Plural(len(damage), "damaged range"))
+	return c.printf(e, report, "%s has %s: start the node, and see `shardstream cluster status`", c.Dir, found)
 }

@@ -22,12 +22,18 @@ func (b *Broker) checkMetadataAge(ctx context.Context) error {
 	if err != nil || len(state.Brokers()) != 1 || state.Broker(string(b.identity.NodeID)) == nil {
 		return err
 	}
+	mark, err := loadIncarnation(b.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	known := state.Brokers()[0].Incarnation
+	sameDisk := mark.claim(known) == known // otherwise the registration declares the replicas lost
 	var unknown []stream.ReplicaKey
 	for _, log := range logs {
 		key := log.Key()
 		if shard := state.Shard(uint64(key.Shard.Stream), key.Shard.Number); uint64(key.Replica) >= state.Cluster().GetNextReplicaId() {
 			unknown = append(unknown, key)
-		} else if shard != nil && uint32(log.Epoch()) > shard.Epoch { // the shard could serve nothing
+		} else if sameDisk && shard != nil && uint32(log.Epoch()) > shard.Epoch { // the shard could serve nothing
 			return fmt.Errorf("the metadata in %s is older than the records in journal/: put back all folders from the same time, or restore a backup", b.raftDir())
 		}
 	}

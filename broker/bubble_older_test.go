@@ -102,6 +102,42 @@ func TestBubbleLastCopyAfterARecovery_I29(t *testing.T) {
 	}, withTwo)
 }
 
+// TestBubbleLastCopyBehindATrim_I29 lets the shard trim the offsets of the lost records, as it does with an archive.
+func TestBubbleLastCopyBehindATrim_I29(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		t.Run(fmt.Sprint("replaced=", replaced), func(t *testing.T) {
+			inBubbleCluster(t, 4, func(c *bubbleCluster) {
+				c.ensureStream("s", 1)
+				id := c.state().StreamByName("s").Id
+				c.putTo(id, "old")
+				_, intact := c.continueWithout(id, func(_, _ *bubbleNode) { c.putTo(id, "a", "b", "c") })
+				if replaced {
+					c.replace(id, intact)
+				}
+				c.putTo(id, "2", "3", "4")
+				leader := c.node(metadata.LeaderNode(c.state().Shard(id, 0)))
+				leader.killAndWait() // so that the trim passes a whole epoch
+				bringUp(leader)
+				c.putTo(id, "5", "6")
+				time.Sleep(time.Second)
+				for _, n := range c.nodes {
+					if n != intact {
+						n.expectErrors() // the leader's alarm
+						for _, log := range n.broker().records.Replicas() {
+							log.TrimTo(6)
+						}
+					}
+				}
+				bringUp(intact)
+				time.Sleep(5 * time.Second)
+				if got := c.view().LastCopies(); len(got) != 1 || got[0].Start != 1 || got[0].Records != 3 {
+					c.t.Errorf("the last copies are %+v", got)
+				}
+			}, withTwo)
+		})
+	}
+}
+
 // TestBubbleLossWithoutProofIsLogged_I29 cuts the only intact broker off before it hears of the commit.
 func TestBubbleLossWithoutProofIsLogged_I29(t *testing.T) {
 	for _, replaced := range []bool{false, true} {

@@ -168,6 +168,33 @@ func (l *Log) OnDamage(f func(Damage)) {
 	l.onDamage = append(slices.Clip(l.onDamage), f)
 }
 
+// KnownEnd returns End, or the start of the last records if the journal has lost them. Their epochs are unknown.
+func (r *Replica) KnownEnd() stream.Offset {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	end := r.end
+	for _, d := range slices.Backward(r.damage) {
+		if !d.inSegment() && d.Range.End >= end {
+			end = min(end, d.Range.Start)
+		}
+	}
+	return max(end, r.start)
+}
+
+// SkipDamage returns the first offset from o on that is neither in known damage nor in a hole.
+func (r *Replica) SkipDamage(o stream.Offset) stream.Offset {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for {
+		o = r.skipHolesLocked(o)
+		d := r.damageAtLocked(o)
+		if d == nil {
+			return o
+		}
+		o = d.Range.End
+	}
+}
+
 // AddLost adds a replica that the journal has lost as a whole, so that an operator can give it up. All
 // offsets that the replica may have used are damage (I4). As with other damage, only a checkpoint stores that.
 func (l *Log) AddLost(key stream.ReplicaKey) Damage {

@@ -121,7 +121,7 @@ func (r *Replica) LastArrival() int64 {
 }
 
 // EpochTable returns the epochs of the log's batches with their first offsets,
-// oldest first.
+// oldest first. It can begin with epochs of trimmed batches.
 func (r *Replica) EpochTable() []EpochStart {
 	r.mu.Lock()
 	defer r.mu.Unlock()

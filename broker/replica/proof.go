@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 
+	"shardstream/broker/recordlog"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -16,11 +17,26 @@ const leaderLacks = "as a leader, it lacked records that a follower knew to be c
 // lacked returns the records that only the other log has, if its high watermark proves that some of them
 // were committed. Otherwise it returns nil.
 func lacked(leader, other logSummary) *pb.LastCopy {
-	to, _, _ := reconcile(leader, other, false)
+	to := parting(leader, other)
 	if other.hw <= to {
 		return nil
 	}
 	return &pb.LastCopy{Start: uint64(max(to, other.start)), Committed: uint64(other.hw), End: uint64(other.end)}
+}
+
+// parting returns the offset from which the other log's records are not in the leader's history. Where the
+// leader has trimmed its records, its epochs still tell: it had begun a later one than the other's record has.
+func parting(leader, other logSummary) stream.Offset {
+	to, _, _ := reconcile(leader, other, false)
+	for _, theirs := range other.epochs {
+		end, _ := other.endOf(theirs.Epoch)
+		if i := slices.IndexFunc(leader.epochs, func(e recordlog.EpochStart) bool { return e.Epoch > theirs.Epoch }); i >= 0 {
+			if from := max(leader.epochs[i].First, theirs.First, other.start); from < end {
+				return min(to, from)
+			}
+		}
+	}
+	return to
 }
 
 // Lacked returns the records that only a copy has, if some were committed, and otherwise nil. It is for a copy
@@ -31,8 +47,7 @@ func Lacked(leader, other *pb.ReplicaStatus) *pb.LastCopy {
 
 // OnlyFrom returns the offset from which only such a copy has its records, whether they were committed or not.
 func OnlyFrom(leader, other *pb.ReplicaStatus) stream.Offset {
-	to, _, _ := reconcile(summaryOf(leader), summaryOf(other), false)
-	return max(to, stream.Offset(other.Start))
+	return max(parting(summaryOf(leader), summaryOf(other)), stream.Offset(other.Start))
 }
 
 // offers reports whether the leader may append the rest of a follower's log to a log of its own. A replica

@@ -32,7 +32,7 @@ func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, g
 		case last != nil && last.ReleasedMs == 0:
 		case last != nil, slices.Contains(ended, key):
 			p.aside, p.drop = append(p.aside, key), append(p.drop, key)
-		case log == nil || log.Damaged() || log.End() == log.Start() || !state.AllHave(metadata.FeatureVerdicts):
+		case log == nil || log.KnownEnd() == log.Start() || !state.AllHave(metadata.FeatureVerdicts):
 			p.drop = append(p.drop, key)
 		default:
 			h.mu.Lock()
@@ -63,7 +63,10 @@ func (h *Host) dropLeftovers(ctx context.Context) {
 		for _, key := range keys {
 			if shard, log := h.leftoverOf(key), h.records.Replica(key); shard != nil && log != nil {
 				q := question{metadata.LeaderNode(shard), key.Shard.Stream}
-				questions[q] = append(questions[q], copyStatus(log))
+				own := copyStatus(log)
+				own.End = uint64(log.KnownEnd())
+				own.HighWatermark = min(own.HighWatermark, own.End)
+				questions[q] = append(questions[q], own)
 			}
 		}
 		for q, copies := range questions {
@@ -140,7 +143,7 @@ type Salvage struct {
 	Host func() *Host
 }
 
-// ReadCopy returns the next batches of a last copy. It reads no other copy.
+// ReadCopy returns the next intact batches of a last copy. It reads no other copy.
 func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadCopyResponse, error) {
 	const op = "broker.ReadCopy"
 	h, ref := s.Host(), req.GetCopy()
@@ -152,7 +155,12 @@ func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadC
 	if log == nil {
 		return nil, stream.Errorf(stream.NotFound, op, "the disk of broker %s does not have the copy any more", h.node)
 	}
-	batches, err := log.Read(stream.Offset(max(req.From, last.Start)), log.End(), copyReadBytes)
+	from := stream.Offset(max(req.From, last.Start))
+	batches, err := log.Read(from, log.End(), copyReadBytes)
+	for errors.Is(err, stream.Corrupt) && log.SkipDamage(from) > from {
+		from = log.SkipDamage(from)
+		batches, err = log.Read(from, log.End(), copyReadBytes)
+	}
 	response := &pb.ReadCopyResponse{}
 	for _, b := range batches {
 		response.Batches = append(response.Batches, b)

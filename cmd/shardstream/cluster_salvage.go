@@ -172,7 +172,7 @@ type salvager struct {
 	saved uint64
 }
 
-// read writes all records of a copy, or fails.
+// read writes the intact records of a copy. It fails unless these are all.
 func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 	address := s.view.Meta.Broker(l.Node).GetGrpcAddress()
 	conn, err := admin.Dial(s.view.TLS, address, admin.MaxSilence)
@@ -180,20 +180,21 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 		return err
 	}
 	defer conn.Close()
+	before := s.saved
 	for next := l.Start; next < l.Start+l.Records; {
 		answer, err := pb.NewSalvageClient(conn).ReadCopy(ctx, &pb.ReadCopyRequest{Copy: l.Ref, From: next})
 		if err != nil {
 			return admin.BrokerError(address, err)
 		}
 		if len(answer.Batches) == 0 {
-			return fmt.Errorf("the copy ends at offset %d", next)
+			break
 		}
 		for _, raw := range answer.Batches {
 			b, err := stream.CheckBatch(raw)
 			if err != nil {
 				return err
 			}
-			if uint64(b.Base()) > next || uint64(b.End()) <= next {
+			if uint64(b.End()) <= next {
 				return fmt.Errorf("the copy lacks offset %d", next)
 			}
 			if err := s.write(ctx, l, b); err != nil {
@@ -201,6 +202,9 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 			}
 			next = uint64(b.End())
 		}
+	}
+	if saved := s.saved - before; saved < l.Records {
+		return fmt.Errorf("the copy is damaged, and lacks %s; to give them up, run --release without --to", text.Plural(l.Records-saved, "record"))
 	}
 	return nil
 }

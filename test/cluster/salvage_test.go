@@ -20,7 +20,12 @@ import (
 )
 
 // TestAdviceSalvagesALastCopy_I29 lets an encrypted stream continue without the only broker that has its last records.
-func TestAdviceSalvagesALastCopy_I29(t *testing.T) {
+func TestAdviceSalvagesALastCopy_I29(t *testing.T) { salvage(t, false) }
+
+// TestSalvageOfADamagedLastCopy_I29 does the same without encryption, and flips a bit in the second of these records.
+func TestSalvageOfADamagedLastCopy_I29(t *testing.T) { salvage(t, true) }
+
+func salvage(t *testing.T, damaged bool) {
 	t.Parallel()
 	dir := t.TempDir()
 	keyring, file := filepath.Join(dir, "keys.yaml"), filepath.Join(dir, "saved.jsonl")
@@ -30,15 +35,17 @@ func TestAdviceSalvagesALastCopy_I29(t *testing.T) {
 	d.cluster = c
 	c.createStream(t, stream, 1)
 	k := c.client()
-	if _, err := k.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
-		StreamName: aws.String(stream), EncryptionType: "KMS", KeyId: aws.String("alias/aws/kinesis"),
-	}); err != nil {
-		t.Fatal(err)
+	if !damaged {
+		if _, err := k.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
+			StreamName: aws.String(stream), EncryptionType: "KMS", KeyId: aws.String("alias/aws/kinesis"),
+		}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	put := func(data string) (sequence string) {
 		proctest.Eventually(t, func() error {
-			out, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("key"), Data: []byte(data)})
-			if err != nil || out.EncryptionType != "KMS" {
+			out, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("key of " + data), Data: []byte(data)})
+			if err != nil || !damaged && out.EncryptionType != "KMS" {
 				return fmt.Errorf("no encrypted put: %v", err)
 			}
 			sequence = *out.SequenceNumber
@@ -70,18 +77,26 @@ func TestAdviceSalvagesALastCopy_I29(t *testing.T) {
 	older.start(t)
 	late.startAndWait(t)
 	put("new")
+	if damaged {
+		flipInJournal(t, d.dataDir(intact), "key of b")
+		maps.DeleteFunc(want, func(_, data string) bool { return data == "b" })
+	}
 	intact.startAndWait(t)
 
 	const what = "broker node-2 has the last copy of 3 records"
 	args := c.advised(t, what, "cluster salvage")
 	args[slices.Index(args, "--to")+1] = file
 	c.refused(t, "cluster salvage", "recover")
-	for why, args := range map[string][]string{"--kms-keyring": args, "not confirmed": {"cluster", "salvage", "--release"}} {
+	obstacle, cure := "--kms-keyring", append(slices.Clone(args), "--kms-keyring", keyring)
+	if damaged {
+		obstacle, cure = "saved 2 of 3", []string{"cluster", "salvage", "--release", "--yes"}
+	}
+	for why, args := range map[string][]string{obstacle: args, "not confirmed": {"cluster", "salvage", "--release"}} {
 		if _, errs, code := proctest.Command(program, nil, append(args, "--broker", c.brokers())...); code != 1 || !strings.Contains(errs, why) {
 			t.Errorf("%v: status %d: %s", args, code, errs)
 		}
 	}
-	c.obey(t, append(args, "--kms-keyring", keyring))
+	c.obey(t, cure)
 	c.awaitHealthy(t)
 	lines, err := os.ReadFile(file)
 	got := make(map[string]string)
@@ -93,7 +108,23 @@ func TestAdviceSalvagesALastCopy_I29(t *testing.T) {
 		err = errors.Join(err, json.Unmarshal(line, &r))
 		got[r.SequenceNumber] = string(r.Data)
 	}
-	if err != nil || !maps.Equal(got, want) || !strings.Contains(string(lines), `"partitionKey":"key"`) {
+	if err != nil || !maps.Equal(got, want) || !strings.Contains(string(lines), `"partitionKey":"key of a"`) {
 		t.Errorf("saved %s, want %v; %v", lines, want, err)
 	}
+}
+
+// flipInJournal flips a bit of a text in the journal of a data directory.
+func flipInJournal(t *testing.T, dir, text string) {
+	files, _ := filepath.Glob(filepath.Join(dir, "journal", "*.log"))
+	for _, name := range files {
+		raw, _ := os.ReadFile(name)
+		if i := bytes.Index(raw, []byte(text)); i >= 0 {
+			raw[i] ^= 1
+			if err := os.WriteFile(name, raw, 0o644); err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+	}
+	t.Fatalf("the journal lacks %q", text)
 }

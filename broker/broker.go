@@ -85,6 +85,8 @@ type Broker struct {
 	stopped  chan struct{}           // closed when the node stops serving
 	running  sync.WaitGroup
 	failed   chan error // capacity 1; holds the first fatal error
+
+	nothingForgotten atomic.Bool // see forgottenNote
 }
 
 // Open starts a node. It returns when the node serves all shards that it should serve. ctx
@@ -166,6 +168,10 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	}
 	if err := b.checkMetadataAge(ctx); err != nil {
 		return b, err
+	}
+	b.cluster.forgotten = b.forgottenNote
+	if note := b.forgottenNote(); note != "" {
+		b.logger.Error("this node has lost shards, because its metadata was older than its records; see `shardstream cluster status`", "list", note)
 	}
 	incarnation, err := b.register(ctx)
 	if err != nil {

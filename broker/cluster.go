@@ -58,6 +58,7 @@ type clusterService struct {
 	startedMs int64
 	members   func() []*pb.Member // according to gossip; nil on a lone node
 	stalled   func() bool         // whether the disk hangs
+	forgotten func() string       // Broker.forgottenNote
 	// votersWait returns why a change of raft's voters has to wait, empty if none does. It
 	// is nil on a lone node.
 	votersWait func() string
@@ -316,7 +317,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
-		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(),
+		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -15,9 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/admin/health"
 	"shardstream/broker/ballast"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -47,11 +44,7 @@ func forSmallDisk(c *Config) { c.DiskReserve, c.JournalBudget, c.TailCache = 4<<
 // reportsFullDisk reports whether `cluster status` has the finding of a full disk.
 func reportsFullDisk(t *testing.T, b *Broker) bool {
 	t.Helper()
-	status, err := b.Cluster().NodeStatus(t.Context(), &pb.NodeStatusRequest{Replicas: true})
-	must(t, err)
-	v := &health.View{Meta: new(metadata.View).Apply(metadata.Diff(nil, b.meta.State()))}
-	v.AskNodesWith(func(*pb.Broker) (*pb.NodeStatusResponse, string) { return status, "" })
-	return slices.ContainsFunc(health.Examine(v).Findings, func(f health.Finding) bool { return strings.Contains(f.What, "is almost full") })
+	return findingWith(t, b, "is almost full").What != ""
 }
 
 func applyCommand(t *testing.T, b *Broker, c *pb.Command) {

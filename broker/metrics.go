@@ -49,6 +49,7 @@ var metrics = []struct {
 	{"shardstream_shards_under_replicated", "Shards of the cluster with fewer in-sync replicas than wanted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.under) }},
 	{"shardstream_last_copies", "Copies in the cluster with acknowledged records that their shards have lost. They await `shardstream cluster salvage`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.lastCopies) }},
 	{"shardstream_shards_lacking_records", "Shards that this node leads although a follower has acknowledged records that it lacks.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Lacking()) }},
+	{"shardstream_shards_forgotten", "1 if this node has moved shards to trash/ that its metadata did not know, until an operator accepts that.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.forgottenNote() != "")) }},
 	{"shardstream_replica_alarms", "Brokers on which this node has found, in the last 15 minutes, a copy without records that it must have.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.host.Alarms())) }},
 	{"shardstream_shards_acknowledging_two", "Shards of the cluster whose puts wait for any two of three disks, and not for all in-sync replicas.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.spare) }},
 	{"shardstream_acknowledge_two", "1 if this node runs with --acknowledge two.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.cfg.AcknowledgeTwo)) }},

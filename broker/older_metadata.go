@@ -2,7 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"shardstream/stream"
 )
@@ -41,5 +46,27 @@ func (b *Broker) checkMetadataAge(ctx context.Context) error {
 		return nil
 	}
 	b.logger.Error("raft/ is older than the records; moving the shards that it does not know to trash/", "replicas", unknown)
+	note := b.forgottenPath()
+	if err := os.MkdirAll(filepath.Dir(note), 0o755); err != nil {
+		return err
+	}
+	if err := writeFileDurably(note, fmt.Appendf(nil, "raft/ did not know these copies: %v\n", unknown)); err != nil {
+		return err
+	}
 	return b.records.SetAside(unknown)
+}
+
+func (b *Broker) forgottenPath() string { return filepath.Join(b.cfg.DataDir, "trash", "FORGOTTEN") }
+
+// forgottenNote returns the path of the note that checkMetadataAge leaves, or "" once an operator has deleted it.
+// From then on it does not ask the disk, which may hang.
+func (b *Broker) forgottenNote() string {
+	if !b.nothingForgotten.Load() {
+		_, err := os.Stat(b.forgottenPath())
+		if err == nil {
+			return strings.ToValidUTF8(b.forgottenPath(), "?")
+		}
+		b.nothingForgotten.Store(errors.Is(err, fs.ErrNotExist))
+	}
+	return ""
 }

@@ -6,6 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/admin/health"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // olderCopy runs a node twice. It returns a copy of its directory from between the runs, with the newest journal.
@@ -37,6 +41,7 @@ func TestOlderMetadataIsRefused_I4(t *testing.T) {
 
 func TestNewStreamGetsNoRecordsOfAForgottenOne_I8(t *testing.T) {
 	copied := olderCopy(t, func(*Broker) {}, func(b *Broker) { put(t, b, streamNamed(t, b, "payroll", 1), 0, "secret") })
+	closeBroker(t, open(t, copied)) // the finding outlasts a restart
 	b := open(t, copied)
 	defer closeBroker(t, b)
 	if kept, _ := filepath.Glob(filepath.Join(copied, "trash", "aside-*", "*.seg")); len(kept) != 1 {
@@ -45,4 +50,28 @@ func TestNewStreamGetsNoRecordsOfAForgottenOne_I8(t *testing.T) {
 	s := streamNamed(t, b, "orders", 1)
 	put(t, b, s, 0, "new")
 	awaitRead(t, b, s, 0, "[new]")
+
+	note := filepath.Join(copied, "trash", "FORGOTTEN")
+	if f := findingWith(t, b, "metadata is older"); f.Severity != health.Critical || !strings.Contains(f.Do, note) {
+		t.Fatalf("the finding is %+v", f)
+	}
+	must(t, os.Remove(note))
+	if f := findingWith(t, b, "metadata is older"); f.What != "" {
+		t.Errorf("the advice does not end %+v", f)
+	}
+}
+
+// findingWith returns the finding of `cluster status` that has a text, or the zero value.
+func findingWith(t *testing.T, b *Broker, what string) health.Finding {
+	t.Helper()
+	status, err := b.Cluster().NodeStatus(t.Context(), &pb.NodeStatusRequest{Replicas: true})
+	must(t, err)
+	v := &health.View{Meta: new(metadata.View).Apply(metadata.Diff(nil, b.meta.State()))}
+	v.AskNodesWith(func(*pb.Broker) (*pb.NodeStatusResponse, string) { return status, "" })
+	for _, f := range health.Examine(v).Findings {
+		if strings.Contains(f.What, what) {
+			return f
+		}
+	}
+	return health.Finding{}
 }

@@ -57,6 +57,10 @@ func (x *examiner) nodes() {
 			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
 				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
 		}
+		if note := n.Status.ForgottenNote; note != "" {
+			x.find(Critical, "stop it, and put back all its folders from the same time, or restore a backup; to accept the loss, delete "+note,
+				"%s has lost its newest shards, because its metadata is older than its records", name)
+		}
 		if n.Status.OutOfFiles {
 			x.find(Critical, "raise its limit (ulimit -n, LimitNOFILE) and restart it", "%s has too many open files: reads and puts may fail", name)
 		}

@@ -12,3 +12,10 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - {expr: *firing, eval_time: 6m, exp_samples: [{labels: '{alertname="ShardstreamLeaderLacksRecords"}', value: 1}]}
       - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="ShardstreamCopyLackedRecords"}', value: 1}]}
+  - name: forgotten shards page until the loss is accepted
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_shards_forgotten{job="s",instance="a"}', values: 1 1 0}
+    promql_expr_test:
+      - {expr: &forgotten 'count(ALERTS{alertstate="firing",alertname="ShardstreamShardsForgotten"})', eval_time: 1m, exp_samples: [{value: 1}]}
+      - {expr: *forgotten, eval_time: 2m, exp_samples: []}

@@ -67,6 +67,13 @@ groups:
           summary: "{{ $labels.instance }} has found that a broker's disk did not keep its last writes."
           runbook_url: docs/alerts.md#shardstreamcopylackedrecords
 
+      - alert: ShardstreamShardsForgotten
+        expr: shardstream_shards_forgotten > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has lost its newest shards, because its metadata is older than its records."
+          runbook_url: docs/alerts.md#shardstreamshardsforgotten
+
       - alert: ShardstreamPutsWait
         expr: max by (job) (shardstream_shards_below_min_in_sync) > 0
         for: 1m

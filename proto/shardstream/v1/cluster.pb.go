@@ -540,6 +540,7 @@ type NodeStatusResponse struct {
 	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
 	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
 	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	ForgottenNote  string         `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm       `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
 	LeadersStatus  *LeadersStatus `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
 	unknownFields  protoimpl.UnknownFields
@@ -735,6 +736,13 @@ func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
 		return x.AcknowledgeTwo
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetForgottenNote() string {
+	if x != nil {
+		return x.ForgottenNote
+	}
+	return ""
 }
 
 func (x *NodeStatusResponse) GetAlarms() []*Alarm {
@@ -2082,7 +2090,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\x90\b\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xb7\b\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2111,7 +2119,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
 	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
-	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12-\n" +
+	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12%\n" +
+	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
 	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
 	"\rLeadersStatus\x12\x17\n" +

@@ -972,10 +972,13 @@ func (x *ChannelTotals) GetExpired() uint64 {
 }
 
 type ChannelError struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	Failures      uint32                 `protobuf:"varint,3,opt,name=failures,proto3" json:"failures,omitempty"` // in a row; 0 once a round has finished again
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	AtMs     int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Text     string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Failures uint32                 `protobuf:"varint,3,opt,name=failures,proto3" json:"failures,omitempty"` // in a row; 0 once a round has finished again
+	// Only a mapping's checkpoint has a cause: the failure in the gateway's own words, without any text of a
+	// function or a record. It is empty if a gateway of 1.0.0 wrote the error.
+	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1032,13 @@ func (x *ChannelError) GetFailures() uint32 {
 		return x.Failures
 	}
 	return 0
+}
+
+func (x *ChannelError) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
 }
 
 // CreateChannel adds a channel in the status CREATING. A repeat with the same id changes nothing.
@@ -1818,11 +1828,12 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\bbytes_in\x18\x02 \x01(\x04R\abytesIn\x12\x1b\n" +
 	"\tbytes_out\x18\x03 \x01(\x04R\bbytesOut\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x04R\vdeadLetters\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\x04R\aexpired\"S\n" +
+	"\aexpired\x18\x05 \x01(\x04R\aexpired\"i\n" +
 	"\fChannelError\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
-	"\bfailures\x18\x03 \x01(\rR\bfailures\"\x90\x01\n" +
+	"\bfailures\x18\x03 \x01(\rR\bfailures\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\"\x90\x01\n" +
 	"\rCreateChannel\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
 	"\achannel\x18\x02 \x01(\v2\x17.shardstream.v1.ChannelR\achannel\x12\x14\n" +

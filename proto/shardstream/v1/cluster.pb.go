@@ -942,6 +942,7 @@ type LagTotals struct {
 	AgeMs         int64                  `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why consumers are missing
 	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	HasTroubles   bool                   `protobuf:"varint,4,opt,name=has_troubles,json=hasTroubles,proto3" json:"has_troubles,omitempty"` // the node's release looks for the consumers' troubles
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +998,13 @@ func (x *LagTotals) GetConsumers() []*ConsumerLag {
 	return nil
 }
 
+func (x *LagTotals) GetHasTroubles() bool {
+	if x != nil {
+		return x.HasTroubles
+	}
+	return false
+}
+
 // ConsumerLag is a lag.Consumer without its shards.
 type ConsumerLag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1010,6 +1018,7 @@ type ConsumerLag struct {
 	UnknownShards uint32                 `protobuf:"varint,8,opt,name=unknown_shards,json=unknownShards,proto3" json:"unknown_shards,omitempty"`
 	Workers       uint32                 `protobuf:"varint,9,opt,name=workers,proto3" json:"workers,omitempty"`
 	DeadLetters   uint64                 `protobuf:"varint,10,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	Troubles      []*ConsumerTrouble     `protobuf:"bytes,11,rep,name=troubles,proto3" json:"troubles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1114,6 +1123,74 @@ func (x *ConsumerLag) GetDeadLetters() uint64 {
 	return 0
 }
 
+func (x *ConsumerLag) GetTroubles() []*ConsumerTrouble {
+	if x != nil {
+		return x.Troubles
+	}
+	return nil
+}
+
+// ConsumerTrouble is a lag.Trouble.
+type ConsumerTrouble struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
+	Do            string                 `protobuf:"bytes,3,opt,name=do,proto3" json:"do,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerTrouble) Reset() {
+	*x = ConsumerTrouble{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerTrouble) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerTrouble) ProtoMessage() {}
+
+func (x *ConsumerTrouble) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerTrouble.ProtoReflect.Descriptor instead.
+func (*ConsumerTrouble) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ConsumerTrouble) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ConsumerTrouble) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+func (x *ConsumerTrouble) GetDo() string {
+	if x != nil {
+		return x.Do
+	}
+	return ""
+}
+
 type RaftStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaderNode    string                 `protobuf:"bytes,1,opt,name=leader_node,json=leaderNode,proto3" json:"leader_node,omitempty"` // empty: unknown
@@ -1128,7 +1205,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1217,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1230,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -1209,7 +1286,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1298,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1311,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -1271,7 +1348,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1360,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1373,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1359,7 +1436,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1448,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1461,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1505,7 +1582,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1594,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1607,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1604,7 +1681,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1693,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1706,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type ListDamageResponse struct {
@@ -1642,7 +1719,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1731,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1744,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -1701,7 +1778,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1790,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1803,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -1802,7 +1879,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1891,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1904,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -1853,7 +1930,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1942,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1955,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -1901,7 +1978,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +1990,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2003,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Alarm) GetSuspect() string {
@@ -1967,7 +2044,7 @@ type ReadCopyRequest struct {
 
 func (x *ReadCopyRequest) Reset() {
 	*x = ReadCopyRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2056,7 @@ func (x *ReadCopyRequest) String() string {
 func (*ReadCopyRequest) ProtoMessage() {}
 
 func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2069,7 @@ func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyRequest.ProtoReflect.Descriptor instead.
 func (*ReadCopyRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadCopyRequest) GetCopy() *ReplicaRef {
@@ -2018,7 +2095,7 @@ type ReadCopyResponse struct {
 
 func (x *ReadCopyResponse) Reset() {
 	*x = ReadCopyResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2107,7 @@ func (x *ReadCopyResponse) String() string {
 func (*ReadCopyResponse) ProtoMessage() {}
 
 func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2120,7 @@ func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyResponse.ProtoReflect.Descriptor instead.
 func (*ReadCopyResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadCopyResponse) GetBatches() [][]byte {
@@ -2137,11 +2214,12 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\tR\awaiting\x12%\n" +
 	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\x12!\n" +
-	"\fread_problem\x18\a \x01(\tR\vreadProblem\"w\n" +
+	"\fread_problem\x18\a \x01(\tR\vreadProblem\"\x9a\x01\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
-	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\"\x9d\x02\n" +
+	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\x12!\n" +
+	"\fhas_troubles\x18\x04 \x01(\bR\vhasTroubles\"\xda\x02\n" +
 	"\vConsumerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -2153,7 +2231,12 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eunknown_shards\x18\b \x01(\rR\runknownShards\x12\x18\n" +
 	"\aworkers\x18\t \x01(\rR\aworkers\x12!\n" +
 	"\fdead_letters\x18\n" +
-	" \x01(\x04R\vdeadLetters\"\xdc\x01\n" +
+	" \x01(\x04R\vdeadLetters\x12;\n" +
+	"\btroubles\x18\v \x03(\v2\x1f.shardstream.v1.ConsumerTroubleR\btroubles\"M\n" +
+	"\x0fConsumerTrouble\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04what\x18\x02 \x01(\tR\x04what\x12\x0e\n" +
+	"\x02do\x18\x03 \x01(\tR\x02do\"\xdc\x01\n" +
 	"\n" +
 	"RaftStatus\x12\x1f\n" +
 	"\vleader_node\x18\x01 \x01(\tR\n" +
@@ -2270,7 +2353,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -2285,75 +2368,77 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ArchiveStatus)(nil),        // 10: shardstream.v1.ArchiveStatus
 	(*LagTotals)(nil),            // 11: shardstream.v1.LagTotals
 	(*ConsumerLag)(nil),          // 12: shardstream.v1.ConsumerLag
-	(*RaftStatus)(nil),           // 13: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 14: shardstream.v1.RaftServer
-	(*Member)(nil),               // 15: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 16: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 17: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 18: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 19: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 20: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 21: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 22: shardstream.v1.AcceptDamageResponse
-	(*Alarm)(nil),                // 23: shardstream.v1.Alarm
-	(*ReadCopyRequest)(nil),      // 24: shardstream.v1.ReadCopyRequest
-	(*ReadCopyResponse)(nil),     // 25: shardstream.v1.ReadCopyResponse
-	(*Command)(nil),              // 26: shardstream.v1.Command
-	(*CommandResult)(nil),        // 27: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 28: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 29: shardstream.v1.Stream
-	(*Shard)(nil),                // 30: shardstream.v1.Shard
-	(*Broker)(nil),               // 31: shardstream.v1.Broker
-	(*MetadataCheck)(nil),        // 32: shardstream.v1.MetadataCheck
-	(*ReplicaRef)(nil),           // 33: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 34: shardstream.v1.EpochStart
+	(*ConsumerTrouble)(nil),      // 13: shardstream.v1.ConsumerTrouble
+	(*RaftStatus)(nil),           // 14: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 15: shardstream.v1.RaftServer
+	(*Member)(nil),               // 16: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 17: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 18: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 19: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 20: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 21: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 22: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 23: shardstream.v1.AcceptDamageResponse
+	(*Alarm)(nil),                // 24: shardstream.v1.Alarm
+	(*ReadCopyRequest)(nil),      // 25: shardstream.v1.ReadCopyRequest
+	(*ReadCopyResponse)(nil),     // 26: shardstream.v1.ReadCopyResponse
+	(*Command)(nil),              // 27: shardstream.v1.Command
+	(*CommandResult)(nil),        // 28: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 29: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 30: shardstream.v1.Stream
+	(*Shard)(nil),                // 31: shardstream.v1.Shard
+	(*Broker)(nil),               // 32: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 33: shardstream.v1.MetadataCheck
+	(*ReplicaRef)(nil),           // 34: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 35: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	26, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	27, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	28, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	29, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	30, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	31, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	13, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	16, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	15, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	16, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	27, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	28, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	29, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	30, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	31, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	32, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	14, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	17, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	16, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	17, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
 	11, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
 	10, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	32, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	23, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	33, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	24, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
 	9,  // 14: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
 	12, // 15: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	14, // 16: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	33, // 17: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 18: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	17, // 19: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	34, // 20: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	20, // 21: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	33, // 22: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	20, // 23: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	20, // 24: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	33, // 25: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 26: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 27: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 28: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 29: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	18, // 30: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	21, // 31: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	24, // 32: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 33: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 34: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 35: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 36: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	19, // 37: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	22, // 38: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	25, // 39: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	13, // 16: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 17: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	34, // 18: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 19: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 20: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	35, // 21: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 22: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	34, // 23: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 24: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 25: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	34, // 26: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 27: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 28: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 29: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 30: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 31: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 32: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 33: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 34: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 35: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 36: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 37: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 38: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 39: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 40: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	34, // [34:41] is the sub-list for method output_type
+	27, // [27:34] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2370,7 +2455,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

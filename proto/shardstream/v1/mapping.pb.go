@@ -430,8 +430,13 @@ type MappingCheckpoint struct {
 	LastFailureRecord string                 `protobuf:"bytes,6,opt,name=last_failure_record,json=lastFailureRecord,proto3" json:"last_failure_record,omitempty"` // JSON without a payload, of the last discarded batch
 	DiscardedMs       int64                  `protobuf:"varint,7,opt,name=discarded_ms,json=discardedMs,proto3" json:"discarded_ms,omitempty"`                    // the time of that discard
 	ShardCreatedMs    int64                  `protobuf:"varint,8,opt,name=shard_created_ms,json=shardCreatedMs,proto3" json:"shard_created_ms,omitempty"`         // a cluster that has lost a reshard can give the shard's number to a new shard
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// When each of these totals last grew. A gateway of 1.0.0 leaves them as they are.
+	HandledMs     int64 `protobuf:"varint,9,opt,name=handled_ms,json=handledMs,proto3" json:"handled_ms,omitempty"`
+	FilteredMs    int64 `protobuf:"varint,10,opt,name=filtered_ms,json=filteredMs,proto3" json:"filtered_ms,omitempty"`
+	ExpiredMs     int64 `protobuf:"varint,11,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
+	WrittenMs     int64 `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"` // set when the checkpoint is loaded, from the store's time of the write
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MappingCheckpoint) Reset() {
@@ -520,13 +525,42 @@ func (x *MappingCheckpoint) GetShardCreatedMs() int64 {
 	return 0
 }
 
+func (x *MappingCheckpoint) GetHandledMs() int64 {
+	if x != nil {
+		return x.HandledMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetFilteredMs() int64 {
+	if x != nil {
+		return x.FilteredMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetExpiredMs() int64 {
+	if x != nil {
+		return x.ExpiredMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetWrittenMs() int64 {
+	if x != nil {
+		return x.WrittenMs
+	}
+	return 0
+}
+
 // MappingTotals counts records. After a gateway's failure, some may count twice.
 type MappingTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Handled       uint64                 `protobuf:"varint,1,opt,name=handled,proto3" json:"handled,omitempty"`
 	Filtered      uint64                 `protobuf:"varint,2,opt,name=filtered,proto3" json:"filtered,omitempty"`
 	Discarded     uint64                 `protobuf:"varint,3,opt,name=discarded,proto3" json:"discarded,omitempty"`
-	Expired       uint64                 `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // or given up by an operator, before the mapping got to them
+	Expired       uint64                 `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"`                // or given up by an operator, before the mapping got to them
+	NotJson       uint64                 `protobuf:"varint,5,opt,name=not_json,json=notJson,proto3" json:"not_json,omitempty"` // the part of filtered whose data a pattern needed as JSON
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,6 +623,13 @@ func (x *MappingTotals) GetExpired() uint64 {
 	return 0
 }
 
+func (x *MappingTotals) GetNotJson() uint64 {
+	if x != nil {
+		return x.NotJson
+	}
+	return 0
+}
+
 var File_shardstream_v1_mapping_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mapping_proto_rawDesc = "" +
@@ -639,7 +680,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xe2\x02\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xe0\x03\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -648,12 +689,22 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\v2\x1c.shardstream.v1.ChannelErrorR\x05error\x12.\n" +
 	"\x13last_failure_record\x18\x06 \x01(\tR\x11lastFailureRecord\x12!\n" +
 	"\fdiscarded_ms\x18\a \x01(\x03R\vdiscardedMs\x12(\n" +
-	"\x10shard_created_ms\x18\b \x01(\x03R\x0eshardCreatedMs\"}\n" +
+	"\x10shard_created_ms\x18\b \x01(\x03R\x0eshardCreatedMs\x12\x1d\n" +
+	"\n" +
+	"handled_ms\x18\t \x01(\x03R\thandledMs\x12\x1f\n" +
+	"\vfiltered_ms\x18\n" +
+	" \x01(\x03R\n" +
+	"filteredMs\x12\x1d\n" +
+	"\n" +
+	"expired_ms\x18\v \x01(\x03R\texpiredMs\x12\x1d\n" +
+	"\n" +
+	"written_ms\x18\f \x01(\x03R\twrittenMs\"\x98\x01\n" +
 	"\rMappingTotals\x12\x18\n" +
 	"\ahandled\x18\x01 \x01(\x04R\ahandled\x12\x1a\n" +
 	"\bfiltered\x18\x02 \x01(\x04R\bfiltered\x12\x1c\n" +
 	"\tdiscarded\x18\x03 \x01(\x04R\tdiscarded\x12\x18\n" +
-	"\aexpired\x18\x04 \x01(\x04R\aexpired*\xd6\x01\n" +
+	"\aexpired\x18\x04 \x01(\x04R\aexpired\x12\x19\n" +
+	"\bnot_json\x18\x05 \x01(\x04R\anotJson*\xd6\x01\n" +
 	"\x11MappingTransition\x12\x1b\n" +
 	"\x17MAPPING_TRANSITION_NONE\x10\x00\x12\x1f\n" +
 	"\x1bMAPPING_TRANSITION_CREATING\x10\x01\x12\x1f\n" +

@@ -68,7 +68,8 @@ type Consumer struct {
 	Shards        []Shard `json:"shards,omitempty"`
 	DeadLetters   uint64  `json:"deadLetters,omitempty"` // of a queue; Lag excludes them
 
-	Mapping *MappingState `json:"mapping,omitempty"`
+	Mapping  *MappingState `json:"mapping,omitempty"`
+	Troubles []Trouble     `json:"troubles,omitempty"`
 
 	// sample is a shard whose checkpoint must match its record, or nil. It is set if the stream was
 	// inferred, because a deleted stream may have had the same second of creation.

@@ -1,0 +1,37 @@
+package lag
+
+import (
+	"fmt"
+	"time"
+)
+
+// Reason names a way in which a consumer loses records or stands still. It is a label of a metric.
+type Reason string
+
+const (
+	Unattended Reason = "unattended" // nobody works on the consumer
+	Failing    Reason = "failing"    // its attempts fail, and it repeats them
+	Stalled    Reason = "stalled"    // records wait, and it reports neither progress nor a failure
+	Discarded  Reason = "discarded"  // it has given up records within LossShown
+	Expired    Reason = "expired"    // records have expired before it got to them, within LossShown
+	FiltersAll Reason = "filters-all"
+)
+
+// LossShown is how long a loss stays a trouble. The totals keep it after that.
+const LossShown = time.Hour
+
+// Trouble is a loss or a standstill of a consumer. The command line, the console, the findings of `cluster status` and
+// the metrics all show it, so it has no text of a function or a record.
+type Trouble struct {
+	Reason Reason `json:"reason"`
+	What   string `json:"what"` // a predicate, such as "has discarded 3 records"
+	Do     string `json:"do"`
+}
+
+// trouble adds a trouble. A consumer has at most one for each reason.
+func (n *Consumer) trouble(reason Reason, do, what string, args ...any) {
+	n.Troubles = append(n.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
+}
+
+// isRecent reports whether a loss at a time is still a trouble.
+func isRecent(atMs, nowMs int64) bool { return atMs > 0 && nowMs-atMs < LossShown.Milliseconds() }

@@ -28,6 +28,8 @@ var adviceTests = map[string]string{
 	"channels.go: channel list":           onlyShows,
 	"channels.go: channel status":         onlyShows,
 	"channels.go: channel update":         "TestChannelBesideCopyOfItsNode",
+	"consumers.go: channel list":          onlyShows,
+	"consumers.go: consumers list":        onlyShows,
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",
 	"majority.go: cluster recover":        "TestDisasters",

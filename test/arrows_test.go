@@ -62,7 +62,7 @@ var arrows = map[string][]string{
 	"gateway/kms":                       {"internal/durable", "internal/values", "internal/yamlfile", "stream"},
 	"gateway/leases":                    {"gateway/kinesis", "gateway/leases/dynamodb", "gateway/operation", "gateway/transport", "internal/checkpoints", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/leases/dynamodb":           {"gateway/kinesis", "internal/leasestore", "proto/shardstream/v1"},
-	"gateway/mappings":                  {"gateway/channels/destination", "gateway/kinesis", "gateway/leases", "gateway/mappings/function", "gateway/mappings/pump", "gateway/operation", "gateway/records", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/mappings":                  {"admin/lag", "gateway/channels/destination", "gateway/kinesis", "gateway/leases", "gateway/mappings/function", "gateway/mappings/pump", "gateway/operation", "gateway/records", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/mappings/function":         {"internal/payload", "internal/tcp", "internal/text", "internal/wait"},
 	"gateway/mappings/pump":             {"gateway/kinesis", "gateway/mappings/function", "gateway/operation", "gateway/transport", "internal/checkpoints", "internal/jsonmatch", "internal/rpc", "internal/text", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/metrics":                   {"gateway/access/quota", "gateway/kinesis", "metadata", "proto/shardstream/v1", "stream"},
@@ -98,9 +98,9 @@ var arrows = map[string][]string{
 	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/text", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 
 	"admin":                   {"internal/mtls", "proto/shardstream/v1"},
-	"admin/health":            {"admin", "internal/mtls", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
+	"admin/health":            {"admin", "admin/lag", "internal/mtls", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
 	"admin/health/healthtest": {"admin/health", "metadata", "proto/shardstream/v1"},
-	"admin/lag":               {"internal/checkpoints", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
+	"admin/lag":               {"internal/checkpoints", "internal/leasestore", "internal/text", "metadata", "proto/shardstream/v1", "stream"},
 	"admin/support":           {"internal/wait", "metadata", "proto/shardstream/v1"},
 
 	"raftfsm": {"internal/durable", "metadata", "proto/shardstream/v1", "stream"},

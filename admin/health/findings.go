@@ -23,6 +23,8 @@ type Finding struct {
 	Severity Severity `json:"severity"`
 	What     string   `json:"what"`
 	Do       string   `json:"do,omitempty"`
+	// Consumer is set if the finding is about a mapping, a queue or a channel.
+	Consumer *Consumer `json:"consumer,omitempty"`
 }
 
 // ShardCounts counts the shards that take or hold records, and those with each problem.
@@ -55,6 +57,7 @@ type CatchUp struct {
 
 func Examine(v *View) *Report {
 	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: make(map[string]bool), brokers: make(map[string]*pb.Broker)}
+	x.troubles = make(map[Consumer]int)
 	for _, b := range v.Meta.Brokers {
 		x.brokers[b.NodeId] = b
 		x.answers[b.NodeId] = v.Nodes[b.NodeId].Answers()
@@ -76,6 +79,8 @@ func Examine(v *View) *Report {
 	x.progress()
 	x.regrouping()
 	x.channels()
+	x.consumers()
+	x.otherTroubles()
 	x.archives()
 	x.backups()
 	if v.Lost != nil && v.Lost.needsRecovery() { // the other remedies can't work
@@ -94,7 +99,8 @@ type examiner struct {
 	answers map[string]bool // nodes that answered
 	live    map[string]bool // nodes that answered and are not fenced
 
-	noMajority bool // the metadata can't change
+	noMajority bool             // the metadata can't change
+	troubles   map[Consumer]int // the number of consumers with each kind and reason
 }
 
 func (x *examiner) find(s Severity, do, what string, args ...any) {

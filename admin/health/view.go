@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/admin"
+	"shardstream/admin/lag"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -34,6 +35,8 @@ type View struct {
 	// ClockAhead is how far this machine's clock is ahead of the cluster's time; 0 if unknown.
 	ClockAhead time.Duration
 	Lost       *LostMajority // nil unless the caller has found one
+	// Consumers is the caller's own measurement. If it is nil, the diagnosis uses the one that a node has reported.
+	Consumers []*lag.Consumer
 }
 
 type Node struct {

@@ -76,6 +76,8 @@ type Consumer struct {
 	sample *Shard
 	// lost becomes the Problem, unless there is another one. It does not prevent a rewind, which is its remedy.
 	lost string
+	// failedLast means that the last attempt of a mapping has failed in some shard, even if the mapping is paused now.
+	failedLast bool
 }
 
 // Shard is the state of a consumer in one shard.
@@ -90,6 +92,7 @@ type Shard struct {
 	Error      string `json:"error,omitempty"`     // why a mapping fails in this shard now
 
 	next    uint64 // the offset of the first unfinished record
+	missed  uint64 // of a mapping: the records from next on that are gone
 	afterMs int64  // that record did not arrive before this time
 	reader  int    // index in the shard's ProgressQuery.Offsets
 	lost    bool   // see shardLease.isLost
@@ -135,7 +138,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			readers = append(readers, n)
 		}
 	}
-	var mappings []mapping
+	var mappings []*mapping
 	queues := make(map[string][]queue) // by the leader's node
 	for s := range c.Meta.StreamsAfter("") {
 		name := s.Name
@@ -149,7 +152,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		for _, m := range s.Mappings {
 			if f.matches(m.Id, name) && !c.NoTables && !metadata.IsDeleted(s.Stream) {
 				if n, fits := add(m.Id, Mapping, s); fits {
-					mappings = append(mappings, mapping{n, s, m})
+					mappings = append(mappings, &mapping{Consumer: n, stream: s, stored: m})
 				}
 			}
 		}
@@ -162,7 +165,10 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 			}
 		}
 	}
-	c.measureReaders(ctx, append(readers, c.locateMappings(ctx, mappings)...), f.Name)
+	c.measureReaders(ctx, append(readers, locateMappings(ctx, c.Checkpoints(), mappings, len(mappings) == 1)...), f.Name)
+	for _, n := range mappings {
+		n.account()
+	}
 	c.measureQueues(ctx, queues)
 	for _, n := range list {
 		n.sum()
@@ -249,6 +255,7 @@ func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 		n.Problem = fmt.Sprintf("shard %d is unreadable: %s", row.Number, p.answer.Problem)
 	case n.Kind == Mapping: // its position already allows for recoveries
 		row.Lag = p.lag(p.answer.Readers[row.reader], 0)
+		row.missed = p.answer.HighWatermark - min(p.answer.HighWatermark, row.next+row.Lag.Records)
 	case row.lost || row.next > p.answer.HighWatermark && slices.ContainsFunc(shard.Recoveries, func(r *pb.Recovery) bool { return endsBelow(r, row.next) }):
 		if !row.lost && shard.State == pb.ShardState_SHARD_STATE_SEALING { // the shard ends before the checkpoint
 			row.Lag = &Lag{}

@@ -37,7 +37,16 @@ type MappingProgress struct {
 	Handled   uint64 `json:"handled"`
 	Filtered  uint64 `json:"filtered"`
 	Discarded uint64 `json:"discarded"`
-	Expired   uint64 `json:"expired"`
+	Expired   uint64 `json:"expired"` // also those that no checkpoint has passed yet
+	NotJSON   uint64 `json:"notJson"` // a part of Filtered
+
+	// These are the times at which a gateway last added to each total.
+	HandledMs   int64 `json:"handledMs,omitempty"`
+	FilteredMs  int64 `json:"filteredMs,omitempty"`
+	DiscardedMs int64 `json:"discardedMs,omitempty"`
+	ExpiredMs   int64 `json:"expiredMs,omitempty"`
+
+	StalledSeconds float64 `json:"stalledSeconds,omitempty"` // of the shard that has stood still longest
 
 	FailingShards int    `json:"failingShards"`   // 0 while the mapping is disabled
 	Error         string `json:"error,omitempty"` // the last one; a function may have chosen the text
@@ -77,36 +86,65 @@ type mapping struct {
 	*Consumer
 	stream *metadata.Stream
 	stored *pb.Mapping
+	evidence
+}
+
+// StreamMapping is a mapping with its stream.
+type StreamMapping struct {
+	Stream  *metadata.Stream
+	Mapping *pb.Mapping
+}
+
+// LastResults returns the LastResult of each mapping. It reads no checkpoints of other mappings.
+func (c Cluster) LastResults(ctx context.Context, store checkpoints.Store, some []StreamMapping) (results []string) {
+	var list []*mapping
+	for _, m := range some {
+		n := &Consumer{Name: m.Mapping.Id, Kind: Mapping, Stream: m.Stream.Name}
+		list = append(list, &mapping{Consumer: n, stream: m.Stream, stored: m.Mapping})
+	}
+	c.measureReaders(ctx, locateMappings(ctx, store, list, true), "")
+	for _, n := range list {
+		n.account()
+		results = append(results, n.LastResult())
+	}
+	return results
 }
 
 // locateMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
-// The number of its calls does not depend on the number of mappings.
-func (c Cluster) locateMappings(ctx context.Context, list []mapping) (located []*Consumer) {
+// Unless oneByOne is set, the number of its calls does not depend on the number of mappings.
+func locateMappings(ctx context.Context, store checkpoints.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
 	if len(list) == 0 {
 		return nil
 	}
-	var only string
-	if len(list) == 1 {
-		only = list[0].Name
-	}
+	var nowMs int64
+	timed := checkpoints.Store(func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		r, err := store(ctx, request)
+		nowMs = r.GetNowMs()
+		return r, err
+	})
 	var all map[string]checkpoints.Shards
-	claims, err := c.Checkpoints().Claims(ctx)
-	if err == nil {
-		all, err = c.Checkpoints().Load(ctx, only)
+	claims, err := timed.Claims(ctx)
+	if err == nil && !oneByOne {
+		all, err = timed.Load(ctx, "")
 	}
 	for _, n := range list {
+		if err == nil && oneByOne {
+			all, err = timed.Load(ctx, n.Name)
+		}
 		if n.Mapping = stateOf(n.stored); err != nil {
 			n.Problem = err.Error()
 			continue
 		}
+		n.nowMs = nowMs
 		n.locate(all[n.Name], claims[n.Name])
 		located = append(located, n.Consumer)
 	}
 	return located
 }
 
-func (n mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
+func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 	sum := saved.Summary()
+	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
 		Handled: sum.Totals.Handled, Filtered: sum.Totals.Filtered, Discarded: sum.Totals.Discarded, Expired: sum.Totals.Expired,
 		Error: sum.Error.GetText(), ErrorMs: sum.Error.GetAtMs(),
@@ -116,6 +154,9 @@ func (n mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 		p.FailingShards, p.Unattended = sum.FailingShards, claim.Owner == "" && time.Since(changed) > claimTime
 	}
 	for _, c := range saved {
+		p.NotJSON += c.Totals.GetNotJson()
+		p.HandledMs, p.FilteredMs = max(p.HandledMs, c.HandledMs), max(p.FilteredMs, c.FilteredMs)
+		p.DiscardedMs, p.ExpiredMs = max(p.DiscardedMs, c.DiscardedMs), max(p.ExpiredMs, c.ExpiredMs)
 		if c.LastFailureRecord != "" {
 			p.FailureRecords = append(p.FailureRecords, FailureRecord{c.Shard, c.DiscardedMs, c.LastFailureRecord})
 		}
@@ -148,7 +189,9 @@ type move struct {
 	mapping   string
 	epoch     string // of the free claim, at the time of the plan
 	cursor    *pb.ChannelCursor
-	createdMs int64 // of the shard
+	createdMs int64  // of the shard
+	start     uint64 // of the shard's records that have not expired
+	nowMs     int64
 }
 
 func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to Target) ([]Step, error) {
@@ -176,7 +219,10 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 		steps = append(steps, Step{
 			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
-			move: &move{m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs},
+			move: &move{
+				m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
+				start, oldest[shard].nowMs,
+			},
 		})
 	}
 	return steps, nil
@@ -186,7 +232,8 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 // write after that (E3). The claim stays free.
 func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	store, id := c.Checkpoints(), steps[0].move.mapping
-	if _, m := c.Meta.Mapping(id); m == nil || m.Enabled {
+	source, m := c.Meta.Mapping(id)
+	if m == nil || m.Enabled {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
 	}
 	if err := store.Create(ctx); err != nil { // a recovery may have lost the table
@@ -203,6 +250,10 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	var moved []*pb.MappingCheckpoint
 	for _, s := range steps {
 		c := cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard})
+		if from := metadata.MappingPosition(m, c, source.Shard(s.Shard)); from < s.move.start { // the rewind must not hide this loss
+			c.Totals = cmp.Or(c.Totals, &pb.MappingTotals{})
+			c.Totals.Expired, c.ExpiredMs = c.Totals.Expired+s.move.start-from, s.move.nowMs
+		}
 		if c.Version, c.Cursor, c.ShardCreatedMs = c.Version+1, s.move.cursor, s.move.createdMs; c.Error != nil {
 			c.Error.Failures = 0
 		}

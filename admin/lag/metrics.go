@@ -33,6 +33,8 @@ var (
 	descUsed    = prometheus.NewDesc("shardstream_consumer_retention_used_ratio", "Share of the retention that the oldest unfinished record has used. The record expires at 1.", labels, nil)
 	descUnknown = prometheus.NewDesc("shardstream_consumer_unknown_shards", "Shards in which the consumer's lag is unknown.", labels, nil)
 	descPartial = prometheus.NewDesc("shardstream_consumer_list_incomplete", "1 if consumers are missing, because the lease store did not answer or because there are too many.", nil, nil)
+	descTrouble = prometheus.NewDesc("shardstream_consumer_trouble",
+		"1 while the consumer stands still, and for an hour after a loss; absent otherwise.", append(labels, "reason"), nil)
 
 	shardLabels      = []string{"consumer", "stream", "kind", "shard"}
 	descShardSeconds = prometheus.NewDesc("shardstream_consumer_shard_lag_seconds", "Age of the oldest unfinished record, in the shards in which the consumer is furthest behind.", shardLabels, nil)
@@ -44,6 +46,12 @@ var (
 	descFailing    = prometheus.NewDesc("shardstream_mapping_failing_shards", "Shards in which the last attempt of an enabled mapping has failed.", mappingLabels, nil)
 	descDiscarded  = prometheus.NewDesc("shardstream_mapping_discarded_records", "Records that the mapping has discarded. It drops when the cluster forgets an old shard.", mappingLabels, nil)
 	descExpired    = prometheus.NewDesc("shardstream_mapping_expired_records", "Records that expired or were lost before the mapping got to them. It drops when the cluster forgets an old shard.", mappingLabels, nil)
+
+	descHandled  = prometheus.NewDesc("shardstream_mapping_handled_records", "Records that the function has handled.", mappingLabels, nil)
+	descFiltered = prometheus.NewDesc("shardstream_mapping_filtered_records", "Records that no filter has let pass.", mappingLabels, nil)
+	descNotJSON  = prometheus.NewDesc("shardstream_mapping_not_json_records", "Filtered records whose data is not JSON.", mappingLabels, nil)
+	descStalled  = prometheus.NewDesc("shardstream_mapping_stalled_seconds",
+		"Longest time for which due records of a shard have had neither progress nor a failure; 0 up to a minute.", mappingLabels, nil)
 )
 
 // Exporter is a prometheus.Collector of the lag of all consumers. A scrape makes no calls.
@@ -103,6 +111,9 @@ func (e *Exporter) measure(ctx context.Context) {
 		m.totals = append(m.totals, n.message())
 		labels := []string{n.Name, n.Stream, string(n.Kind)}
 		add(descUnknown, float64(n.UnknownShards), labels...)
+		for _, t := range n.Troubles {
+			add(descTrouble, 1, append(labels, string(t.Reason))...)
+		}
 		if n.Lag != nil {
 			add(descSeconds, n.Lag.Seconds, labels...)
 			add(descRecords, float64(n.Lag.Records), labels...)
@@ -121,6 +132,10 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descFailing, float64(p.FailingShards), labels...)
 			add(descDiscarded, float64(p.Discarded), labels...)
 			add(descExpired, float64(p.Expired), labels...)
+			add(descHandled, float64(p.Handled), labels...)
+			add(descFiltered, float64(p.Filtered), labels...)
+			add(descNotJSON, float64(p.NotJSON), labels...)
+			add(descStalled, p.StalledSeconds, labels...)
 		}
 	}
 	for _, s := range worst(behind, maxShards) {
@@ -164,6 +179,7 @@ func (e *Exporter) fresh() *measurement {
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
+		descTrouble, descHandled, descFiltered, descNotJSON, descStalled,
 	} {
 		out <- d
 	}

@@ -13,7 +13,7 @@ func (e *Exporter) Totals() *pb.LagTotals {
 	if m == nil {
 		return nil
 	}
-	return &pb.LagTotals{AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals}
+	return &pb.LagTotals{AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, HasTroubles: true}
 }
 
 func (n *Consumer) message() *pb.ConsumerLag {
@@ -23,6 +23,9 @@ func (n *Consumer) message() *pb.ConsumerLag {
 	}
 	if n.Lag != nil {
 		m.Records, m.Seconds, m.Estimated = n.Lag.Records, n.Lag.Seconds, n.Lag.Estimated
+	}
+	for _, t := range n.Troubles {
+		m.Troubles = append(m.Troubles, &pb.ConsumerTrouble{Reason: string(t.Reason), What: t.What, Do: t.Do})
 	}
 	return m
 }
@@ -34,6 +37,9 @@ func FromTotals(totals *pb.LagTotals) []*Consumer {
 		list[i] = &Consumer{
 			Name: string(m.Name), Kind: Kind(m.Kind), Stream: m.Stream, Problem: m.Problem,
 			UnknownShards: int(m.UnknownShards), Workers: int(m.Workers), DeadLetters: m.DeadLetters,
+		}
+		for _, t := range m.Troubles {
+			list[i].Troubles = append(list[i].Troubles, Trouble{Reason(t.Reason), t.What, t.Do})
 		}
 		if m.Problem == "" {
 			list[i].Lag = &Lag{m.Records, m.Seconds, m.Estimated}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/admin/lag"
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 )
@@ -20,11 +21,14 @@ type clusterStatusCmd struct {
 	JSON     bool          `name:"json" help:"Print JSON, with --watch one object per line."`
 	Watch    bool          `help:"Repeat until Ctrl-C."`
 	Interval time.Duration `default:"1s" help:"Time between two checks with --watch (${default})."`
+
+	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a mapping, queue or channel loses records or stands still."`
 }
 
 func (clusterStatusCmd) Help() string {
 	return `Reads the metadata from one broker, asks every node about itself, and prints what is wrong and what to do about it.
 The exit status is 0 if the cluster is healthy, and 1 if it is not or if no broker answers.
+A consumer that loses records or stands still is a note. It changes the exit status only with --consumers.
 
 Examples:
   shardstream cluster status
@@ -47,7 +51,7 @@ func (c *clusterStatusCmd) Run(e *env) error {
 	ticker := time.NewTicker(c.Interval)
 	defer ticker.Stop()
 	for {
-		v, err := c.lookAround(e.ctx, true)
+		v, err := c.view(e)
 		if e.ctx.Err() != nil {
 			return nil
 		}
@@ -74,8 +78,19 @@ func (c *clusterStatusCmd) Run(e *env) error {
 	}
 }
 
-func (c *clusterStatusCmd) once(e *env) error {
+func (c *clusterStatusCmd) view(e *env) (*health.View, error) {
 	v, err := c.lookAround(e.ctx, true)
+	if err == nil && c.Consumers {
+		data, disconnect := v.DataClients()
+		defer disconnect()
+		// An error means that applications are missing. Each mapping and queue has its own Problem.
+		v.Consumers, _ = lag.Cluster{Meta: v.Meta, Data: data}.Measure(e.ctx, lag.Filter{})
+	}
+	return v, err
+}
+
+func (c *clusterStatusCmd) once(e *env) error {
+	v, err := c.view(e)
 	if err != nil {
 		return err
 	}
@@ -85,7 +100,7 @@ func (c *clusterStatusCmd) once(e *env) error {
 	} else {
 		err = printStatus(e.stdout, v, h)
 	}
-	if err == nil && !h.Healthy() {
+	if err == nil && (!h.Healthy() || c.Consumers && (h.ConsumersInTrouble() || h.ConsumersUnknown())) {
 		err = errSaid
 	}
 	return err
@@ -100,6 +115,8 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	verdict := "healthy"
 	if !r.Healthy {
 		verdict = "NOT HEALTHY"
+	} else if h.ConsumersInTrouble() {
+		verdict = "healthy, but CONSUMERS NEED ATTENTION"
 	}
 	fmt.Fprintf(w, "cluster %s: %s\n", r.Cluster, verdict)
 	for _, f := range r.Findings {

@@ -164,11 +164,11 @@ func (f *brokerFlags) look(ctx context.Context) (*health.View, error) {
 }
 
 // lookAround reads the metadata and asks every node for its status, which includes the node's
-// replicas if replicas is true.
+// replicas and its measurement of the consumers if replicas is true.
 func (f *brokerFlags) lookAround(ctx context.Context, replicas bool) (*health.View, error) {
 	v, err := f.look(ctx)
 	if err == nil {
-		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas})
+		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas, Lag: replicas})
 		if v.Raft().Leader == "" {
 			v.Lost = health.FindLostMajority(ctx, v.TLS, f.Broker)
 		}

@@ -125,10 +125,8 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 	for _, n := range list {
 		title := fmt.Sprintf("\n%s (%s):", cell(n.Name), strings.TrimSuffix(string(n.Kind)+", "+n.Stream, ", "))
 		switch {
-		case n.Problem != "":
-			fmt.Fprintln(table, title, n.Problem)
-		case mappingProblem(n.Mapping) != "":
-			fmt.Fprintln(table, title, text.Printable([]byte(mappingProblem(n.Mapping))))
+		case problemOf(n) != "":
+			fmt.Fprintln(table, title, text.Printable([]byte(problemOf(n))))
 		case n.UnknownShards > 0:
 			fmt.Fprintln(table, title, "the lag omits", text.Plural(n.UnknownShards, "shard"), "without a known position")
 		case len(n.Shards) > 0:

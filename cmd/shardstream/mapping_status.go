@@ -26,6 +26,7 @@ type mappingRow struct {
 
 	Lag      *lag.Lag             `json:"lag,omitempty"`
 	Progress *lag.MappingProgress `json:"progress,omitempty"`
+	Troubles []lag.Trouble        `json:"troubles,omitempty"`
 	shards   []lag.Shard
 }
 
@@ -36,7 +37,7 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 		LastResult: m.LastProcessingResult, Settings: m.MappingSettings,
 	}
 	if n != nil && n.Mapping != nil {
-		r.Lag, r.Progress, r.shards, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, cmp.Or(mappingProblem(n.Mapping), n.Problem)
+		r.Lag, r.Progress, r.shards, r.Troubles, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, n.Troubles, problemOf(n)
 	}
 	if problem, ok := strings.CutPrefix(r.LastResult, "PROBLEM: "); ok && r.Progress == nil {
 		r.Problem = cmp.Or(r.Problem, problem)
@@ -44,16 +45,26 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 	return r
 }
 
-// mappingProblem returns why an enabled mapping does not finish records, or "". m may be nil.
-func mappingProblem(m *lag.MappingState) string {
-	switch {
+// problemOf returns a consumer's troubles and why its lag is unknown, or "". It can include the text of a function.
+func problemOf(n *lag.Consumer) string {
+	var parts []string
+	var said lag.Reason
+	switch m := n.Mapping; { // a gateway of 1.0.0 sends the progress, but no troubles
 	case m == nil || m.Progress == nil:
 	case m.Progress.Unattended:
-		return fmt.Sprintf("no gateway works on it: start one that has the function %s, without --no-deliver", m.Function)
+		said, parts = lag.Unattended, []string{"no gateway works on it: start one that has the function " + m.Function + ", without --no-deliver"}
 	case m.Progress.FailingShards > 0:
-		return fmt.Sprintf("it fails in %s: %s", text.Plural(m.Progress.FailingShards, "shard"), m.Progress.Error)
+		said, parts = lag.Failing, []string{"it fails in " + text.Plural(m.Progress.FailingShards, "shard") + ": " + m.Progress.Error}
 	}
-	return ""
+	for _, t := range n.Troubles {
+		if t.Reason != said {
+			parts = append(parts, "it "+t.What)
+		}
+	}
+	if n.Problem != "" {
+		parts = append(parts, n.Problem)
+	}
+	return strings.Join(parts, "; ")
 }
 
 type mappingListCmd struct {
@@ -150,6 +161,11 @@ func (r *mappingRow) print(w io.Writer) {
 	line, s := detailLines(w), r.Settings
 	fmt.Fprintf(w, "mapping %s: %s\n", r.UUID, r.State)
 	line("PROBLEM", r.Problem)
+	for _, t := range r.Troubles {
+		if t.Reason != lag.Unattended && t.Reason != lag.Failing { // the problem says it all
+			line("do", t.Do)
+		}
+	}
 	line("ARN", r.ARN)
 	line("function", r.Function)
 	from := flagWord(s.StartingPosition)
@@ -208,6 +224,10 @@ func printMappingProgress(line func(name, value string), p *lag.MappingProgress)
 		return
 	}
 	line("records", fmt.Sprintf("%s handled, %s filtered out, %s discarded", text.Count(p.Handled), text.Count(p.Filtered), text.Count(p.Discarded)))
+	if p.NotJSON > 0 {
+		line("not JSON", text.Count(p.NotJSON)+" of the records that were filtered out")
+	}
+	line("last success", text.Time(p.HandledMs))
 	if p.Expired > 0 {
 		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")
 	}

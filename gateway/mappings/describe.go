@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/pump"
@@ -47,6 +48,8 @@ type description struct {
 	StartingPosition                                         string
 	StartingPositionTimestamp                                *float64 `json:",omitempty"`
 	changes
+
+	of found
 }
 
 const arnPrefix = "event-source-mapping:"
@@ -67,7 +70,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 		UUID: f.Id, EventSourceMappingArn: stream.ARN("lambda", s.Region, account, arnPrefix+f.Id),
 		EventSourceArn: pump.SourceARN(f.source, s, account), FunctionArn: pump.FunctionARN(s, account),
 		State: cmp.Or(transitionNames[t], state), StateTransitionReason: "User action", LastModified: float64(f.ModifiedMs) / 1000,
-		StartingPosition: s.StartingPosition, changes: changesOf(s),
+		StartingPosition: s.StartingPosition, changes: changesOf(s), of: f,
 	}
 	if s.StartingPosition == kinesis.ShardIteratorTypeAtTimestamp {
 		d.StartingPositionTimestamp = new(float64(s.StartingMs) / 1000)
@@ -82,24 +85,21 @@ func (c call) describeNow(f found) *description {
 	return f.describe(pb.MappingTransition_MAPPING_TRANSITION_NONE)
 }
 
-// resultsTimeout limits the wait for the lease store. Without it, answers lack LastProcessingResult.
+// resultsTimeout limits the wait for the lease store and the shards' leaders. Without the store, answers lack LastProcessingResult.
 const resultsTimeout = 2 * time.Second
 
+// withResults sets the LastProcessingResult of mappings from one view of the metadata.
 func (c call) withResults(all ...*description) []*description {
 	ctx, cancel := context.WithTimeout(c.Context(), resultsTimeout)
 	defer cancel()
+	var m *metadata.View
+	var some []lag.StreamMapping
 	for _, d := range all {
-		stored, err := leases.Checkpoints(c.Service).Load(ctx, d.UUID)
-		switch s := stored[d.UUID].Summary(); {
-		case err != nil:
-			return all
-		case s.FailingShards > 0 || s.Totals.Handled == 0 && s.Totals.Discarded > 0:
-			d.LastProcessingResult = "PROBLEM: Function call failed"
-		case s.Totals.Handled > 0:
-			d.LastProcessingResult = "OK"
-		default:
-			d.LastProcessingResult = "No records processed"
-		}
+		m, some = d.of.view, append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
+	}
+	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(m, node) }}
+	for i, result := range cluster.LastResults(ctx, leases.Checkpoints(c.Service), some) {
+		all[i].LastProcessingResult = result
 	}
 	return all
 }

@@ -113,7 +113,7 @@ func (s Store) Load(ctx context.Context, mapping string) (map[string]Shards, err
 		if all[id] == nil {
 			all[id] = make(Shards)
 		}
-		all[id][c.Shard] = c
+		all[id][c.Shard], c.WrittenMs = c, it.writtenMs
 	}
 	return all, err
 }

@@ -57,7 +57,8 @@ func (s Store) write(ctx context.Context, writes ...*pb.WriteItem) error {
 
 type item struct {
 	*pb.Item
-	age time.Duration // since its last write, by the store's clock
+	age       time.Duration // since its last write, by the store's clock
+	writtenMs int64
 }
 
 func (it item) get(name string) string { return string(leasestore.Get(it.Item, name).GetScalar()) }
@@ -73,7 +74,7 @@ func (s Store) read(ctx context.Context, group string) (items []item, err error)
 			return nil, err
 		}
 		for i, encoded := range page.Items {
-			it := item{new(pb.Item), time.Duration(page.NowMs-page.WrittenMs[i]) * time.Millisecond}
+			it := item{new(pb.Item), time.Duration(page.NowMs-page.WrittenMs[i]) * time.Millisecond, page.WrittenMs[i]}
 			if err := proto.Unmarshal(encoded, it.Item); err != nil {
 				return nil, err
 			}

@@ -46,7 +46,7 @@ func (s *Survey) examine(ctx context.Context, previous *Cluster) *Cluster {
 	m := s.cfg.Meta()
 	// The estimates of drains and rebalances need the size of every shard.
 	moving := m.Cluster.GetRebalancingSinceMs() != 0 || slices.ContainsFunc(m.Brokers, isDraining)
-	v := s.askNodes(ctx, m, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: !moving})
+	v := s.askNodes(ctx, m, &pb.NodeStatusRequest{Replicas: true, OnlyTroubled: !moving, Lag: true})
 	c := &Cluster{Status: health.StatusOf(v, health.Examine(v)), Moves: []Move{}, At: time.Now(), view: v}
 	for _, b := range m.Brokers {
 		if isDraining(b) {

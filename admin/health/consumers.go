@@ -1,0 +1,94 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/admin/lag"
+	"shardstream/internal/text"
+)
+
+const (
+	// maxTroubles limits the findings for each kind and reason, because many consumers may use one function or store.
+	maxTroubles = 5
+	// Unmeasured is the reason of the finding that troubles may be missing.
+	Unmeasured lag.Reason = "unknown"
+)
+
+// Consumer names the subject of a finding about a consumer. A finding that stands for several has no name and no stream.
+type Consumer struct {
+	Kind   lag.Kind   `json:"kind,omitempty"`
+	Name   string     `json:"name,omitempty"`
+	Stream string     `json:"stream,omitempty"`
+	Reason lag.Reason `json:"reason"`
+}
+
+// ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass.
+func (h *Report) ConsumersInTrouble() bool {
+	return slices.ContainsFunc(h.Findings, func(f Finding) bool {
+		return f.Consumer != nil && f.Consumer.Reason != lag.FiltersAll && f.Consumer.Reason != Unmeasured
+	})
+}
+
+// ConsumersUnknown reports whether the findings may lack the troubles of some consumers.
+func (h *Report) ConsumersUnknown() bool {
+	return slices.ContainsFunc(h.Findings, func(f Finding) bool { return f.Consumer != nil && f.Consumer.Reason == Unmeasured })
+}
+
+// consumers reports the troubles of mappings and queues.
+func (x *examiner) consumers() {
+	list, measured := x.v.Consumers, x.v.Consumers != nil
+	var problem string
+	for _, name := range sortedKeys(x.v.Nodes) {
+		if totals := x.v.Nodes[name].Status.GetLag(); !measured && totals.GetHasTroubles() {
+			list, measured, problem = lag.FromTotals(totals), true, totals.Problem
+		}
+	}
+	if !measured {
+		problem = "the leader of the metadata has not measured them"
+	}
+	for _, n := range list {
+		for _, t := range n.Troubles {
+			x.trouble(n.Kind, n.Name, n.Stream, t)
+		}
+		if n.Kind == lag.Mapping || n.Kind == lag.Queue {
+			problem = cmp.Or(problem, n.Problem)
+		}
+	}
+	for s := range x.v.Meta.StreamsAfter("") {
+		if problem != "" && len(s.Mappings)+len(s.Ledgers) > 0 {
+			x.noteOn(Consumer{Reason: Unmeasured}, "see 'shardstream consumers list'", "the state of mappings or queues is unknown: "+problem)
+			break
+		}
+	}
+}
+
+// trouble reports a consumer's loss or standstill. The finding is only a note, because a client's function or bucket must
+// not keep an operator from updating a cluster that is otherwise healthy.
+func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
+	group := Consumer{Kind: kind, Reason: t.Reason}
+	if x.troubles[group]++; x.troubles[group] <= maxTroubles {
+		x.noteOn(Consumer{kind, name, stream, t.Reason}, t.Do, string(kind)+" "+name+" of stream "+stream+" "+t.What)
+	}
+}
+
+// otherTroubles sums up the findings that trouble has left out.
+func (x *examiner) otherTroubles() {
+	for _, f := range x.h.Findings {
+		if f.Consumer == nil {
+			continue
+		}
+		group, do := Consumer{Kind: f.Consumer.Kind, Reason: f.Consumer.Reason}, "see 'shardstream consumers list'"
+		if group.Kind == "channel" {
+			do = "see 'shardstream channel list'"
+		}
+		if more := x.troubles[group] - maxTroubles; more > 0 {
+			x.noteOn(group, do, text.Plural(more, "other "+string(group.Kind))+" with a problem: "+string(group.Reason))
+			delete(x.troubles, group)
+		}
+	}
+}
+
+func (x *examiner) noteOn(c Consumer, do, what string) {
+	x.h.Findings = append(x.h.Findings, Finding{Severity: Note, What: what, Do: do, Consumer: &c})
+}

@@ -1,0 +1,162 @@
+package lag
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/internal/checkpoints"
+	words "shardstream/internal/text"
+	"shardstream/metadata"
+)
+
+// This file accounts for a mapping's records, and finds its troubles. It needs no report from a gateway, because a gateway
+// that is gone, hangs or can't store a checkpoint reports nothing.
+
+// stallTime is how long records may wait without a write of their shard's checkpoint, beyond the mapping's windows.
+const stallTime = time.Minute
+
+// evidence is what the lease store has of a mapping.
+type evidence struct {
+	saved checkpoints.Shards
+	cause string // of the last failure
+	nowMs int64  // by the store's clock
+}
+
+// account completes the progress of a mapping whose shards have their lag.
+func (n *mapping) account() {
+	p := n.Mapping.Progress
+	if p == nil {
+		return
+	}
+	missed := n.missed()
+	p.Expired += missed
+	if metadata.MappingRuns(n.stream.Stream, n.stored) {
+		n.findStandstill(p)
+	}
+	n.findLosses(p, missed)
+}
+
+// missed returns the number of records that are gone, and that no checkpoint has passed yet.
+func (n *mapping) missed() (records uint64) {
+	for _, row := range n.Shards {
+		records += row.missed
+	}
+	for _, shard := range n.stream.Shards {
+		if !metadata.IsListed(shard) {
+			records += shard.FinalOffset - min(shard.FinalOffset, metadata.MappingPosition(n.stored, n.saved[shard.Number], shard))
+		}
+	}
+	return records
+}
+
+func (n *mapping) findStandstill(p *MappingProgress) {
+	function := n.Mapping.Function
+	if p.Unattended {
+		n.trouble(Unattended, "start one that has the function "+function+", without --no-deliver; if one runs, its log has the cause",
+			"has no gateway")
+		return
+	}
+	if p.FailingShards > 0 {
+		n.trouble(Failing, "mend the cause before the records expire; "+n.command("describe")+" shows the error",
+			"fails in %s%s", words.Plural(p.FailingShards, "shard"), after(": ", n.cause))
+	}
+	if shards, longest := n.stalls(); shards > 0 {
+		p.StalledSeconds = longest.Seconds()
+		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do; "+
+			"otherwise the gateway's log shows why it stores no checkpoint",
+			"stands still in %s, for up to %v", words.Plural(shards, "shard"), longest.Round(time.Second))
+	}
+}
+
+// stalls returns the number of shards whose records are due, and whose checkpoint nobody writes.
+func (n *mapping) stalls() (shards int, longest time.Duration) {
+	windowsMs := int64(n.stored.Settings.GetBatchingWindowS()+n.stored.Settings.GetTumblingWindowS()) * 1000
+	finishedMs := make(map[uint32]int64) // the present, until a shard and its ancestors are finished
+	for _, row := range n.Shards {       // parents come before their children
+		sinceMs := max(n.stored.ModifiedMs, n.saved[row.Number].GetWrittenMs())
+		for _, parent := range n.stream.Shard(row.Number).Parents {
+			sinceMs = max(sinceMs, finishedMs[parent])
+		}
+		if finishedMs[row.Number] = n.nowMs; row.State == Finished {
+			finishedMs[row.Number] = sinceMs
+		}
+		if row.Lag == nil || row.Error != "" {
+			continue
+		}
+		if d := time.Duration(min(n.nowMs-sinceMs, int64(row.Lag.Seconds*1000))-windowsMs) * time.Millisecond; d > stallTime {
+			shards, longest = shards+1, max(longest, d)
+		}
+	}
+	return shards, longest
+}
+
+func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
+	if missed > 0 || isRecent(p.ExpiredMs, n.nowMs) {
+		do := "let the mapping catch up, or raise the stream's retention"
+		if !n.stored.Enabled {
+			do = "run " + n.command("resume") + ", or delete the mapping"
+		}
+		n.trouble(Expired, "they can't be delivered; to lose no more, "+do,
+			"has lost %s that expired or became unreadable before delivery", words.Plural(p.Expired, "record"))
+	}
+	if isRecent(p.DiscardedMs, n.nowMs) {
+		what := words.Plural(p.Discarded, "record")
+		if p.Discarded == 0 {
+			what = "the final call of a window"
+		}
+		n.trouble(Discarded, n.command("describe")+" shows why; mend the cause, then pause and rewind the mapping before the records expire",
+			"has discarded %s, most recently at %s", what, words.Time(p.DiscardedMs))
+	}
+	// After a change, a filter that few records pass gets some time.
+	never := p.Filtered > 0 && p.Handled+p.Discarded == 0
+	changedMs := n.stored.ModifiedMs
+	lately := max(p.HandledMs, p.DiscardedMs) < changedMs && p.FilteredMs > changedMs+stallTime.Milliseconds()
+	if len(n.stored.Settings.GetFilters()) > 0 && p.FailingShards == 0 && (never || lately) {
+		what := "since its last change"
+		if never {
+			what = fmt.Sprintf("so far: %s, %s of them not JSON", words.Count(p.Filtered), words.Count(p.NotJSON))
+		}
+		n.trouble(FiltersAll, "if records should pass, try the filters with 'shardstream mapping create --dry-run'; "+
+			"then correct them, and rewind the mapping", "has filtered out every record %s", what)
+	}
+}
+
+func (n *mapping) command(name string) string {
+	return "'shardstream mapping " + name + " " + n.Name + "'"
+}
+
+// after returns s with a prefix, unless s is empty.
+func after(prefix, s string) string {
+	if s == "" {
+		return ""
+	}
+	return prefix + s
+}
+
+// LastResult returns a mapping's LastProcessingResult, or "" if its progress is unknown.
+func (n *Consumer) LastResult() string {
+	has := func(r Reason) bool {
+		return slices.ContainsFunc(n.Troubles, func(t Trouble) bool { return t.Reason == r })
+	}
+	p := n.Mapping.Progress
+	if p == nil {
+		return ""
+	}
+	// A gateway of 1.0.0 stores no time of a success. Its discard then counts as the last result only while it is recent.
+	discardedLast := p.DiscardedMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || has(Discarded))
+	switch {
+	case has(Unattended):
+		return "PROBLEM: No gateway works on the mapping"
+	case n.failedLast || discardedLast:
+		return "PROBLEM: Function call failed"
+	case has(Stalled):
+		return "PROBLEM: Records wait, and no call has finished"
+	case has(Expired):
+		return "PROBLEM: Records expired before delivery"
+	case p.Handled > 0:
+		return "OK"
+	}
+	return "No records processed"
+}

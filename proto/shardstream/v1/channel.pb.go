@@ -97,13 +97,15 @@ type Channel struct {
 	// By shard. A shard without a cursor has delivered nothing, and begins at offset 0. An expired
 	// shard has no cursor. Use metadata.ChannelStart.
 	Cursors       map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=cursors,proto3" json:"cursors,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Rounds        uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                              // the number of the last finished round; a successor skips 2^32
-	Round         *ChannelRound             `protobuf:"bytes,11,opt,name=round,proto3" json:"round,omitempty"`                                 // the planned round, whose number is rounds + 1; absent: none
-	Totals        *ChannelTotals            `protobuf:"bytes,12,opt,name=totals,proto3" json:"totals,omitempty"`                               // of all finished rounds
-	DeliveredMs   int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"` // when the last round finished
-	LastObject    string                    `protobuf:"bytes,14,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`     // what the last round wrote, for people
-	Error         *ChannelError             `protobuf:"bytes,15,opt,name=error,proto3" json:"error,omitempty"`                                 // the last failure; absent if there never was one
-	Mark          *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                   // the last one that the channel has left; absent: unknown
+	Rounds        uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                                   // the number of the last finished round; a successor skips 2^32
+	Round         *ChannelRound             `protobuf:"bytes,11,opt,name=round,proto3" json:"round,omitempty"`                                      // the planned round, whose number is rounds + 1; absent: none
+	Totals        *ChannelTotals            `protobuf:"bytes,12,opt,name=totals,proto3" json:"totals,omitempty"`                                    // of all finished rounds
+	DeliveredMs   int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"`      // when the last round finished
+	LastObject    string                    `protobuf:"bytes,14,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`          // what the last round wrote, for people
+	Error         *ChannelError             `protobuf:"bytes,15,opt,name=error,proto3" json:"error,omitempty"`                                      // the last failure; absent if there never was one
+	Mark          *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                        // the last one that the channel has left; absent: unknown
+	ExpiredMs     int64                     `protobuf:"varint,17,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`            // when totals.expired last rose; level 12
+	DeadLetterMs  int64                     `protobuf:"varint,18,opt,name=dead_letter_ms,json=deadLetterMs,proto3" json:"dead_letter_ms,omitempty"` // when totals.dead_letters last rose; level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +250,20 @@ func (x *Channel) GetMark() *ChannelMark {
 		return x.Mark
 	}
 	return nil
+}
+
+func (x *Channel) GetExpiredMs() int64 {
+	if x != nil {
+		return x.ExpiredMs
+	}
+	return 0
+}
+
+func (x *Channel) GetDeadLetterMs() int64 {
+	if x != nil {
+		return x.DeadLetterMs
+	}
+	return 0
 }
 
 // ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
@@ -1736,7 +1752,7 @@ var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xbf\x06\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\x84\a\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1756,7 +1772,10 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\vlast_object\x18\x0e \x01(\tR\n" +
 	"lastObject\x122\n" +
 	"\x05error\x18\x0f \x01(\v2\x1c.shardstream.v1.ChannelErrorR\x05error\x12/\n" +
-	"\x04mark\x18\x10 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark\x1a7\n" +
+	"\x04mark\x18\x10 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark\x12\x1d\n" +
+	"\n" +
+	"expired_ms\x18\x11 \x01(\x03R\texpiredMs\x12$\n" +
+	"\x0edead_letter_ms\x18\x12 \x01(\x03R\fdeadLetterMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +

@@ -943,6 +943,7 @@ type LagTotals struct {
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why consumers are missing
 	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	HasTroubles   bool                   `protobuf:"varint,4,opt,name=has_troubles,json=hasTroubles,proto3" json:"has_troubles,omitempty"` // the node's release looks for the consumers' troubles
+	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`                           // only those with troubles
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1003,6 +1004,13 @@ func (x *LagTotals) GetHasTroubles() bool {
 		return x.HasTroubles
 	}
 	return false
+}
+
+func (x *LagTotals) GetChannels() []*ConsumerLag {
+	if x != nil {
+		return x.Channels
+	}
+	return nil
 }
 
 // ConsumerLag is a lag.Consumer without its shards.
@@ -2214,12 +2222,13 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\tR\awaiting\x12%\n" +
 	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\x12!\n" +
-	"\fread_problem\x18\a \x01(\tR\vreadProblem\"\x9a\x01\n" +
+	"\fread_problem\x18\a \x01(\tR\vreadProblem\"\xd3\x01\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
 	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\x12!\n" +
-	"\fhas_troubles\x18\x04 \x01(\bR\vhasTroubles\"\xda\x02\n" +
+	"\fhas_troubles\x18\x04 \x01(\bR\vhasTroubles\x127\n" +
+	"\bchannels\x18\x05 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\bchannels\"\xda\x02\n" +
 	"\vConsumerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -2409,36 +2418,37 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	24, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
 	9,  // 14: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
 	12, // 15: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	13, // 16: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 17: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	34, // 18: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 19: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 20: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	35, // 21: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 22: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	34, // 23: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 24: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 25: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	34, // 26: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 27: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 28: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 29: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 30: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 31: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 32: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 33: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 34: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 35: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 36: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 37: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 38: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 39: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 40: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	34, // [34:41] is the sub-list for method output_type
-	27, // [27:34] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	12, // 16: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 17: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 18: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	34, // 19: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 20: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 21: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	35, // 22: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 23: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	34, // 24: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 25: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 26: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	34, // 27: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 28: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 29: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 30: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 31: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 32: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 33: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 34: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 35: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 36: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 37: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 38: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 39: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 40: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 41: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	35, // [35:42] is the sub-list for method output_type
+	28, // [28:35] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

@@ -777,6 +777,8 @@ type Backlog struct {
 	Total         *BacklogFigures        `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
 	Shards        []*ShardBacklog        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
 	HeldBack      bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
+	Losses        *QueueLosses           `protobuf:"bytes,4,opt,name=losses,proto3" json:"losses,omitempty"`
+	Activity      *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"` // absent if the queue leader runs 1.0.0 or older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +834,142 @@ func (x *Backlog) GetHeldBack() bool {
 	return false
 }
 
+func (x *Backlog) GetLosses() *QueueLosses {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *Backlog) GetActivity() *QueueActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return nil
+}
+
+// QueueLosses counts the records that expired or were lost without an acknowledgement.
+type QueueLosses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Expired       uint64                 `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"`                      // including dead letters
+	ExpiredMs     int64                  `protobuf:"varint,2,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"` // when the count last rose, Unix ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueLosses) Reset() {
+	*x = QueueLosses{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueLosses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueLosses) ProtoMessage() {}
+
+func (x *QueueLosses) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueLosses.ProtoReflect.Descriptor instead.
+func (*QueueLosses) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *QueueLosses) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
+func (x *QueueLosses) GetExpiredMs() int64 {
+	if x != nil {
+		return x.ExpiredMs
+	}
+	return 0
+}
+
+// QueueActivity is what the present queue leader has seen of the workers. Times are Unix ms.
+type QueueActivity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NowMs         int64                  `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	CalledMs      int64                  `protobuf:"varint,2,opt,name=called_ms,json=calledMs,proto3" json:"called_ms,omitempty"`                // the last call of a worker, or else the leader's start
+	FailingMs     int64                  `protobuf:"varint,3,opt,name=failing_ms,json=failingMs,proto3" json:"failing_ms,omitempty"`             // the first repeated delivery since the last acknowledgement; 0: none
+	BlockedShards uint32                 `protobuf:"varint,4,opt,name=blocked_shards,json=blockedShards,proto3" json:"blocked_shards,omitempty"` // shards whose records the gateways keep giving back
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueActivity) Reset() {
+	*x = QueueActivity{}
+	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueActivity) ProtoMessage() {}
+
+func (x *QueueActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueActivity.ProtoReflect.Descriptor instead.
+func (*QueueActivity) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *QueueActivity) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetCalledMs() int64 {
+	if x != nil {
+		return x.CalledMs
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetFailingMs() int64 {
+	if x != nil {
+		return x.FailingMs
+	}
+	return 0
+}
+
+func (x *QueueActivity) GetBlockedShards() uint32 {
+	if x != nil {
+		return x.BlockedShards
+	}
+	return 0
+}
+
 type ShardBacklog struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Shard            uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -844,7 +982,7 @@ type ShardBacklog struct {
 
 func (x *ShardBacklog) Reset() {
 	*x = ShardBacklog{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +994,7 @@ func (x *ShardBacklog) String() string {
 func (*ShardBacklog) ProtoMessage() {}
 
 func (x *ShardBacklog) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[11]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +1007,7 @@ func (x *ShardBacklog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBacklog.ProtoReflect.Descriptor instead.
 func (*ShardBacklog) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ShardBacklog) GetShard() uint32 {
@@ -914,7 +1052,7 @@ type BacklogFigures struct {
 
 func (x *BacklogFigures) Reset() {
 	*x = BacklogFigures{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1064,7 @@ func (x *BacklogFigures) String() string {
 func (*BacklogFigures) ProtoMessage() {}
 
 func (x *BacklogFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[12]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1077,7 @@ func (x *BacklogFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogFigures.ProtoReflect.Descriptor instead.
 func (*BacklogFigures) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BacklogFigures) GetVisible() uint64 {
@@ -995,7 +1133,7 @@ type MarksRequest struct {
 
 func (x *MarksRequest) Reset() {
 	*x = MarksRequest{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1145,7 @@ func (x *MarksRequest) String() string {
 func (*MarksRequest) ProtoMessage() {}
 
 func (x *MarksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[13]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1158,7 @@ func (x *MarksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarksRequest.ProtoReflect.Descriptor instead.
 func (*MarksRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MarksRequest) GetClusterId() string {
@@ -1053,7 +1191,7 @@ type MarksEvent struct {
 
 func (x *MarksEvent) Reset() {
 	*x = MarksEvent{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1203,7 @@ func (x *MarksEvent) String() string {
 func (*MarksEvent) ProtoMessage() {}
 
 func (x *MarksEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[14]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1216,7 @@ func (x *MarksEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarksEvent.ProtoReflect.Descriptor instead.
 func (*MarksEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MarksEvent) GetMarks() []*Mark {
@@ -1101,7 +1239,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1251,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[15]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1264,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Mark) GetShard() uint32 {
@@ -1162,13 +1300,14 @@ type LedgerEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the queue's time
 	Runs          []*LedgerRun           `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`
+	Losses        *QueueLosses           `protobuf:"bytes,3,opt,name=losses,proto3" json:"losses,omitempty"` // replaces the previous value, if present; 1.0.0 ignores it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LedgerEntry) Reset() {
 	*x = LedgerEntry{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1319,7 @@ func (x *LedgerEntry) String() string {
 func (*LedgerEntry) ProtoMessage() {}
 
 func (x *LedgerEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[16]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1332,7 @@ func (x *LedgerEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerEntry.ProtoReflect.Descriptor instead.
 func (*LedgerEntry) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LedgerEntry) GetTimeMs() int64 {
@@ -1206,6 +1345,13 @@ func (x *LedgerEntry) GetTimeMs() int64 {
 func (x *LedgerEntry) GetRuns() []*LedgerRun {
 	if x != nil {
 		return x.Runs
+	}
+	return nil
+}
+
+func (x *LedgerEntry) GetLosses() *QueueLosses {
+	if x != nil {
+		return x.Losses
 	}
 	return nil
 }
@@ -1231,7 +1377,7 @@ type LedgerRun struct {
 
 func (x *LedgerRun) Reset() {
 	*x = LedgerRun{}
-	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1389,7 @@ func (x *LedgerRun) String() string {
 func (*LedgerRun) ProtoMessage() {}
 
 func (x *LedgerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_queue_proto_msgTypes[17]
+	mi := &file_shardstream_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1402,7 @@ func (x *LedgerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerRun.ProtoReflect.Descriptor instead.
 func (*LedgerRun) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LedgerRun) GetShard() uint32 {
@@ -1407,11 +1553,23 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
 	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\x123\n" +
-	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x92\x01\n" +
+	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x82\x02\n" +
 	"\aBacklog\x124\n" +
 	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
 	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
-	"\theld_back\x18\x03 \x01(\bR\bheldBack\"\xe4\x01\n" +
+	"\theld_back\x18\x03 \x01(\bR\bheldBack\x123\n" +
+	"\x06losses\x18\x04 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\x129\n" +
+	"\bactivity\x18\x05 \x01(\v2\x1d.shardstream.v1.QueueActivityR\bactivity\"F\n" +
+	"\vQueueLosses\x12\x18\n" +
+	"\aexpired\x18\x01 \x01(\x04R\aexpired\x12\x1d\n" +
+	"\n" +
+	"expired_ms\x18\x02 \x01(\x03R\texpiredMs\"\x89\x01\n" +
+	"\rQueueActivity\x12\x15\n" +
+	"\x06now_ms\x18\x01 \x01(\x03R\x05nowMs\x12\x1b\n" +
+	"\tcalled_ms\x18\x02 \x01(\x03R\bcalledMs\x12\x1d\n" +
+	"\n" +
+	"failing_ms\x18\x03 \x01(\x03R\tfailingMs\x12%\n" +
+	"\x0eblocked_shards\x18\x04 \x01(\rR\rblockedShards\"\xe4\x01\n" +
 	"\fShardBacklog\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\afigures\x18\x02 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\afigures\x12(\n" +
@@ -1440,10 +1598,11 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1b\n" +
 	"\tlog_start\x18\x03 \x01(\x04R\blogStart\x12%\n" +
-	"\x0ehigh_watermark\x18\x04 \x01(\x04R\rhighWatermark\"U\n" +
+	"\x0ehigh_watermark\x18\x04 \x01(\x04R\rhighWatermark\"\x8a\x01\n" +
 	"\vLedgerEntry\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12-\n" +
-	"\x04runs\x18\x02 \x03(\v2\x19.shardstream.v1.LedgerRunR\x04runs\"\xe4\x02\n" +
+	"\x04runs\x18\x02 \x03(\v2\x19.shardstream.v1.LedgerRunR\x04runs\x123\n" +
+	"\x06losses\x18\x03 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\"\xe4\x02\n" +
 	"\tLedgerRun\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
@@ -1477,7 +1636,7 @@ func file_shardstream_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_shardstream_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_shardstream_v1_queue_proto_goTypes = []any{
 	(Settlement_Action)(0),      // 0: shardstream.v1.Settlement.Action
 	(SettleResponse_Outcome)(0), // 1: shardstream.v1.SettleResponse.Outcome
@@ -1492,39 +1651,44 @@ var file_shardstream_v1_queue_proto_goTypes = []any{
 	(*BacklogRequest)(nil),      // 10: shardstream.v1.BacklogRequest
 	(*BacklogResponse)(nil),     // 11: shardstream.v1.BacklogResponse
 	(*Backlog)(nil),             // 12: shardstream.v1.Backlog
-	(*ShardBacklog)(nil),        // 13: shardstream.v1.ShardBacklog
-	(*BacklogFigures)(nil),      // 14: shardstream.v1.BacklogFigures
-	(*MarksRequest)(nil),        // 15: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),          // 16: shardstream.v1.MarksEvent
-	(*Mark)(nil),                // 17: shardstream.v1.Mark
-	(*LedgerEntry)(nil),         // 18: shardstream.v1.LedgerEntry
-	(*LedgerRun)(nil),           // 19: shardstream.v1.LedgerRun
-	(ErrorKind)(0),              // 20: shardstream.v1.ErrorKind
+	(*QueueLosses)(nil),         // 13: shardstream.v1.QueueLosses
+	(*QueueActivity)(nil),       // 14: shardstream.v1.QueueActivity
+	(*ShardBacklog)(nil),        // 15: shardstream.v1.ShardBacklog
+	(*BacklogFigures)(nil),      // 16: shardstream.v1.BacklogFigures
+	(*MarksRequest)(nil),        // 17: shardstream.v1.MarksRequest
+	(*MarksEvent)(nil),          // 18: shardstream.v1.MarksEvent
+	(*Mark)(nil),                // 19: shardstream.v1.Mark
+	(*LedgerEntry)(nil),         // 20: shardstream.v1.LedgerEntry
+	(*LedgerRun)(nil),           // 21: shardstream.v1.LedgerRun
+	(ErrorKind)(0),              // 22: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.ReceiveRequest.attempt:type_name -> shardstream.v1.Attempt
-	20, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	22, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 2: shardstream.v1.ReceiveResponse.deliveries:type_name -> shardstream.v1.Delivery
 	6,  // 3: shardstream.v1.Delivery.receipt:type_name -> shardstream.v1.Receipt
 	8,  // 4: shardstream.v1.SettleRequest.settlements:type_name -> shardstream.v1.Settlement
 	0,  // 5: shardstream.v1.Settlement.action:type_name -> shardstream.v1.Settlement.Action
 	6,  // 6: shardstream.v1.Settlement.receipt:type_name -> shardstream.v1.Receipt
-	20, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
+	22, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
 	1,  // 8: shardstream.v1.SettleResponse.outcomes:type_name -> shardstream.v1.SettleResponse.Outcome
-	20, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
+	22, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
 	12, // 10: shardstream.v1.BacklogResponse.backlog:type_name -> shardstream.v1.Backlog
 	11, // 11: shardstream.v1.BacklogResponse.more:type_name -> shardstream.v1.BacklogResponse
-	14, // 12: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
-	13, // 13: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
-	14, // 14: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
-	17, // 15: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
-	19, // 16: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
-	3,  // 17: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	16, // 12: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
+	15, // 13: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
+	13, // 14: shardstream.v1.Backlog.losses:type_name -> shardstream.v1.QueueLosses
+	14, // 15: shardstream.v1.Backlog.activity:type_name -> shardstream.v1.QueueActivity
+	16, // 16: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
+	19, // 17: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
+	21, // 18: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
+	13, // 19: shardstream.v1.LedgerEntry.losses:type_name -> shardstream.v1.QueueLosses
+	3,  // 20: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_queue_proto_init() }
@@ -1533,14 +1697,14 @@ func file_shardstream_v1_queue_proto_init() {
 		return
 	}
 	file_shardstream_v1_metadata_proto_init()
-	file_shardstream_v1_queue_proto_msgTypes[11].OneofWrappers = []any{}
+	file_shardstream_v1_queue_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_queue_proto_rawDesc), len(file_shardstream_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

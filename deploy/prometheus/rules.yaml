@@ -309,6 +309,25 @@ groups:
           summary: "The oldest unfinished record of consumer {{ $labels.consumer }} has reached {{ $value | humanizePercentage }} of the retention of stream {{ $labels.stream }}."
           runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
 
+      - alert: ShardstreamConsumerLosesRecords
+        expr: max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{reason=~"discarded|expired"}[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} has lost records: {{ $labels.reason }}."
+          runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
+
+      - alert: ShardstreamConsumerStandsStill
+        # A sound call can take 15 minutes. ShardstreamMappingStuck reports the mappings that fail or have no gateway.
+        expr: >-
+          max by (job, stream, consumer) (
+          label_replace(max_over_time(shardstream_mapping_stalled_seconds[2m]), "consumer", "$1", "mapping", "(.*)") > 15 * 60
+          or max_over_time(shardstream_consumer_trouble{kind!="mapping", reason=~"unattended|failing|stalled"}[2m]))
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} stands still while records wait."
+          runbook_url: docs/alerts.md#shardstreamconsumerstandsstill
+
       - alert: ShardstreamConsumerLagUnknown
         # The second part finds consumers without a total, whose shards may not be counted.
         expr: >-

@@ -213,6 +213,7 @@ type MappingSettings struct {
 	OnFailure        string                 `protobuf:"bytes,15,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"` // an ARN, or empty
 	Filters          []string               `protobuf:"bytes,16,rep,name=filters,proto3" json:"filters,omitempty"`                      // patterns
 	Metrics          []string               `protobuf:"bytes,17,rep,name=metrics,proto3" json:"metrics,omitempty"`                      // without an effect
+	Unpacks          bool                   `protobuf:"varint,18,opt,name=unpacks,proto3" json:"unpacks,omitempty"`                     // events have the parts of KPL aggregates; set at the creation, from feature level 12 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -366,6 +367,13 @@ func (x *MappingSettings) GetMetrics() []string {
 	return nil
 }
 
+func (x *MappingSettings) GetUnpacks() bool {
+	if x != nil {
+		return x.Unpacks
+	}
+	return false
+}
+
 // PutMapping creates or replaces a mapping, if the stored one has the version before it.
 type PutMapping struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -431,10 +439,11 @@ type MappingCheckpoint struct {
 	DiscardedMs       int64                  `protobuf:"varint,7,opt,name=discarded_ms,json=discardedMs,proto3" json:"discarded_ms,omitempty"`                    // the time of that discard
 	ShardCreatedMs    int64                  `protobuf:"varint,8,opt,name=shard_created_ms,json=shardCreatedMs,proto3" json:"shard_created_ms,omitempty"`         // a cluster that has lost a reshard can give the shard's number to a new shard
 	// When each of these totals last grew. A gateway of 1.0.0 leaves them as they are.
-	HandledMs     int64 `protobuf:"varint,9,opt,name=handled_ms,json=handledMs,proto3" json:"handled_ms,omitempty"`
-	FilteredMs    int64 `protobuf:"varint,10,opt,name=filtered_ms,json=filteredMs,proto3" json:"filtered_ms,omitempty"`
-	ExpiredMs     int64 `protobuf:"varint,11,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
-	WrittenMs     int64 `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"` // set when the checkpoint is loaded, from the store's time of the write
+	HandledMs     int64          `protobuf:"varint,9,opt,name=handled_ms,json=handledMs,proto3" json:"handled_ms,omitempty"`
+	FilteredMs    int64          `protobuf:"varint,10,opt,name=filtered_ms,json=filteredMs,proto3" json:"filtered_ms,omitempty"`
+	ExpiredMs     int64          `protobuf:"varint,11,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
+	WrittenMs     int64          `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"` // set when the checkpoint is loaded, from the store's time of the write
+	Replay        *MappingReplay `protobuf:"bytes,16,opt,name=replay,proto3" json:"replay,omitempty"`                         // absent if a successor needs only the cursor
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -553,7 +562,101 @@ func (x *MappingCheckpoint) GetWrittenMs() int64 {
 	return 0
 }
 
-// MappingTotals counts records. After a gateway's failure, some may count twice.
+func (x *MappingCheckpoint) GetReplay() *MappingReplay {
+	if x != nil {
+		return x.Replay
+	}
+	return nil
+}
+
+// MappingReplay says what has happened at and after a checkpoint's cursor. It has nothing of a record or of a window's state.
+type MappingReplay struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the checkpoint. So a rewind, or a write of 1.0.0, makes this message void
+	Part    uint32                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`       // the first unfinished part of the aggregate at the cursor
+	Fate    uint32                 `protobuf:"varint,3,opt,name=fate,proto3" json:"fate,omitempty"`       // of the parts before it, as the pump numbers fates
+	Timely  uint64                 `protobuf:"varint,4,opt,name=timely,proto3" json:"timely,omitempty"`   // the records below this offset have passed the age limit
+	Digest  uint64                 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`  // of the function and the filters for which places holds
+	// Where the open window began and ceased to discard, in turns, and last how far it has come.
+	// Each place is two numbers: the distance from the previous offset, and the part.
+	Places        []uint64 `protobuf:"varint,6,rep,packed,name=places,proto3" json:"places,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MappingReplay) Reset() {
+	*x = MappingReplay{}
+	mi := &file_shardstream_v1_mapping_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MappingReplay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MappingReplay) ProtoMessage() {}
+
+func (x *MappingReplay) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mapping_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MappingReplay.ProtoReflect.Descriptor instead.
+func (*MappingReplay) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mapping_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MappingReplay) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *MappingReplay) GetPart() uint32 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *MappingReplay) GetFate() uint32 {
+	if x != nil {
+		return x.Fate
+	}
+	return 0
+}
+
+func (x *MappingReplay) GetTimely() uint64 {
+	if x != nil {
+		return x.Timely
+	}
+	return 0
+}
+
+func (x *MappingReplay) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+func (x *MappingReplay) GetPlaces() []uint64 {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+// MappingTotals counts each stored record when the cursor passes it.
 type MappingTotals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Handled       uint64                 `protobuf:"varint,1,opt,name=handled,proto3" json:"handled,omitempty"`
@@ -567,7 +670,7 @@ type MappingTotals struct {
 
 func (x *MappingTotals) Reset() {
 	*x = MappingTotals{}
-	mi := &file_shardstream_v1_mapping_proto_msgTypes[4]
+	mi := &file_shardstream_v1_mapping_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +682,7 @@ func (x *MappingTotals) String() string {
 func (*MappingTotals) ProtoMessage() {}
 
 func (x *MappingTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_mapping_proto_msgTypes[4]
+	mi := &file_shardstream_v1_mapping_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +695,7 @@ func (x *MappingTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MappingTotals.ProtoReflect.Descriptor instead.
 func (*MappingTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_mapping_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_mapping_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MappingTotals) GetHandled() uint64 {
@@ -653,7 +756,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aX\n" +
 	"\vStartsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xad\x04\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xc7\x04\n" +
 	"\x0fMappingSettings\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1c\n" +
 	"\tqualifier\x18\x02 \x01(\tR\tqualifier\x12\x16\n" +
@@ -676,11 +779,12 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"on_failure\x18\x0f \x01(\tR\tonFailure\x12\x18\n" +
 	"\afilters\x18\x10 \x03(\tR\afilters\x12\x18\n" +
-	"\ametrics\x18\x11 \x03(\tR\ametrics\"\\\n" +
+	"\ametrics\x18\x11 \x03(\tR\ametrics\x12\x18\n" +
+	"\aunpacks\x18\x12 \x01(\bR\aunpacks\"\\\n" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xe0\x03\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\x97\x04\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -698,7 +802,15 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"expired_ms\x18\v \x01(\x03R\texpiredMs\x12\x1d\n" +
 	"\n" +
-	"written_ms\x18\f \x01(\x03R\twrittenMs\"\x98\x01\n" +
+	"written_ms\x18\f \x01(\x03R\twrittenMs\x125\n" +
+	"\x06replay\x18\x10 \x01(\v2\x1d.shardstream.v1.MappingReplayR\x06replay\"\x99\x01\n" +
+	"\rMappingReplay\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04part\x18\x02 \x01(\rR\x04part\x12\x12\n" +
+	"\x04fate\x18\x03 \x01(\rR\x04fate\x12\x16\n" +
+	"\x06timely\x18\x04 \x01(\x04R\x06timely\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\x06R\x06digest\x12\x16\n" +
+	"\x06places\x18\x06 \x03(\x04R\x06places\"\x98\x01\n" +
 	"\rMappingTotals\x12\x18\n" +
 	"\ahandled\x18\x01 \x01(\x04R\ahandled\x12\x1a\n" +
 	"\bfiltered\x18\x02 \x01(\x04R\bfiltered\x12\x1c\n" +
@@ -727,34 +839,36 @@ func file_shardstream_v1_mapping_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_mapping_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_mapping_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_shardstream_v1_mapping_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_shardstream_v1_mapping_proto_goTypes = []any{
 	(MappingTransition)(0),    // 0: shardstream.v1.MappingTransition
 	(*Mapping)(nil),           // 1: shardstream.v1.Mapping
 	(*MappingSettings)(nil),   // 2: shardstream.v1.MappingSettings
 	(*PutMapping)(nil),        // 3: shardstream.v1.PutMapping
 	(*MappingCheckpoint)(nil), // 4: shardstream.v1.MappingCheckpoint
-	(*MappingTotals)(nil),     // 5: shardstream.v1.MappingTotals
-	nil,                       // 6: shardstream.v1.Mapping.TagsEntry
-	nil,                       // 7: shardstream.v1.Mapping.StartsEntry
-	(*ChannelCursor)(nil),     // 8: shardstream.v1.ChannelCursor
-	(*ChannelError)(nil),      // 9: shardstream.v1.ChannelError
+	(*MappingReplay)(nil),     // 5: shardstream.v1.MappingReplay
+	(*MappingTotals)(nil),     // 6: shardstream.v1.MappingTotals
+	nil,                       // 7: shardstream.v1.Mapping.TagsEntry
+	nil,                       // 8: shardstream.v1.Mapping.StartsEntry
+	(*ChannelCursor)(nil),     // 9: shardstream.v1.ChannelCursor
+	(*ChannelError)(nil),      // 10: shardstream.v1.ChannelError
 }
 var file_shardstream_v1_mapping_proto_depIdxs = []int32{
-	0, // 0: shardstream.v1.Mapping.transition:type_name -> shardstream.v1.MappingTransition
-	6, // 1: shardstream.v1.Mapping.tags:type_name -> shardstream.v1.Mapping.TagsEntry
-	2, // 2: shardstream.v1.Mapping.settings:type_name -> shardstream.v1.MappingSettings
-	7, // 3: shardstream.v1.Mapping.starts:type_name -> shardstream.v1.Mapping.StartsEntry
-	1, // 4: shardstream.v1.PutMapping.mapping:type_name -> shardstream.v1.Mapping
-	8, // 5: shardstream.v1.MappingCheckpoint.cursor:type_name -> shardstream.v1.ChannelCursor
-	5, // 6: shardstream.v1.MappingCheckpoint.totals:type_name -> shardstream.v1.MappingTotals
-	9, // 7: shardstream.v1.MappingCheckpoint.error:type_name -> shardstream.v1.ChannelError
-	8, // 8: shardstream.v1.Mapping.StartsEntry.value:type_name -> shardstream.v1.ChannelCursor
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	0,  // 0: shardstream.v1.Mapping.transition:type_name -> shardstream.v1.MappingTransition
+	7,  // 1: shardstream.v1.Mapping.tags:type_name -> shardstream.v1.Mapping.TagsEntry
+	2,  // 2: shardstream.v1.Mapping.settings:type_name -> shardstream.v1.MappingSettings
+	8,  // 3: shardstream.v1.Mapping.starts:type_name -> shardstream.v1.Mapping.StartsEntry
+	1,  // 4: shardstream.v1.PutMapping.mapping:type_name -> shardstream.v1.Mapping
+	9,  // 5: shardstream.v1.MappingCheckpoint.cursor:type_name -> shardstream.v1.ChannelCursor
+	6,  // 6: shardstream.v1.MappingCheckpoint.totals:type_name -> shardstream.v1.MappingTotals
+	10, // 7: shardstream.v1.MappingCheckpoint.error:type_name -> shardstream.v1.ChannelError
+	5,  // 8: shardstream.v1.MappingCheckpoint.replay:type_name -> shardstream.v1.MappingReplay
+	9,  // 9: shardstream.v1.Mapping.StartsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mapping_proto_init() }
@@ -769,7 +883,7 @@ func file_shardstream_v1_mapping_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mapping_proto_rawDesc), len(file_shardstream_v1_mapping_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"shardstream/internal/checkpoints"
@@ -60,7 +61,7 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 	}
 	if p.FailingShards > 0 {
 		n.trouble(Failing, "mend the cause before the records expire; "+n.command("describe")+" shows the error",
-			"fails in %s%s", words.Plural(p.FailingShards, "shard"), after(": ", n.cause))
+			"fails in %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
 	}
 	if shards, longest := n.stalls(); shards > 0 {
 		p.StalledSeconds = longest.Seconds()
@@ -103,14 +104,14 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
 	}
 	if isRecent(p.DiscardedMs, n.nowMs) {
 		what := words.Plural(p.Discarded, "record")
-		if p.Discarded == 0 {
-			what = "the final call of a window"
+		if p.Discarded == 0 { // they count when the checkpoint passes them
+			what = "records"
 		}
 		n.trouble(Discarded, n.command("describe")+" shows why; mend the cause, then pause and rewind the mapping before the records expire",
 			"has discarded %s, most recently at %s", what, words.Time(p.DiscardedMs))
 	}
 	// After a change, a filter that few records pass gets some time.
-	never := p.Filtered > 0 && p.Handled+p.Discarded == 0
+	never := p.Filtered > 0 && p.Handled+p.Discarded == 0 && p.HandledMs == 0
 	changedMs := n.stored.ModifiedMs
 	lately := max(p.HandledMs, p.DiscardedMs) < changedMs && p.FilteredMs > changedMs+stallTime.Milliseconds()
 	if len(n.stored.Settings.GetFilters()) > 0 && p.FailingShards == 0 && (never || lately) {
@@ -125,14 +126,6 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
 
 func (n *mapping) command(name string) string {
 	return "'shardstream mapping " + name + " " + n.Name + "'"
-}
-
-// after returns s with a prefix, unless s is empty.
-func after(prefix, s string) string {
-	if s == "" {
-		return ""
-	}
-	return prefix + s
 }
 
 // LastResult returns a mapping's LastProcessingResult, or "" if its progress is unknown.
@@ -155,7 +148,7 @@ func (n *Consumer) LastResult() string {
 		return "PROBLEM: Records wait, and no call has finished"
 	case has(Expired):
 		return "PROBLEM: Records expired before delivery"
-	case p.Handled > 0:
+	case p.Handled > 0 || p.HandledMs > 0:
 		return "OK"
 	}
 	return "No records processed"

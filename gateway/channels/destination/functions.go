@@ -35,7 +35,7 @@ func (s *Set) FunctionBucket(function, name string) (bucket.Store, error) {
 	return r.Bucket(name, "")
 }
 
-// WithFunctions returns a copy of s that also has functions without a role. Each is NAME=URL, and speaks Invoke.
+// WithFunctions returns a copy of s that also has functions without a role. Each is NAME=[PROTOCOL+]URL.
 // Next keeps them.
 func (s *Set) WithFunctions(list []string) (*Set, error) {
 	next := *s
@@ -46,7 +46,14 @@ func (s *Set) WithFunctions(list []string) (*Set, error) {
 		if !ok {
 			return nil, errors.New("want NAME=URL, such as charge=http://127.0.0.1:9100")
 		}
-		f, err := function.New(function.Config{Name: name, URL: plainURL(url)})
+		c := function.Config{Name: name, URL: plainURL(url)}
+		if protocol, rest, ok := strings.Cut(url, "+"); ok && !strings.ContainsAny(protocol, ":/") {
+			c.Protocol, c.URL = values.Word(protocol), plainURL(rest)
+		}
+		if c.Protocol == "kinesis" {
+			return nil, errors.New("the protocol kinesis needs a stream: name the function in a role of --delivery-roles")
+		}
+		f, err := function.New(c)
 		if err == nil {
 			err = next.add(f)
 		}

@@ -136,3 +136,16 @@ func TestForwardingIsOrderedByDefault(t *testing.T) {
 		}
 	}
 }
+
+func TestFlagChoosesAProtocol(t *testing.T) {
+	for url, slots := range map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "rie:9000": 16} {
+		if s, err := new(Set).WithFunctions([]string{"f=" + url}); err != nil || s.Function("f").Slots() != slots {
+			t.Errorf("%s: want %d slots; error %v", url, slots, err)
+		}
+	}
+	for url, want := range map[string]string{"rei+9000": "the protocol must", "rie+": "the URL must", "kinesis+9000": "--delivery-roles"} {
+		if _, err := new(Set).WithFunctions([]string{"f=" + url}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", url, err, want)
+		}
+	}
+}

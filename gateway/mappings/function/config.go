@@ -62,7 +62,10 @@ func New(c Config) (*Function, error) {
 	f := &Function{Name: c.Name, Role: c.Role, Concurrency: cmp.Or(c.Concurrency, defaultConcurrency)}
 	switch c.Protocol {
 	case "", "invoke":
-		f.Invoke = c.invoke().call
+		e := c.invoke()
+		if f.Invoke = e.call; c.Name == emulatorName && c.Protocol == "" && c.Concurrency == 0 {
+			f.mayBeEmulator = e.watchForEmulator()
+		}
 	case "http":
 		f.Invoke = c.http().call
 	case "rie":

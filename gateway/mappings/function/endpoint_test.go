@@ -1,6 +1,7 @@
 package function
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,7 +28,7 @@ func serve(t *testing.T, c Config, handler http.HandlerFunc) *Function {
 
 func mustNew(t *testing.T, c Config) *Function {
 	t.Helper()
-	c.Name = "charge"
+	c.Name = cmp.Or(c.Name, "charge")
 	f, err := New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +53,10 @@ func TestAnswers_E5(t *testing.T) {
 		want         Outcome
 		problem      string
 	}{
-		{"invoke", 200, "", thrown, Answered, ""},
+		{"invoke", 200, "X-Amz-Executed-Version=1", thrown, Answered, ""},
+		{"invoke", 502, "", `{"errorType":"Runtime.ExitError"}`, Failed, "Runtime.ExitError"},
+		{"invoke", 502, "", "", NotReached, "502"},
+		{"invoke", 404, "", "404 page not found\n", NotReached, "NAME=rie+URL"},
 		{"invoke", 200, "", strings.Repeat("x", maxAnswer), Answered, ""},
 		{"invoke", 200, "", strings.Repeat("x", maxAnswer+1), Failed, "more than 6 MiB"},
 		{"invoke", 200, "X-Amz-Function-Error=Unhandled", thrown, Failed, `the function failed: KeyError: no\nid`},
@@ -63,7 +67,8 @@ func TestAnswers_E5(t *testing.T) {
 		{"invoke", 404, "X-Amzn-Errortype=ResourceNotFoundException", `{"Message":"none"}`, NotReached, "404: ResourceNotFoundException: none"},
 		{"invoke", 429, "", "", NotReached, "429"},
 		{"invoke", 500, "", "<html>hush", NotReached, "500"},
-		{"http", 200, "", thrown, Answered, ""},
+		{"http", 200, "X-Amz-Function-Error=Unhandled", "", Failed, "failed"},
+		{"http", 502, "", thrown, Failed, "KeyError"},
 		{"http", 204, "", "", Answered, ""},
 		{"http", 307, "Location=/other", "", Failed, "no redirect"},
 		{"http", 400, "", "bad order\n", Failed, "with status 400: bad order"},

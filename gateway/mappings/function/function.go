@@ -2,7 +2,10 @@
 // no redirect, and takes no address from a request (E8).
 package function
 
-import "context"
+import (
+	"context"
+	"net/http"
+)
 
 // Function is one entry of the operator's configuration.
 type Function struct {
@@ -15,6 +18,16 @@ type Function struct {
 	// Invoke makes one call. It ends with ctx, or after the function's timeout. If the function forwards,
 	// each stored record restarts the timeout.
 	Invoke func(ctx context.Context, c Call) Result
+
+	mayBeEmulator func() bool // nil if the configuration decides
+}
+
+// Slots returns how many calls one gateway may make at a time now.
+func (f *Function) Slots() int {
+	if f.mayBeEmulator != nil && f.mayBeEmulator() {
+		return 1
+	}
+	return f.Concurrency
 }
 
 // Call is one batch.
@@ -54,4 +67,9 @@ type Result struct {
 	// Status, Version and FunctionError are for the responseContext of a failure record.
 	Status                 int
 	Version, FunctionError string
+}
+
+// Throttled reports whether the function's server has refused the call because it is busy.
+func (r Result) Throttled() bool {
+	return r.Outcome == NotReached && (r.Status == http.StatusTooManyRequests || r.Status == http.StatusServiceUnavailable)
 }

@@ -1,26 +1,32 @@
 package function
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"net/http"
 )
 
 const functionServer = "the function's server"
 
 // invoke returns an endpoint for Lambda's operation Invoke. The server stands between the gateway and the
-// function, so only a function error that the server reports is a failure.
+// function, so only a function error is a failure. A server without Invoke's headers reports it in the body.
 func (c Config) invoke() *endpoint {
 	return &endpoint{
 		url: c.invocations(c.Name), timeout: cmp.Or(c.Timeout, lambdaTimeout), qualifies: true,
 		service: "lambda", region: c.Region, keys: c.Keys, broken: NotReached,
 		judge: func(a answer) Result {
 			switch kind := a.header.Get("X-Amz-Function-Error"); {
+			case a.status == http.StatusBadGateway && a.hasRuntimeError():
+				return a.failure(unhandled)
+			case a.lacksPath():
+				r := a.refusal(functionServer)
+				r.Problem += "; AWS's runtime interface emulator needs the protocol rie, as in --function NAME=rie+URL"
+				return r
 			case a.status != http.StatusOK:
 				return a.refusal(functionServer)
 			case kind != "":
 				return a.failure(clip(kind))
+			case !a.followsInvoke() && a.hasRuntimeError():
+				return a.failure(unhandled)
 			}
 			return a.success()
 		},
@@ -31,6 +37,8 @@ func (c Config) invoke() *endpoint {
 func (c Config) http() *endpoint {
 	return &endpoint{url: c.URL, timeout: cmp.Or(c.Timeout, otherTimeout), broken: Failed, judge: func(a answer) Result {
 		switch {
+		case a.header.Get("X-Amz-Function-Error") != "", (a.status/100 == 2 || a.status == http.StatusBadGateway) && a.hasRuntimeError():
+			return a.failure(unhandled)
 		case a.status/100 == 2:
 			return a.success()
 		case a.status == http.StatusTooManyRequests, a.status == http.StatusBadGateway, a.status == http.StatusServiceUnavailable:
@@ -42,13 +50,12 @@ func (c Config) http() *endpoint {
 
 // rie returns an endpoint for AWS's runtime interface emulator, which reports most errors with status 200.
 func (c Config) rie() *endpoint {
-	return &endpoint{url: c.invocations("function"), timeout: cmp.Or(c.Timeout, lambdaTimeout), broken: NotReached, judge: func(a answer) Result {
-		var members map[string]json.RawMessage
-		_ = json.Unmarshal(a.body, &members) // a function may answer with anything
+	url := c.invocations(emulatorName)
+	return &endpoint{url: url, timeout: cmp.Or(c.Timeout, lambdaTimeout), broken: NotReached, judge: func(a answer) Result {
 		switch {
 		case a.status != http.StatusOK && a.status != http.StatusBadGateway:
 			return a.refusal(functionServer)
-		case a.status == http.StatusBadGateway, members["errorType"] != nil, bytes.HasPrefix(a.body, []byte("Task timed out")):
+		case a.status == http.StatusBadGateway, a.hasRuntimeError():
 			return a.failure(unhandled)
 		}
 		return a.success()

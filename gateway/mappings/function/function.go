@@ -4,6 +4,7 @@ package function
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 )
 
@@ -72,4 +73,19 @@ type Result struct {
 // Throttled reports whether the function's server has refused the call because it is busy.
 func (r Result) Throttled() bool {
 	return r.Outcome == NotReached && (r.Status == http.StatusTooManyRequests || r.Status == http.StatusServiceUnavailable)
+}
+
+// Cause returns the kind of the problem, without any text of the function.
+func (r Result) Cause() string {
+	switch {
+	case r.Throttled():
+		return "the function is busy or unavailable"
+	case r.Outcome == Failed:
+		return "the function has failed"
+	case r.Outcome == Answered:
+		return "the function's response reports a failure, or is not valid"
+	case r.Status > http.StatusOK:
+		return fmt.Sprint("the function's server answers with status ", r.Status)
+	}
+	return "the calls do not reach the function"
 }

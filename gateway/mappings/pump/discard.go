@@ -94,7 +94,7 @@ func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, an
 
 // upload stores a failure record with the batch's event.
 func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record map[string]any) error {
-	release, err := s.reserve(ctx, s.settings.Function, 3*s.eventSize(b))
+	release, err := s.reserve(ctx, 3*s.eventSize(b))
 	if err != nil {
 		return err
 	}

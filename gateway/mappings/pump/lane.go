@@ -24,7 +24,7 @@ func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint6
 		if err := s.restartLargeWindow(ctx, batches); err != nil {
 			return err
 		}
-		rest, problem, err := s.attempt(ctx, batches[0])
+		rest, failed, err := s.attempt(ctx, batches[0])
 		if err != nil {
 			return err
 		}
@@ -38,8 +38,8 @@ func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint6
 			moved, s.unfinished[lane] = first != s.unfinished[lane], first
 		})
 		switch {
-		case problem != "":
-			err = s.report(problem)
+		case failed != nil:
+			err = s.report(failed.Cause(), failed.Problem)
 		case moved && len(batches) > 0: // otherwise the step saves
 			err = s.save()
 		}
@@ -77,34 +77,34 @@ func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
 	return err
 }
 
-// Users see no failure while a function is only busy: for up to quietMisses calls in a row that end within quietMs.
+// Users see no failure while a function is only busy: for up to quietMisses calls in a row that are throttled, or end within quietMs.
 const quietMisses, quietMs = 5, 5000
 
-// attempt does the next thing with a batch. It returns the batches that replace it, and a problem to report.
-func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem string, err error) {
+// attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
+func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
 	f, beganMs := s.Function(s.settings.Function), s.NowMs()
 	if n := tooOld(s.settings, b.entries, beganMs); n > 0 {
 		if n < len(b.entries) {
 			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
 		}
-		return rest, "", s.discard(ctx, batch{entries: b.entries[:n]}, "RecordAgeExceeded", max(1, b.attempts), nil)
+		return rest, nil, s.discard(ctx, batch{entries: b.entries[:n]}, "RecordAgeExceeded", max(1, b.attempts), nil)
 	}
 	if f != nil && !f.Forwards && len(b.entries) == 1 && int(b.entries[0].size) > s.maxRecords {
-		return nil, "", s.discard(ctx, b, "MaximumPayloadSizeExceeded", 1, nil)
+		return nil, nil, s.discard(ctx, b, "MaximumPayloadSizeExceeded", 1, nil)
 	}
 	answer := function.Result{Problem: "this gateway does not know the function"}
 	if f != nil {
 		if err := s.persist(ctx, "read the shard", func() (err error) { answer, err = s.call(ctx, f, &b); return err }); err != nil {
-			return nil, "", err
+			return nil, nil, err
 		}
 	}
 	if len(b.entries) == 0 && !b.final { // they have expired
-		return nil, "", nil
+		return nil, nil, nil
 	}
 	r := s.judge(b, &answer)
 	r.onlyFirst = f != nil && f.Forwards
 	if !r.ok && s.finishing.Err() != nil { // the function is not to blame
-		return nil, "", s.finishing.Err()
+		return nil, nil, s.finishing.Err()
 	}
 	s.change(func(c *pb.MappingCheckpoint) {
 		if c.Totals.Handled += uint64(r.done); r.ok {
@@ -114,14 +114,14 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, problem str
 	rest, discard := next(s.settings, b, r)
 	switch {
 	case discard:
-		if err := s.report(answer.Problem); err != nil {
-			return nil, "", err
+		if err := s.report(answer.Cause(), answer.Problem); err != nil {
+			return nil, nil, err
 		}
-		return nil, "", s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
-	case r.ok, !r.reached && rest[0].misses <= quietMisses && s.NowMs()-beganMs < quietMs:
-		return rest, "", nil
+		return nil, nil, s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
+	case r.ok, !r.reached && rest[0].misses <= quietMisses && (answer.Throttled() || s.NowMs()-beganMs < quietMs):
+		return rest, nil, nil
 	}
-	return rest, answer.Problem, nil
+	return rest, &answer, nil
 }
 
 // judge reads the answer to a batch, and keeps the window's state. It sets the answer's Problem if the
@@ -154,17 +154,12 @@ func (s *shard) judge(b batch, answer *function.Result) result {
 
 // call reads a batch's records, and calls the function with them. It removes the entries whose records
 // have expired meanwhile. A call that has begun may outlast ctx.
-func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (function.Result, error) {
-	slots := s.slotsOf(f)
-	if err := acquire(ctx, slots); err != nil {
-		return function.Result{}, err
-	}
-	defer func() { <-slots }()
-	release, err := s.reserve(ctx, f.Name, s.eventSize(*b))
+func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (answer function.Result, _ error) {
+	release, err := s.admit(ctx, f, b)
 	if err != nil {
 		return function.Result{}, err
 	}
-	defer release()
+	defer func() { release(answer) }()
 	c := function.Call{Qualifier: s.settings.Qualifier}
 	var present []entry
 	if f.Forwards {

@@ -22,7 +22,7 @@ const (
 	beatEvery = 3 * time.Second
 	// grace is how long a running call and its checkpoint may take after their mapping has to stop.
 	grace = 5 * time.Second
-	// These limit the bytes of all events and of one function's, and the reads of all mappings and of one (E7).
+	// These limit the bytes of all events and of one mapping's, and the reads of all mappings and of one (E7).
 	maxEvents, maxOwnEvents = 256 << 20, 32 << 20
 	maxReads, maxOwnReads   = 64, 8
 )
@@ -48,18 +48,12 @@ type pump struct {
 	Config
 	events *transport.Budget
 	reads  chan struct{}
-	slots  sync.Map // by slotsKey, a channel with a value for each running call
-	shares sync.Map // by the function's name, a budget of maxOwnEvents
+	slots  sync.Map // *slots, by the function's name
 
 	// Only Run's goroutine uses these fields.
 	workers map[string]*worker // by the mapping's id
 	running sync.WaitGroup
 	beatAt  time.Time // zero before the first beat
-}
-
-type slotsKey struct {
-	function    string
-	concurrency int // can change with the roles file
 }
 
 // Run works on mappings until ctx ends, and then frees its claims.
@@ -159,26 +153,6 @@ func (p *pump) awaitChange(ctx context.Context, seen *metadata.View) {
 		seen = m
 		return false
 	})
-}
-
-// slotsOf returns the channel that limits a function's calls.
-func (p *pump) slotsOf(f *function.Function) chan struct{} {
-	slots, _ := p.slots.LoadOrStore(slotsKey{f.Name, f.Concurrency}, make(chan struct{}, f.Concurrency))
-	return slots.(chan struct{})
-}
-
-// reserve waits for memory for a function. The caller must call release, unless reserve fails.
-func (p *pump) reserve(ctx context.Context, function string, bytes int) (release func(), err error) {
-	budget, _ := p.shares.LoadOrStore(function, transport.NewBudget(maxOwnEvents))
-	own, all, n := budget.(*transport.Budget).For(""), p.events.For(function), min(int64(bytes), maxOwnEvents)
-	if err := own.Acquire(ctx, n); err != nil {
-		return nil, err
-	}
-	if err := all.Acquire(ctx, n); err != nil {
-		own.Release(n)
-		return nil, err
-	}
-	return func() { all.Release(n); own.Release(n) }, nil
 }
 
 // acquire adds a value to a channel. The caller must take one out again, unless acquire fails.

@@ -28,9 +28,10 @@ const (
 // batch is what a lane passes to one call.
 type batch struct {
 	entries  []entry
-	final    bool // the last call of a window, which has no entries
-	attempts int  // that have failed
-	misses   int  // calls in a row that have not reached the function
+	final    bool   // the last call of a window, which has no entries
+	attempts int    // that have failed
+	misses   int    // calls in a row that have not reached the function
+	round    uint64 // in which a throttled batch waits again, or 0
 }
 
 // result is what a call means for its batch.

@@ -35,6 +35,7 @@ type shard struct {
 	parents []*shard
 	done    chan struct{} // closed when this shard and all its ancestors are finished
 	route   atomic.Pointer[route]
+	caller  *caller
 
 	recoveries uint32  // of the shard when the current step began
 	window     *window // the open tumbling window, or nil
@@ -79,6 +80,7 @@ func (s *shard) follow(ctx context.Context, sh *pb.Shard) {
 
 // run waits for the shard's parents (E4), and then delivers its records. It returns nil at the shard's end.
 func (s *shard) run(ctx context.Context) error {
+	defer s.joinSlots()()
 	for _, p := range s.parents {
 		select {
 		case <-p.done:
@@ -188,11 +190,12 @@ func (s *shard) save() (err error) {
 	return err
 }
 
-// report stores a failure, for the mapping's users. It logs the first one in a row.
-func (s *shard) report(problem string) error {
+// report stores a failure, for the mapping's users. It logs the first one in a row. cause has no text of a function.
+func (s *shard) report(cause, problem string) error {
 	problem = text.Printable([]byte(problem[:min(len(problem), maxProblem)]))
 	s.change(func(c *pb.MappingCheckpoint) {
-		if c.Error = (&pb.ChannelError{AtMs: s.NowMs(), Text: problem, Failures: c.Error.GetFailures() + 1}); c.Error.Failures == 1 {
+		c.Error = &pb.ChannelError{AtMs: s.NowMs(), Text: problem, Cause: cause, Failures: c.Error.GetFailures() + 1}
+		if c.Error.Failures == 1 {
 			s.Log.Warn("an event source mapping has failed", "mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number), "error", problem)
 		}
 	})
@@ -202,7 +205,7 @@ func (s *shard) report(problem string) error {
 // mend ends the failures in a row.
 func mend(c *pb.MappingCheckpoint) {
 	if c.Error.GetFailures() > 0 {
-		c.Error = &pb.ChannelError{AtMs: c.Error.AtMs, Text: c.Error.Text}
+		c.Error = &pb.ChannelError{AtMs: c.Error.AtMs, Text: c.Error.Text, Cause: c.Error.Cause}
 	}
 }
 
@@ -219,7 +222,7 @@ func (s *shard) persist(ctx context.Context, what string, f func() error) error 
 		case err == nil, errors.Is(err, errRecovered), errors.Is(err, errMoved):
 			return err
 		case pause(route.ctx, failures, firstRetry, longestRetry) == longestRetry:
-			if err := s.report(fmt.Sprintf("can't %s: %v", what, err)); err != nil {
+			if err := s.report("can't "+what, fmt.Sprintf("can't %s: %v", what, err)); err != nil {
 				return err
 			}
 			reported = true

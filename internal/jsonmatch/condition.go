@@ -3,6 +3,7 @@ package jsonmatch
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -28,9 +29,9 @@ var (
 // those in quotes, because cells of CSV files are text. Quotes around the operand are optional. The console's live
 // tail has the grammar of a single test, in gateway/console/web/src/tail/filter.ts.
 func ParseCondition(s string) (Matcher, error) {
-	var alternatives [][]test
+	var alternatives condition
 	for _, alternative := range splitAt(orWord, s) {
-		var all []test
+		var all []pathTest
 		for _, part := range splitAt(andWord, alternative) {
 			t, err := parseTest(part, part != s)
 			if err != nil {
@@ -40,11 +41,23 @@ func ParseCondition(s string) (Matcher, error) {
 		}
 		alternatives = append(alternatives, all)
 	}
-	return test(func(doc []byte) bool {
-		return slices.ContainsFunc(alternatives, func(all []test) bool {
-			return !slices.ContainsFunc(all, func(t test) bool { return !t(doc) })
-		})
-	}), nil
+	return alternatives, nil
+}
+
+// A condition holds if all tests of one of its alternatives pass.
+type condition [][]pathTest
+
+type pathTest struct {
+	Path
+	passes test
+}
+
+func (c condition) Match(ctx context.Context, doc []byte) (bool, error) {
+	m, doc := meter{ctx: ctx}, trim(doc)
+	holds := slices.ContainsFunc(c, func(all []pathTest) bool {
+		return !slices.ContainsFunc(all, func(t pathTest) bool { return !walk(&m, doc, t.steps, t.passes) })
+	})
+	return holds && m.err == nil && json.Valid(doc), m.err
 }
 
 // hideQuoted replaces each byte of the quoted texts with x.
@@ -61,23 +74,23 @@ func splitAt(word *regexp.Regexp, s string) (parts []string) {
 }
 
 // parseTest refuses what would probably be misread. In name = Smith and Sons, Sons is not meant as a path.
-func parseTest(s string, joined bool) (test, error) {
+func parseTest(s string, joined bool) (pathTest, error) {
 	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
 	passes := func([]byte) bool { return true }
 	switch m := comparisonSyntax.FindStringSubmatch(rest); {
 	case strings.HasPrefix(s, "("):
-		return nil, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)
+		return pathTest{}, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)
 	case m != nil && secondOperator.MatchString(hideQuoted(rest)):
-		return nil, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
+		return pathTest{}, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
 	case m != nil:
 		passes = comparison(m[1], m[2])
 	case rest != "":
-		return nil, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; the operators are =, !=, <, <=, > and >=", s)
+		return pathTest{}, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; the operators are =, !=, <, <=, > and >=", s)
 	case joined && !strings.HasPrefix(s, "$"):
-		return nil, fmt.Errorf(`%q has no operator: if "and" or "or" is part of a value, put the value in quotes; $.NAME tests that a member exists`, s)
+		return pathTest{}, fmt.Errorf(`%q has no operator: if "and" or "or" is part of a value, put the value in quotes; $.NAME tests that a member exists`, s)
 	}
-	return func(doc []byte) bool { return walk(doc, path.steps, passes) }, nil
+	return pathTest{path, passes}, nil
 }
 
 func comparison(operator, operand string) test {

@@ -1,6 +1,7 @@
 package jsonmatch
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -32,10 +33,12 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func checkMatches(t *testing.T, parse func(string) (Matcher, error), want bool, sources ...string) {
+func matches(m Matcher, doc string) bool { return must(m.Match(context.Background(), []byte(doc))) }
+
+func checkMatches[M Matcher](t *testing.T, parse func(string) (M, error), want bool, sources ...string) {
 	t.Helper()
 	for _, source := range sources {
-		if must(parse(source)).Match([]byte(order)) != want {
+		if matches(must(parse(source)), order) != want {
 			t.Errorf("%s: want %v", source, want)
 		}
 	}
@@ -54,7 +57,7 @@ func TestConditions(t *testing.T) {
 func TestTextsThatAreNumbersHaveTheirOrder(t *testing.T) {
 	for condition, want := range map[string]bool{"total > 15": false, "total < 15": true, "total >= 5": true, "total = 5": false, "id = 7": false} {
 		m, err := ParseCondition(condition)
-		if err != nil || m.Match([]byte(`{"total":"5.00","id":"007"}`)) != want {
+		if err != nil || matches(m, `{"total":"5.00","id":"007"}`) != want {
 			t.Errorf("%s: %v, want %v", condition, err, want)
 		}
 	}
@@ -103,7 +106,9 @@ func TestErrorsNameTheMistake(t *testing.T) {
 	for source, want := range map[string]string{
 		`{status: 1}`: "not JSON", `[]`: "not an object", `{}`: "not an object", `{"a":{}}`: "needs an object", `{"a":[]}`: "empty",
 		`{"a":{"b":"x"}}`: `"a": "b": needs a list of values, such as ["x"]`, `{"a":[[1]]}`: "plain value",
-		`{"a":[{"wildcard":"*"}]}`: `"wildcard" is not supported`, `{"a":[{"anything-but":{"cidr":"x"}}]}`: `"cidr" is not supported`,
+		`{"a":[{"wildcard":"a**"}]}`: "two stars", `{"a":[{"wildcard":"\\a"}]}`: "backslash", `{"a":[{"wildcard":"a\\"}]}`: "backslash",
+		`{"a":[{"wildcard":["a"]}]}`: "needs a string", `{"a":[{"cidr":"10.0.0.1"}]}`: "network", `{"a":[{"cidr":"10.0.0.0/33"}]}`: "network",
+		`{"a":[{"regexp":"*"}]}`: `"regexp" is not supported`, `{"a":[{"anything-but":{"cidr":"x"}}]}`: `"cidr" is not supported`,
 		`{"a":[{"prefix":1}]}`: "needs a string", `{"a":[{"prefix":"a","suffix":"b"}]}`: "exactly one", `{"a":[{"exists":1}]}`: "true or false",
 		`{"a":[{"numeric":[">"]}]}`: "bound", `{"a":[{"numeric":[">","1"]}]}`: "bound", `{"a":[{"numeric":[">",5,"<",1]}]}`: "bound",
 		`{"$or":{"a":[1]}}`: "list of patterns", `{"$or":[1]}`: "needs an object",
@@ -120,7 +125,7 @@ func TestInvalidJSONNeverMatches(t *testing.T) {
 	}
 	check := func(t interface{ Errorf(string, ...any) }, doc string) {
 		for i, m := range matchers {
-			if m.Match([]byte(doc)) && !json.Valid([]byte(doc)) {
+			if matches(m, doc) && !json.Valid([]byte(doc)) {
 				t.Errorf("matcher %d matches %.80q", i, doc)
 			}
 		}
@@ -147,7 +152,7 @@ func BenchmarkMiss(b *testing.B) {
 			b.SetBytes(int64(len(data)))
 			b.ReportAllocs()
 			for b.Loop() {
-				m.Match(data)
+				must(m.Match(b.Context(), data))
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package jsonmatch
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -50,14 +51,17 @@ func cutPath(s string) (path Path, rest string) {
 // Find returns the first value at the path, as written in doc. It finds nothing in invalid JSON.
 func (p Path) Find(doc []byte) (raw []byte, ok bool) {
 	doc = trim(doc)
-	if walk(doc, p.steps, func(value []byte) bool { raw = value; return true }) && json.Valid(doc) {
+	if walk(&meter{ctx: context.Background()}, doc, p.steps, func(value []byte) bool { raw = value; return true }) && json.Valid(doc) {
 		return raw, true
 	}
 	return nil, false
 }
 
 // walk reports whether the steps lead to a value that passes t.
-func walk(value []byte, steps []step, t test) bool {
+func walk(m *meter, value []byte, steps []step, t test) bool {
+	if m.stops(len(value)) {
+		return true
+	}
 	if len(value) == 0 {
 		return false
 	}
@@ -69,19 +73,19 @@ func walk(value []byte, steps []step, t test) bool {
 	case isArray(value):
 		i := 0
 		for element := range elements(value) {
-			if (s.name == "*" || s.index == i) && walk(element, steps, t) {
+			if (s.name == "*" || s.index == i) && walk(m, element, steps, t) {
 				return true
 			}
 			i++
 		}
 	case s.name == "*":
 		for _, child := range members(value) {
-			if walk(child, steps, t) {
+			if walk(m, child, steps, t) {
 				return true
 			}
 		}
 	default:
-		return walk(member(value, s.name), steps, t)
+		return walk(m, member(value, s.name), steps, t)
 	}
 	return false
 }

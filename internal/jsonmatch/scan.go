@@ -7,21 +7,39 @@ package jsonmatch
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"iter"
 )
 
 // A Matcher tests documents. Invalid JSON never matches. A Matcher is safe for concurrent use.
+//
+// At worst, a match costs the size of the document times the size of the condition or pattern.
 type Matcher interface {
-	Match(doc []byte) bool
+	// Match fails only if ctx ends during a slow match. The document is then undecided.
+	Match(ctx context.Context, doc []byte) (bool, error)
 }
 
 // A test examines one value as written, without space before it. An absent value is nil.
 type test func(value []byte) bool
 
-func (t test) Match(doc []byte) bool {
-	doc = trim(doc)
-	return len(doc) > 0 && t(doc) && json.Valid(doc)
+// checkEvery is how many bytes a match examines between two looks at its context.
+const checkEvery = 1 << 20
+
+// A meter counts the work of one match. After it has stopped, every test passes at once, which ends all searches for
+// a passing value. The result then has no meaning.
+type meter struct {
+	ctx   context.Context
+	spent int
+	err   error
+}
+
+// stops counts some bytes of work, and reports whether the match must end.
+func (m *meter) stops(bytes int) bool {
+	if m.spent += bytes + 1; m.spent >= checkEvery {
+		m.spent, m.err = 0, m.ctx.Err()
+	}
+	return m.err != nil
 }
 
 // Text returns the content of a string value, and any other value as written. The result may share raw's memory.
@@ -146,4 +164,23 @@ func containerEnd(b []byte) int {
 		}
 	}
 	return len(b)
+}
+
+// inArrays reports whether value passes t, or one element does if value is an array. It flattens nested arrays
+// without recursion. An array without elements counts as absent.
+func inArrays(value []byte, t test) bool {
+	if !isArray(value) {
+		return t(value)
+	}
+	empty := true
+	for {
+		element, rest := next(bytes.TrimLeft(value, "[], \t\r\n"))
+		if element == nil {
+			return empty && t(nil)
+		}
+		if t(element) {
+			return true
+		}
+		value, empty = rest, false
+	}
 }

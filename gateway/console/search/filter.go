@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +12,8 @@ import (
 
 // maxQueryBytes limits each text of a query.
 const maxQueryBytes = 4 << 10
+
+var errSlowJSON = errors.New("the JSON condition or pattern needs too long")
 
 // filter tests the keys and the data of records. It is safe for concurrent use.
 type filter struct {
@@ -70,7 +73,9 @@ func (f *filter) matchesData(ctx context.Context, data []byte, scratch *[]byte) 
 		return false, nil
 	}
 	for _, m := range f.json {
-		if !m.Match(data) {
+		if matches, err := m.Match(ctx, data); err != nil {
+			return false, errSlowJSON
+		} else if !matches {
 			return false, nil
 		}
 	}

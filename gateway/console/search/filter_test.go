@@ -59,3 +59,15 @@ func TestSlowRegexpEndsWithItsStep(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestSlowJSONMatchEndsWithItsStep(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	data := []byte(`{"a":[` + strings.Repeat("0,", 1<<19) + "1]}")
+	for _, q := range []Query{{Where: "a[*] = 1"}, {Pattern: `{"a":[1]}`}} {
+		f, _ := newFilter(q)
+		if _, err := f.matchesData(ended, data, new([]byte)); err != errSlowJSON {
+			t.Errorf("%+v: got %v", q, err)
+		}
+	}
+}

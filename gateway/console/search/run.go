@@ -63,6 +63,9 @@ func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *sha
 	case err == nil || ctx.Err() == context.Canceled:
 	case err == errSlowRegexp:
 		sh.problem = "The regular expression needs too long for a large record. Use a simpler one, or add a text that the record must contain."
+	case err == errSlowJSON:
+		sh.problem = "The JSON condition or pattern needs too long for a large record. " +
+			"Use a shorter one, or add a text that the record must contain."
 	case ctx.Err() != nil:
 		sh.problem = "The shard's leader has not answered in time."
 	default:

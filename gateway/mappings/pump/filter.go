@@ -1,13 +1,16 @@
 package pump
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/jsonmatch"
+	"shardstream/internal/payload"
 	"shardstream/stream"
 )
 
@@ -15,12 +18,13 @@ import (
 type Filters []filter
 
 type filter struct {
-	jsonmatch.Matcher
-	needsData bool
+	*jsonmatch.Pattern
+	readsData bool
+	needsData bool // it names data outside of "$or"
+	readsText bool // it lists values for data itself
 }
 
-// ParseFilters parses the patterns of filter criteria. It refuses fields that no record has, because such a
-// pattern would drop all records in silence.
+// ParseFilters parses the patterns of filter criteria. It refuses fields that no record has. Warnings has the other traps.
 func ParseFilters(patterns []string) (all Filters, err error) {
 	for _, pattern := range patterns {
 		var fields map[string]json.RawMessage
@@ -28,45 +32,156 @@ func ParseFilters(patterns []string) (all Filters, err error) {
 			return nil, errors.New(`a pattern is a JSON object such as {"data":{"status":["failed"]}}`)
 		}
 		var f filter
-		if f.Matcher, err = jsonmatch.ParsePattern(pattern); err != nil {
+		if f.Pattern, err = jsonmatch.ParsePattern(pattern); err != nil {
 			return nil, err
 		}
-		if err := checkFields(fields); err != nil {
-			return nil, err
+		for _, field := range f.Fields {
+			switch name, _, nested := strings.Cut(field.Path, "."); name {
+			case "data":
+				f.readsData, f.readsText = true, f.readsText || !nested && field.TakesText
+			case "partitionKey":
+			default:
+				return nil, fmt.Errorf(
+					`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, field.Key)
+			}
 		}
-		f.needsData = fields["data"] != nil
+		for key := range fields {
+			f.needsData = f.needsData || key == "data" || strings.HasPrefix(key, "data.")
+		}
 		all = append(all, f)
 	}
 	return all, nil
 }
 
-// checkFields refuses the unknown fields of a valid pattern, and those of its alternatives.
-func checkFields(fields map[string]json.RawMessage) error {
-	for name := range fields {
-		if name != "data" && name != "partitionKey" && name != "$or" {
-			return fmt.Errorf(`a record has only the fields "data" and "partitionKey"; for a field of its JSON, write {"data":{%q:...}}`, name)
+// Warnings describes the tests whose result is the same for every record. Stored mappings can have them, so they are no errors.
+func (all Filters) Warnings() (warnings []string) {
+	for i, f := range all {
+		for _, field := range f.Fields {
+			if strings.HasPrefix(field.Path, "partitionKey.") || field.Path == "partitionKey" && !field.TakesText {
+				warnings = append(warnings, fmt.Sprintf(
+					`filter %d can find no value for %q, because a partition key is always a string: write {"partitionKey":["7"]}`, i+1, field.Path))
+				break
+			}
 		}
 	}
-	var alternatives []map[string]json.RawMessage
-	_ = json.Unmarshal(fields["$or"], &alternatives) // fails if the pattern has none
-	for _, fields := range alternatives {
-		if err := checkFields(fields); err != nil {
-			return err
+	return warnings
+}
+
+// NewSyntax names a part of the patterns that release 1.0.0 can't parse, or returns "".
+func (all Filters) NewSyntax() string {
+	for _, f := range all {
+		for _, field := range f.Fields {
+			if strings.Contains(field.Key, ".") {
+				return "a dot in its outermost key"
+			}
+			for _, name := range []string{"wildcard", "cidr"} {
+				if slices.Contains(field.Operators, name) {
+					return "the operator " + name
+				}
+			}
 		}
 	}
-	return nil
+	return ""
+}
+
+// A Verdict is what filters decide about a record.
+type Verdict int
+
+const (
+	// Differs means that no filter matches.
+	Differs Verdict = iota
+	// NotJSON means that no filter matches, and one of them can't read the record's data.
+	NotJSON
+	// Passes means that the function gets the record.
+	Passes
+)
+
+// A Cause is why one filter does not match a record. It has no text of the record.
+type Cause struct {
+	Kind   string `json:"cause"`
+	Member string `json:"member,omitempty"` // for CauseMissing and CauseDiffers
+}
+
+// These are the kinds of causes.
+const (
+	CauseMissing   = "missing"
+	CauseDiffers   = "differs"
+	CauseNotJSON   = "notJson"
+	CauseGzip      = "gzip"
+	CauseAggregate = "aggregate"
+)
+
+// Judge tests a record. It fails only if ctx ends during a slow match. The record is then undecided, and the
+// caller must not move past it (E1).
+func (all Filters) Judge(ctx context.Context, r stream.Record, scratch *[]byte) (Verdict, error) {
+	return all.Explain(ctx, r, scratch, func(Cause) {})
+}
+
+// Explain is Judge, and also calls refused for each filter in order, until one matches.
+func (all Filters) Explain(ctx context.Context, r stream.Record, scratch *[]byte, refused func(Cause)) (Verdict, error) {
+	if len(all) == 0 {
+		return Passes, nil
+	}
+	verdict, format := Differs, ""
+	if slices.ContainsFunc(all, func(f filter) bool { return f.readsData }) {
+		format = formatOf(r.Data)
+	}
+	for _, f := range all {
+		cause, ok, err := f.compare(ctx, r, format, scratch)
+		switch {
+		case err != nil:
+			return verdict, err
+		case ok:
+			return Passes, nil
+		case cause.Kind == format:
+			verdict = NotJSON
+		}
+		refused(cause)
+	}
+	return verdict, nil
+}
+
+// formatOf returns "" for JSON, and the kind of a cause for other data.
+func formatOf(data []byte) string {
+	if json.Valid(data) {
+		return ""
+	}
+	if _, ok := payload.Parts(data); ok {
+		return CauseAggregate
+	}
+	if payload.IsGzip(data) {
+		return CauseGzip
+	}
+	return CauseNotJSON
+}
+
+// compare tests the record as an object with the members partitionKey and data.
+func (f filter) compare(ctx context.Context, r stream.Record, format string, scratch *[]byte) (_ Cause, ok bool, err error) {
+	doc := kinesis.AppendJSONString(append((*scratch)[:0], `{"partitionKey":`...), r.PartitionKey)
+	*scratch = doc
+	switch {
+	case !f.readsData:
+	case format == "":
+		doc = append(append(doc, `,"data":`...), r.Data...)
+	default:
+		if !f.needsData { // an alternative may match without the data
+			_, ok, err = f.Compare(ctx, append(doc, '}'))
+		}
+		if ok || err != nil || !f.readsText || format != CauseNotJSON {
+			return Cause{Kind: format}, ok, err
+		}
+		doc = kinesis.AppendJSONString(append(doc, `,"data":`...), r.Data)
+	}
+	*scratch = append(doc, '}')
+	why, ok, err := f.Compare(ctx, *scratch)
+	if why.Missing {
+		return Cause{CauseMissing, why.Path}, ok, err
+	}
+	return Cause{CauseDiffers, why.Path}, ok, err
 }
 
 // accept reports whether a record matches any filter.
 func (all Filters) accept(r stream.Record, scratch *[]byte) bool {
-	if len(all) == 0 {
-		return true
-	}
-	doc := kinesis.AppendJSONString(append((*scratch)[:0], `{"partitionKey":`...), r.PartitionKey)
-	isJSON := json.Valid(r.Data)
-	if isJSON {
-		doc = append(append(doc, `,"data":`...), r.Data...)
-	}
-	*scratch = append(doc, '}')
-	return slices.ContainsFunc(all, func(f filter) bool { return (isJSON || !f.needsData) && f.Match(*scratch) })
+	verdict, _ := all.Judge(context.Background(), r, scratch)
+	return verdict == Passes
 }

@@ -5,6 +5,7 @@ export interface Finding {
   severity: "critical" | "warning" | "note";
   what: string;
   do?: string;
+  consumer?: { reason: string };
 }
 
 export interface ClusterNode {
@@ -69,6 +70,11 @@ export function verdict(cluster: Cluster): Answer {
   const silent = silentNodes(cluster);
   if (silent.length === nodes.length)
     return { headline: "This gateway reaches no broker", rest: ", so its puts and reads fail." };
+  const inTrouble = cluster.findings.some(
+    (f) => f.consumer && !["filters-all", "unknown"].includes(f.consumer.reason),
+  );
+  if (cluster.healthy && inTrouble)
+    return { headline: "The cluster is healthy", rest: ", but consumers need attention." };
   if (cluster.healthy)
     return {
       headline: "The cluster is healthy",

@@ -52,6 +52,15 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
               />
             )}
           </div>
+          {consumer.troubles && (
+            <Card title="What to do">
+              {consumer.troubles.map((t) => (
+                <p key={t.reason}>
+                  It {t.what}: {t.do}.
+                </p>
+              ))}
+            </Card>
+          )}
           <Totals consumer={consumer} />
           {consumer.mapping?.progress && <MappingDetail progress={consumer.mapping.progress} />}
           <Card title="Lag per shard" actions={actions}>

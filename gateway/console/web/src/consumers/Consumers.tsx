@@ -22,7 +22,7 @@ import {
   formatOldest,
   hasWorkers,
   kindNames,
-  mappingObstacle,
+  obstacleOf,
   sortByLag,
   summarize,
   titleOf,
@@ -160,7 +160,7 @@ function columns(inTab: boolean): Column<Consumer>[] {
 
 function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
   const { name, kind, stream, lag, problem, mapping } = consumer;
-  const obstacle = mappingObstacle(consumer);
+  const obstacle = obstacleOf(consumer);
   return (
     <div class="client-text">
       <div class="row">
@@ -169,9 +169,10 @@ function NameCell({ consumer, inTab }: { consumer: Consumer; inTab: boolean }) {
         </a>
         {hasWorkers(consumer) && consumer.workers === 0 && <Badge tone="warn">No workers</Badge>}
         {obstacle && <Badge tone="warn">{obstacle.badge}</Badge>}
-        {lag?.records === 0 && consumer.unknownShards === 0 && !consumer.deadLetters && (
-          <Badge tone="good">Caught up</Badge>
-        )}
+        {lag?.records === 0 &&
+          consumer.unknownShards === 0 &&
+          !consumer.deadLetters &&
+          !consumer.troubles && <Badge tone="good">Caught up</Badge>}
         {consumer.deadLetters && <Badge tone="warn">{plural(consumer.deadLetters, "dead letter")}</Badge>}
       </div>
       <small class="muted">

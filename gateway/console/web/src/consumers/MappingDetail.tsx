@@ -4,12 +4,16 @@ import type { MappingProgress } from "./model";
 
 /** A mapping's totals, last error and last failure records. A function can choose these texts. */
 export function MappingDetail({ progress }: { progress: MappingProgress }) {
-  const { handled, filtered, discarded, expired, error, errorMs, failureRecords } = progress;
+  const { handled, filtered, notJson, discarded, expired, error, errorMs, failureRecords } = progress;
   return (
     <>
       <div class="stats">
         <Stat label="Handled" value={formatNumber(handled)} />
-        <Stat label="Filtered out" value={formatNumber(filtered)} />
+        <Stat
+          label="Filtered out"
+          value={formatNumber(filtered)}
+          hint={notJson > 0 && `${formatNumber(notJson)} not JSON`}
+        />
         <Stat
           label="Discarded"
           value={formatNumber(discarded)}

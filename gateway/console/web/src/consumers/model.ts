@@ -29,6 +29,7 @@ export interface Consumer extends ConsumerId {
   workers: number;
   queueArn?: string;
   deadLetters?: number;
+  troubles?: { reason: string; what: string; do: string }[];
   /** The list of a large cluster has no progress. */
   mapping?: { function: string; enabled: boolean; progress?: MappingProgress };
 }
@@ -37,6 +38,7 @@ export interface MappingProgress {
   unattended: boolean;
   handled: number;
   filtered: number;
+  notJson: number;
   discarded: number;
   expired: number;
   failingShards: number;
@@ -62,18 +64,28 @@ export const hasWorkers = (consumer: ConsumerId) => hasTable(consumer) && consum
 /** A mapping's name is a UUID, so people know it by its function. */
 export const titleOf = ({ name, mapping }: Consumer) => mapping?.function ?? name;
 
-/** Returns why a mapping does not finish records. The badge is the short form of the answer. */
-export function mappingObstacle({ mapping }: Consumer): (Answer & { badge: string }) | undefined {
-  if (!mapping) return undefined;
-  const { function: name, enabled, progress } = mapping;
-  if (!enabled) return { badge: "Paused", headline: `${name} is paused.`, rest: "" };
-  if (progress?.unattended) {
-    const rest = ": start one that has this function, without --no-deliver.";
-    return { badge: "No gateway", headline: `No gateway calls ${name}`, rest };
-  }
-  if (!progress?.failingShards) return undefined;
-  const headline = `${name} fails in ${plural(progress.failingShards, "shard")}.`;
-  return { badge: "Failing", headline, rest: "" };
+const badges: Record<string, string> = {
+  unattended: "No gateway",
+  failing: "Failing",
+  stalled: "Stalled",
+  discarded: "Discarded records",
+  expired: "Lost records",
+  "filters-all": "Nothing passes",
+};
+
+/** Returns why a consumer loses records or does not finish them. The badge is the short form of the answer. */
+export function obstacleOf(consumer: Consumer): (Answer & { badge: string }) | undefined {
+  const { mapping, troubles = [] } = consumer;
+  const facts = troubles.map((t) => t.what);
+  if (mapping?.enabled === false) facts.unshift("is paused");
+  if (facts.length === 0) return undefined;
+  const [first] = troubles;
+  const more = facts.slice(1).map((fact) => ` It ${fact}.`);
+  return {
+    badge: first ? (badges[first.reason] ?? first.reason) : "Paused",
+    headline: `${titleOf(consumer)} ${facts[0]}.`,
+    rest: more.join(""),
+  };
 }
 
 export function consumerHref({ name, stream, kind }: ConsumerId, inTab: boolean) {
@@ -125,7 +137,7 @@ export function summarize(consumers: Consumer[]): Answer {
     const others = stopped.length > 1 ? ` In total, ${stopped.length} consumers have stopped.` : "";
     return stoppedAnswer(stopped[0].name, stopped[0].lag!, others + caveat);
   }
-  const stuck = consumers.find((c) => c.mapping?.enabled && mappingObstacle(c));
+  const stuck = consumers.find((c) => c.troubles);
   if (stuck) return describe(stuck);
   const dead = consumers.find((c) => c.deadLetters);
   if (!worst && dead) {
@@ -142,7 +154,7 @@ export function describe(consumer: Consumer): Answer {
   const caveat =
     unknownShards > 0 ? ` This omits ${plural(unknownShards, "shard")} without a known position.` : "";
   if (isStopped(consumer)) return stoppedAnswer(name, lag, caveat);
-  const obstacle = mappingObstacle(consumer);
+  const obstacle = obstacleOf(consumer);
   if (obstacle) {
     const behind = lag.records > 0 ? ` It is behind by ${describeLag(lag)}.` : "";
     return { headline: obstacle.headline, rest: obstacle.rest + behind };

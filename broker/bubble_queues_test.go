@@ -137,7 +137,7 @@ func TestBubbleIdleQueuesForgetExpiredRecords(t *testing.T) {
 				c.t.Fatalf("the answer for two queues and an unknown one is %v", first)
 			}
 			for _, r := range []*pb.BacklogResponse{first, first.More[1]} {
-				if r.Backlog == nil || r.Backlog.Total.Visible != uint64(3-start) {
+				if r.Backlog == nil || r.Backlog.Total.Visible != uint64(3-start) || r.Backlog.Losses.GetExpired() != uint64(start) {
 					c.t.Errorf("with the start %d, the backlog is %v", start, r)
 				}
 			}

@@ -72,6 +72,7 @@ func (s *Service) measure(ctx context.Context, q *queue) (_ *pb.Backlog, err err
 		return nil, err
 	}
 	b := snapshot.Backlog()
+	q.with(func(l *dispatch.Leader) { b.Losses, b.Activity = l.Account(s.control.Clock.ArrivalMs()) })
 	s.addAges(ctx, q.streamID, b)
 	last.backlog, last.until = b, time.Now().Add(min(reuseFactor*time.Since(began), maxReuse))
 	return b, nil

@@ -27,6 +27,7 @@ var (
 	descAcknowledged  = desc("shardstream_queue_acknowledged_records_total", "Successful acknowledgements, including repeated ones.", "path")
 	descEmpty         = desc("shardstream_queue_empty_receives_total", "Receives whose wait ended without a record.", "path")
 	descRestored      = desc("shardstream_queue_restored_records_total", "Successful restores of dead letters, including repeated ones.")
+	descExpired       = desc("shardstream_queue_expired_records_total", "Records and dead letters that expired or were lost unacknowledged.")
 	descVisible       = desc("shardstream_queue_visible_records", "Records that wait for a receive.", "path")
 	descInFlight      = desc("shardstream_queue_in_flight_records", "Received records whose visibility timeout is running.", "path")
 	descOldest        = desc("shardstream_queue_oldest_record_seconds", "Age of the oldest record that is neither acknowledged nor a dead letter; 0 if there is none.")
@@ -59,7 +60,10 @@ func (q *queue) count(c *dispatch.Call) {
 
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descReceived, descAcknowledged, descEmpty, descRestored, descVisible, descInFlight, descOldest, descRetention, descRetentionUsed, descHeldBack} {
+	for _, d := range []*prometheus.Desc{
+		descReceived, descAcknowledged, descEmpty, descRestored, descExpired,
+		descVisible, descInFlight, descOldest, descRetention, descRetentionUsed, descHeldBack,
+	} {
 		out <- d
 	}
 }
@@ -102,6 +106,7 @@ func (q *queue) export(out chan<- prometheus.Metric, cluster *pb.ClusterInfo, so
 	sendPath("records", &q.records, b.Total.Visible, b.Total.InFlight)
 	sendPath("dead", &q.dead, b.Total.DeadVisible, b.Total.DeadInFlight)
 	send(descRestored, counter, q.dead.restored.Load())
+	send(descExpired, counter, b.Losses.GetExpired())
 	send(descRetention, gauge, uint64(source.RetentionHours)*3600)
 	if b.Total.OldestAgeMs > 0 || !b.Total.Incomplete { // an unknown age must not look like an empty queue
 		send(descOldest, gauge, uint64(b.Total.OldestAgeMs/1000))

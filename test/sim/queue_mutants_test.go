@@ -160,7 +160,7 @@ var queueMutants = []mutant{
 		{ledgerRulesFile, "l.write(h, run{0, start, status{phase: finished}})", ""},
 	}},
 	{"expired-shards-stay", "the state forgets expired shards (Q8)", []mutants.Edit{
-		{ledgerRulesFile, "l.drop(meta.Number)", "l.shard(meta.Number).meta = meta"},
+		{ledgerRulesFile, "l.dropExpired(meta)", "l.shard(meta.Number).meta = meta"},
 	}},
 	{"no-turns-of-records", "fresh and open records take turns (Q9)", []mutants.Edit{
 		{ledgerRulesFile, "l.freshFirst = !l.freshFirst", ""},

@@ -107,6 +107,9 @@ type Leader struct {
 	written int64 // the time of the last entry
 	unixMs  int64
 
+	losses              *pb.QueueLosses // immutable; each entry repeats it, so no compaction loses it
+	calledMs, failingMs int64           // see pb.QueueActivity
+
 	arrived    list.List           // calls that no Step has seen
 	waiting    [finished]list.List // receives, by phaseOf
 	turns      [finished]int       // for each phase, the index of the shard that delivered last
@@ -206,6 +209,7 @@ func (l *Leader) Step(elapsed time.Duration, unixMs int64) (pause time.Duration,
 	case l.err != nil:
 		return 0, l.err
 	case !l.log.Ready():
+		l.calledMs = unixMs
 		pause, err = l.log.Replay(l.apply)
 		l.ahead = l.now - elapsed.Milliseconds() - 1 // both clocks are rounded down
 	default:
@@ -225,6 +229,7 @@ func (l *Leader) apply(data []byte) bool {
 		return false
 	}
 	l.now, l.written = e.TimeMs, e.TimeMs
+	l.losses = cmp.Or(e.Losses, l.losses)
 	l.length += 1 + len(e.Runs)
 	for _, encoded := range e.Runs {
 		r, valid := decodeRun(encoded)
@@ -234,6 +239,7 @@ func (l *Leader) apply(data []byte) bool {
 		h := l.shard(encoded.Shard)
 		l.set(h, r)
 		h.recoveries = max(h.recoveries, encoded.Recoveries)
+		h.tracked = true
 		l.attempts.add(encoded)
 	}
 	return true
@@ -249,7 +255,11 @@ func (l *Leader) serve() (time.Duration, error) {
 	}
 	compacts := l.compact()
 	for l.arrived.Len() > 0 && !l.entryFull() && !l.log.HasHole() {
-		switch c := first(&l.arrived); {
+		c := first(&l.arrived)
+		if !c.Receive.GetDead() && !c.Settle.GetDead() {
+			l.calledMs = l.unixMs
+		}
+		switch {
 		case c.Settle != nil:
 			l.settle(c)
 			l.answerWithEntry(c) // even if nothing has changed: the state may be uncommitted or old (Q3)
@@ -302,7 +312,7 @@ func (l *Leader) write(h *shard, r run) *pb.LedgerRun {
 
 func (l *Leader) append() error {
 	e := l.next
-	if err := l.log.Append(&pb.LedgerEntry{TimeMs: l.now, Runs: e.runs}, e.answer); err != nil {
+	if err := l.log.Append(&pb.LedgerEntry{TimeMs: l.now, Runs: e.runs, Losses: l.losses}, e.answer); err != nil {
 		return err
 	}
 	l.next, l.written, l.length = &entry{}, l.now, l.length+1+len(e.runs)

@@ -22,7 +22,7 @@ func (l *Leader) followShards() {
 	}
 	for _, meta := range l.cfg.Shards {
 		if meta.State == pb.ShardState_SHARD_STATE_EXPIRED {
-			l.drop(meta.Number)
+			l.dropExpired(meta)
 			continue
 		}
 		h := l.shard(meta.Number)
@@ -36,8 +36,10 @@ func (l *Leader) followShards() {
 			}
 		}
 		if start, oldest := h.mark.GetLogStart(), h.at(0); h.served() && start > 0 && (oldest.phase != finished || oldest.to < start) {
+			l.countTrimmed(h, start)
 			l.write(h, run{0, start, status{phase: finished}})
 		}
+		h.tracked = h.tracked || h.served()
 	}
 	// A recovered cluster can lack shards that the ledger knows. New shards will get their numbers (Q1).
 	for i := len(l.shards) - 1; recovered && i >= 0 && l.shards[i].number >= next; i-- {
@@ -96,6 +98,9 @@ func (l *Leader) fill(c *Call, p phase) {
 			}
 			if r.count++; p == fresh {
 				r.first = l.unixMs
+			}
+			if p == open && r.count > 1 && l.failingMs == 0 {
+				l.failingMs = l.unixMs
 			}
 			l.turns[p] = turn
 			l.deliver(c, h, r)
@@ -192,6 +197,9 @@ func (l *Leader) settleOne(s *pb.Settlement, received phase) pb.SettleResponse_O
 		}
 		return pb.SettleResponse_OUTCOME_DONE
 	}
+	if received == open {
+		l.noteSettlement(h, s.Action)
+	}
 	switch s.Action {
 	case pb.Settlement_ACTION_ACKNOWLEDGE: // also after the timeout, because the work is done
 		r.status = status{phase: finished}
@@ -221,6 +229,7 @@ func (l *Leader) settleOne(s *pb.Settlement, received phase) pb.SettleResponse_O
 		if h.served() {
 			r.to = max(r.to, min(s.GoneTo, h.mark.HighWatermark, h.nextReused(r.from)))
 		}
+		l.countLost(h, r.from, r.to)
 	}
 	l.write(h, r)
 	return pb.SettleResponse_OUTCOME_DONE

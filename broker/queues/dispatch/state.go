@@ -60,6 +60,10 @@ type shard struct {
 	// These fields do not come from the ledger.
 	meta *pb.Shard // nil until this node's metadata has the shard
 	mark *pb.Mark  // nil until the shard's leader has reported
+
+	tracked bool // the runs come from the ledger, or have followed a mark
+	// These are the times of the first and the last record that gateways have given back in a row, Unix ms.
+	firstReturnedMs, returnedMs int64
 }
 
 // state is the delivery state of a queue.

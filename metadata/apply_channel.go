@@ -240,7 +240,7 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 			moveCursor(ch, r)
 		}
 	}
-	addTotals(ch, c.GetTotals())
+	d.addTotals(ch, c.GetTotals())
 	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
 	ch.Mark = c.GetMark()
 	if c.GetLastObject() != "" {
@@ -262,7 +262,7 @@ func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
 		for _, sh := range expired {
 			cursor := ch.GetCursors()[sh.GetNumber()]
 			if start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries()); start < sh.GetFinalOffset() {
-				addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
+				d.addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
 			}
 			delete(ch.Cursors, sh.GetNumber())
 		}
@@ -289,7 +289,13 @@ func moveCursor(ch *pb.Channel, r *pb.ChannelRange) {
 	ch.Cursors[r.GetShard()] = &pb.ChannelCursor{Offset: r.GetEnd(), Recoveries: r.GetRecoveries()}
 }
 
-func addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
+func (d *draft) addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
+	if t.GetExpired() > 0 && d.AllHave(FeatureVerdicts) {
+		ch.ExpiredMs = d.now
+	}
+	if t.GetDeadLetters() > 0 && d.AllHave(FeatureVerdicts) {
+		ch.DeadLetterMs = d.now
+	}
 	old := ch.GetTotals()
 	ch.Totals = &pb.ChannelTotals{
 		Records: old.GetRecords() + t.GetRecords(), BytesIn: old.GetBytesIn() + t.GetBytesIn(), BytesOut: old.GetBytesOut() + t.GetBytesOut(),

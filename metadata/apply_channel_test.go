@@ -318,3 +318,26 @@ func TestChangeOfChannelIsBounded(t *testing.T) {
 	w.refuses(stream.Invalid, c.update(&pb.ChannelUpdate{Logging: new(true), LogGroup: huge}))
 	w.refuses(stream.Invalid, c.plan(1, huge, offsets(0, 0, 1)))
 }
+
+func TestChannelKeepsTheTimesOfItsLosses(t *testing.T) {
+	for _, level := range []uint32{FeatureCopies, FeatureVerdicts} {
+		w := newWorld(t)
+		join := rejoin("a", "disk-a", 0)
+		join.GetRegisterBroker().Broker.FeatureLevel = level
+		w.must(join)
+		c := w.activeChannel(w.active("s", 1, "a"))
+		var want [3]int64
+		for i, totals := range []*pb.ChannelTotals{{Expired: 1}, {DeadLetters: 1}, {Records: 1}} {
+			w.now += 10
+			n := uint64(i + 1)
+			w.must(c.plan(n, "g", offsets(0, n-1, n)))
+			w.must(c.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Finish{Finish: &pb.ChannelFinish{Number: n, Totals: totals}}}))
+			if level == FeatureVerdicts {
+				want[i] = c.in(w.s).DeliveredMs
+			}
+		}
+		if ch := c.in(w.s); ch.ExpiredMs != want[0] || ch.DeadLetterMs != want[1] {
+			t.Errorf("at level %d: got %v, want the times %v", level, ch, want[:2])
+		}
+	}
+}

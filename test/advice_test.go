@@ -26,7 +26,6 @@ var adviceTests = map[string]string{
 	"brokers.go: cluster undrain":         "TestAdviceCancelsABlockedDrain",
 	"brokers.go: stream purge":            "TestFullDiskIsCurable_I30",
 	"channels.go: channel list":           onlyShows,
-	"channels.go: channel status":         onlyShows,
 	"channels.go: channel update":         "TestChannelBesideCopyOfItsNode",
 	"consumers.go: channel list":          onlyShows,
 	"consumers.go: consumers list":        onlyShows,

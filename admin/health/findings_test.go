@@ -56,16 +56,25 @@ func TestFindings(t *testing.T) {
 		}, []string{"critical: no majority of the voters agrees|start all voters"}, health.ShardCounts{Total: 6}},
 		{"channels", func(v *health.View) {
 			const active = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE
+			v.Meta.Cluster.NowMs = 1_000_000
 			v.Meta.Stream(1).Channels = []*pb.Channel{
 				{Name: "a", Status: pb.ChannelStatus_CHANNEL_STATUS_FAILED, Reason: "no bucket"},
 				{Name: "b", Status: active, Error: &pb.ChannelError{Text: "403", Failures: 3}},
 				{Name: "c", Status: active, Round: &pb.ChannelRound{ClaimedUntilMs: v.Meta.Cluster.NowMs - 61_000}},
 				{Name: "d", Status: active, Round: &pb.ChannelRound{ClaimedUntilMs: v.Meta.Cluster.NowMs}, Error: &pb.ChannelError{Failures: 2}},
+				{Name: "e", Status: active, Totals: &pb.ChannelTotals{Expired: 4}, ExpiredMs: v.Meta.Cluster.NowMs},
+				{Name: "f", Status: active},
+			}
+			idle := []*pb.ConsumerTrouble{{Reason: "unattended", What: "has no gateway", Do: "start one without --no-deliver"}}
+			for _, n := range v.Nodes {
+				n.Status.Lag = &pb.LagTotals{Channels: []*pb.ConsumerLag{{Name: []byte("c"), Troubles: idle}, {Name: []byte("f"), Troubles: idle}}}
 			}
 		}, []string{
 			"note: channel a of stream orders has failed: no bucket|create it again",
 			"note: 3 times in a row: 403|channel status b",
-			"note: no gateway delivers channel c|--no-deliver",
+			"note: channel c of stream orders has no gateway|--no-deliver",
+			"note: channel e of stream orders has lost 4 records|retention",
+			"note: channel f of stream orders has no gateway|--no-deliver",
 		}, health.ShardCounts{Total: 6}},
 		{"certificates", func(v *health.View) {
 			for node, days := range map[string]int{"node-1": 15, "node-2": 13, "node-3": -1} {

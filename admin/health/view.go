@@ -37,6 +37,7 @@ type View struct {
 	Lost       *LostMajority // nil unless the caller has found one
 	// Consumers is the caller's own measurement. If it is nil, the diagnosis uses the one that a node has reported.
 	Consumers []*lag.Consumer
+	Channels  []*lag.Consumer // the same for the channels with troubles
 }
 
 type Node struct {

@@ -270,6 +270,7 @@ func (q queue) setBacklog(r *pb.BacklogResponse) {
 	if q.Problem = r.Detail; r.Backlog.GetTotal().GetIncomplete() {
 		q.Problem = "some shards are unreadable"
 	}
+	q.Troubles = QueueTroubles(q.Name, r.Backlog)
 	q.DeadLetters = r.Backlog.GetTotal().GetDeadVisible() + r.Backlog.GetTotal().GetDeadInFlight()
 	for _, shard := range r.Backlog.GetShards() {
 		row := Shard{Number: shard.Shard, State: Started}

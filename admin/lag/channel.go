@@ -19,13 +19,14 @@ type Channel struct {
 	// Shards lists the shards that are unreadable or have undelivered records, the worst first.
 	Shards []ChannelShard `json:"shards"`
 	// Unattended means that work has been due for a minute, and no gateway has claimed it.
-	Unattended bool `json:"unattended"`
+	Unattended bool      `json:"unattended"`
+	Troubles   []Trouble `json:"troubles,omitempty"`
 
 	Records     uint64 `json:"records"`
 	BytesIn     uint64 `json:"bytesIn"`
 	BytesOut    uint64 `json:"bytesOut"`
 	DeadLetters uint64 `json:"deadLetters"`
-	Expired     uint64 `json:"expired"`
+	Expired     uint64 `json:"expired"` // including those that no round has counted yet
 	DeliveredMs int64  `json:"deliveredMs,omitempty"`
 	LastObject  string `json:"lastObject,omitempty"`
 
@@ -50,23 +51,51 @@ type ChannelShard struct {
 
 // MeasureChannel returns a channel's progress. nowMs is the cluster's time.
 func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, ch *pb.Channel, nowMs int64) *Channel {
+	probes := make(probes)
+	r := probes.addChannel(s, ch)
+	c.ask(ctx, probes, "")
+	return r.progress(nowMs)
+}
+
+// channelReader is a channel with the probes of its unfinished shards.
+type channelReader struct {
+	stream  *metadata.Stream
+	channel *pb.Channel
+	probes  []*probe
+	readers []int // for each probe, the index in its ProgressQuery.Offsets
+}
+
+func (p probes) addChannel(s *metadata.Stream, ch *pb.Channel) channelReader {
+	r := channelReader{stream: s, channel: ch}
+	for _, shard := range listed(s) {
+		if !metadata.ChannelDone(ch, shard) {
+			of := p.of(shard)
+			r.probes, r.readers = append(r.probes, of), append(r.readers, len(of.query.Offsets))
+			of.query.Offsets = append(of.query.Offsets, metadata.ChannelStart(ch, shard))
+		}
+	}
+	return r
+}
+
+// progress evaluates the answers of the probes.
+func (r channelReader) progress(nowMs int64) *Channel {
+	ch := r.channel
 	t, e := ch.GetTotals(), ch.GetError()
 	n := &Channel{
 		Shards: []ChannelShard{}, Records: t.GetRecords(), BytesIn: t.GetBytesIn(), BytesOut: t.GetBytesOut(),
 		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
 		Error: e.GetText(), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(),
 	}
-	probes := make(probes)
-	for _, shard := range listed(s) {
-		if !metadata.ChannelDone(ch, shard) {
-			probes.of(shard).query.Offsets = []uint64{metadata.ChannelStart(ch, shard)}
-		}
-	}
-	c.ask(ctx, probes, "")
-	for shard, p := range probes {
-		row := ChannelShard{Number: shard.Number, Next: max(p.query.Offsets[0], p.answer.Start), End: p.answer.HighWatermark, Problem: p.answer.Problem}
+	// A running round may have read records that have expired since. It counts the others itself.
+	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0
+	for i, p := range r.probes {
+		cursor := p.query.Offsets[r.readers[i]]
+		row := ChannelShard{Number: p.shard.Number, Next: max(cursor, p.answer.Start), End: p.answer.HighWatermark, Problem: p.answer.Problem}
 		if row.Problem == "" {
-			lag := p.lag(p.answer.Readers[0], 0)
+			if !running {
+				n.Expired += row.Next - cursor
+			}
+			lag := p.lag(p.answer.Readers[r.readers[i]], 0)
 			if n.Lag.Records += lag.Records; lag.Seconds > n.Lag.Seconds {
 				n.Lag.Seconds, n.Lag.Estimated = lag.Seconds, lag.Estimated
 			}
@@ -80,8 +109,9 @@ func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, ch *pb.
 		return cmp.Or(cmp.Compare(b.Problem, a.Problem), cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Number, b.Number))
 	})
 	lastSign := max(ch.CreatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
-	overdue := n.Lag.Seconds > float64(ch.Settings.FreshnessS)+unattendedAfter.Seconds()
+	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
 		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.Delivers(ch) && (overdue || ch.Round != nil))
+	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), nowMs)
 	return n
 }

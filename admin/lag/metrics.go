@@ -64,11 +64,12 @@ type Exporter struct {
 }
 
 type measurement struct {
-	began   time.Time
-	pause   time.Duration // until the next measurement
-	metrics []prometheus.Metric
-	totals  []*pb.ConsumerLag
-	problem string // why consumers are missing
+	began    time.Time
+	pause    time.Duration // until the next measurement
+	metrics  []prometheus.Metric
+	totals   []*pb.ConsumerLag
+	channels []*pb.ConsumerLag // those with troubles
+	problem  string            // why consumers are missing
 }
 
 // Run measures the lag while this process leads, until ctx ends.
@@ -137,6 +138,15 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descNotJSON, float64(p.NotJSON), labels...)
 			add(descStalled, p.StalledSeconds, labels...)
 		}
+	}
+	for _, n := range cluster.TroubledChannels(ctx) {
+		m.channels = append(m.channels, n.message())
+		for _, t := range n.Troubles {
+			add(descTrouble, 1, n.Name, n.Stream, string(n.Kind), string(t.Reason))
+		}
+	}
+	for s := range cluster.Meta.Channels {
+		m.pause += time.Duration(len(s.Shards)) * pausePerRow
 	}
 	for _, s := range worst(behind, maxShards) {
 		labels := []string{s.consumer.Name, s.consumer.Stream, string(s.consumer.Kind), stream.ShardName(s.Number)}

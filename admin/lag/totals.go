@@ -13,7 +13,9 @@ func (e *Exporter) Totals() *pb.LagTotals {
 	if m == nil {
 		return nil
 	}
-	return &pb.LagTotals{AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, HasTroubles: true}
+	return &pb.LagTotals{
+		AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, HasTroubles: true, Channels: m.channels,
+	}
 }
 
 func (n *Consumer) message() *pb.ConsumerLag {
@@ -57,4 +59,9 @@ func NameFunctions(m *metadata.View, list []*Consumer) {
 			}
 		}
 	}
+}
+
+// ChannelsFromTotals returns the channels in which a measurement has found troubles. totals may be nil.
+func ChannelsFromTotals(totals *pb.LagTotals) []*Consumer {
+	return FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()})
 }

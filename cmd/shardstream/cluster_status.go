@@ -85,6 +85,7 @@ func (c *clusterStatusCmd) view(e *env) (*health.View, error) {
 		defer disconnect()
 		// An error means that applications are missing. Each mapping and queue has its own Problem.
 		v.Consumers, _ = lag.Cluster{Meta: v.Meta, Data: data}.Measure(e.ctx, lag.Filter{})
+		v.Channels = lag.Cluster{Meta: v.Meta, Data: data}.TroubledChannels(e.ctx)
 	}
 	return v, err
 }

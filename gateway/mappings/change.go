@@ -58,6 +58,11 @@ func create(c call) (any, *kinesis.Error) {
 	if failure := checkRoom(m, v); failure != nil {
 		return nil, failure
 	}
+	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
+	s.Unpacks = s.Consumer != "" && metadata.Lacking(m.Brokers, metadata.FeatureVerdicts) == nil
+	if s.Consumer != "" && !s.Unpacks {
+		c.Log.Warn("a new event source mapping will not unpack aggregates; for that, create it when the cluster is updated", "stream", v.Name)
+	}
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure

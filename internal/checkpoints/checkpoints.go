@@ -8,7 +8,6 @@ package checkpoints
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"strconv"
@@ -17,12 +16,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/internal/leasestore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
 	// Prefix begins the tables' names. DynamoDB's API refuses such names, so clients can't reach them.
-	Prefix = "shardstream:mappings:"
+	Prefix = leasestore.OwnPrefix + "mappings:"
 	// BeatLife is how long a gateway's claims outlast its last beat.
 	BeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping.
@@ -50,54 +50,6 @@ func (s Store) Create(ctx context.Context) error {
 	return nil
 }
 
-// Beat renews all claims of a gateway.
-func (s Store) Beat(ctx context.Context, gateway string) error {
-	return s.write(ctx, put(claimsGroup, beatPrefix+gateway, nil, text("value", rand.Text())))
-}
-
-// Leave frees all claims of a gateway.
-func (s Store) Leave(ctx context.Context, gateway string) error {
-	return s.write(ctx, remove(claimsGroup, beatPrefix+gateway))
-}
-
-// Claim is the right to write a mapping's checkpoints. The zero value stands for a mapping that never had one.
-type Claim struct {
-	Epoch string // random, because a recovery of the store could make a counter repeat
-	Owner string // a gateway that has a beat; empty if the claim is free
-}
-
-// Claims returns the claims by mapping.
-func (s Store) Claims(ctx context.Context) (map[string]Claim, error) {
-	items, err := s.read(ctx, claimsGroup)
-	claims, alive := make(map[string]Claim), make(map[string]bool)
-	for _, it := range items {
-		if gateway, isBeat := strings.CutPrefix(it.get("name"), beatPrefix); isBeat {
-			alive[gateway] = it.age < BeatLife
-		}
-	}
-	for _, it := range items {
-		if c := (Claim{it.get("epoch"), it.get("value")}); c.Epoch != "" {
-			if !alive[c.Owner] {
-				c.Owner = ""
-			}
-			claims[it.get("name")] = c
-		}
-	}
-	return claims, err
-}
-
-// Take sets the owner of a mapping's claim, with a new epoch. It fails with ErrLost unless the claim still has the
-// previous epoch. With an empty owner, any gateway may take the claim again at once.
-func (s Store) Take(ctx context.Context, mapping, previous, owner string) (epoch string, err error) {
-	epoch = rand.Text()
-	was := compare(pb.Expression_KIND_EQ, text("epoch", previous))
-	if previous == "" {
-		was = absent("epoch")
-	}
-	unchanged := or(was, compare(pb.Expression_KIND_EQ, text("epoch", epoch)))
-	return epoch, s.write(ctx, put(claimsGroup, mapping, unchanged, text("epoch", epoch), text("value", owner)))
-}
-
 // Shards has the checkpoints of a mapping, by shard.
 type Shards map[uint32]*pb.MappingCheckpoint
 
@@ -118,11 +70,25 @@ func (s Store) Load(ctx context.Context, mapping string) (map[string]Shards, err
 	return all, err
 }
 
+// LoadShard returns one checkpoint, without the time of its write, or nil.
+func (s Store) LoadShard(ctx context.Context, mapping string, shard uint32) (*pb.MappingCheckpoint, error) {
+	get := &pb.GetItem{Table: tableOf(mapping), Key: put(mapping, strconv.Itoa(int(shard)), nil).Item}
+	r, err := s.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Get{Get: get}}, codeNoTable)
+	if len(r.GetItems()) == 0 {
+		return nil, err
+	}
+	it, c := item{Item: new(pb.Item)}, new(pb.MappingCheckpoint)
+	if err := proto.Unmarshal(r.Items[0], it.Item); err != nil {
+		return nil, err
+	}
+	return c, proto.Unmarshal([]byte(it.get("value")), c)
+}
+
 // Save writes checkpoints, each with the version after the stored one. It fails with ErrLost unless the
 // claim has this epoch (E3). After an error, some may be written, and the caller may repeat the call.
 func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.MappingCheckpoint) error {
 	for some := range slices.Chunk(all, writesAtOnce-1) {
-		holds := put(claimsGroup, mapping, compare(pb.Expression_KIND_EQ, text("epoch", epoch)))
+		holds := put(claimsGroup, mapping, hasEpoch(epoch))
 		holds.Kind = pb.WriteItem_KIND_CHECK
 		writes := []*pb.WriteItem{holds}
 		for _, c := range some {
@@ -155,7 +121,7 @@ func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int)
 			mapping = group
 			shard, _ = strconv.Atoi(name)
 		}
-		if it.age > sweepAge && (strings.HasPrefix(name, beatPrefix) || !needed(mapping, shard)) {
+		if _, running := it.notice(); !running && it.age > sweepAge && (strings.HasPrefix(name, beatPrefix) || !needed(mapping, shard)) {
 			writes = append(writes, remove(group, name))
 		}
 	}

@@ -26,6 +26,10 @@ var DefaultLimits = Limits{
 	Items: 100_000, Bytes: 256 << 20,
 }
 
+// OwnPrefix begins the names of the few tables that Shardstream keeps for itself. DynamoDB's API refuses such names.
+// Only the limits of one table bind them, so clients can't take their room.
+const OwnPrefix = "shardstream:"
+
 // DynamoDB's own limits.
 const (
 	maxItemSize    = 400 << 10

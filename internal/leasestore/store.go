@@ -106,7 +106,7 @@ func (s *Store) createTable(def *pb.Table, nowMs int64, out *pb.LeaseResponse) (
 		return nil, malformed("table")
 	case s.tables[def.Name] != nil:
 		return nil, fail("ResourceInUseException", "Table already exists: %s", def.Name)
-	case len(s.tables) >= s.limits.Tables:
+	case len(s.tables) >= s.limits.Tables && !strings.HasPrefix(def.Name, OwnPrefix):
 		return nil, exceeded(codeLimit, "%d tables", s.limits.Tables)
 	}
 	def = proto.CloneOf(def)
@@ -183,7 +183,7 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 	}
 	t := redefine(old, def, max(before.bytes, s.limits.TableBytes))
 	growth := t.used.minus(before)
-	if f := s.admit(before, growth, growth, growth.bytes <= smallGrowth); f != nil {
+	if f := s.admit(def.Name, before, growth, growth, growth.bytes <= smallGrowth); f != nil {
 		f.Code = codeLimit
 		return nil, f
 	}
@@ -193,7 +193,10 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 }
 
 // admit checks the growth of one table, and the total growth of the store.
-func (s *Store) admit(table, growth, total usage, useReserve bool) *pb.LeaseFailure {
+func (s *Store) admit(name string, table, growth, total usage, useReserve bool) *pb.LeaseFailure {
+	if strings.HasPrefix(name, OwnPrefix) {
+		total = usage{}
+	}
 	return cmp.Or(
 		table.admit(growth, usage{s.limits.TableItems, s.limits.TableBytes}, useReserve, "in a table"),
 		s.used.admit(total, usage{s.limits.Items, s.limits.Bytes}, useReserve, "in all tables"))

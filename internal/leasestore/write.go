@@ -228,7 +228,7 @@ func (s *Store) admitPlans(plans []*plan) *pb.LeaseFailure {
 		small = small && growth.bytes <= smallGrowth // A new item always costs more.
 	}
 	for _, p := range plans {
-		if f := s.admit(p.table.used, byTable[p.table], total, small); f != nil {
+		if f := s.admit(p.table.def.Name, p.table.used, byTable[p.table], total, small); f != nil {
 			return f
 		}
 	}

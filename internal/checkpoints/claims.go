@@ -1,0 +1,166 @@
+package checkpoints
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file has the table of claims, beats and notices. Release 1.0.0 ignores offers and notices.
+
+// noticePrefix sorts after claims and beats. So a read in pages that finds a claim free also finds its last notice.
+const noticePrefix = "running/"
+
+// Offer is what a gateway tells the others with its beat.
+type Offer struct {
+	// Functions are those for which the gateway accepts mappings from others.
+	Functions []string `json:"functions,omitempty"`
+	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
+	MissedMs map[string]int64 `json:"missedMs,omitempty"`
+	// Refusals has the store's reason for each mapping whose claim or checkpoint it refuses.
+	Refusals map[string]string `json:"refusals,omitempty"`
+}
+
+// Beat renews all claims of a gateway, and offers nothing.
+func (s Store) Beat(ctx context.Context, gateway string) error { return s.Offer(ctx, gateway, Offer{}) }
+
+// Offer renews all claims of a gateway.
+func (s Store) Offer(ctx context.Context, gateway string, o Offer) error {
+	return s.putJSON(ctx, beatPrefix+gateway, o)
+}
+
+func (s Store) putJSON(ctx context.Context, name string, v any) error {
+	encoded, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	// The random value renews the item's age, even if nothing else has changed.
+	return s.write(ctx, put(claimsGroup, name, nil, text("value", rand.Text()), text("json", string(encoded))))
+}
+
+// Leave frees all claims of a gateway.
+func (s Store) Leave(ctx context.Context, gateway string) error {
+	return s.write(ctx, remove(claimsGroup, beatPrefix+gateway))
+}
+
+// Notice lists the calls that still ran when a gateway gave up a claim. Successors wait for them (E9).
+type Notice struct {
+	Gateway string `json:"gateway"`
+	Mapping string `json:"mapping"`
+	// Work names the source and the function, for a mapping that replaces a deleted one.
+	Work string `json:"work"`
+	// Left has, by shard, the time until the last call's timeout.
+	Left map[uint32]time.Duration `json:"left"`
+}
+
+// Post stores the notice for the claim with an epoch. It deletes a notice without calls.
+func (s Store) Post(ctx context.Context, epoch string, n Notice) error {
+	if len(n.Left) == 0 {
+		return s.write(ctx, remove(claimsGroup, noticePrefix+epoch))
+	}
+	return s.putJSON(ctx, noticePrefix+epoch, n)
+}
+
+// notice reports whether the item is a notice with calls that may still run, and returns those.
+func (it item) notice() (n Notice, ok bool) {
+	if !strings.HasPrefix(it.get("name"), noticePrefix) || json.Unmarshal([]byte(it.get("json")), &n) != nil {
+		return n, false
+	}
+	for shard := range n.Left {
+		if n.Left[shard] -= it.age; n.Left[shard] <= 0 {
+			delete(n.Left, shard)
+		}
+	}
+	return n, len(n.Left) > 0
+}
+
+// Claim is the right to write a mapping's checkpoints. The zero value stands for a mapping that never had one.
+type Claim struct {
+	Epoch   string // random, because a recovery of the store could make a counter repeat
+	Owner   string // a gateway that has a beat; empty if the claim is free
+	Lapsed  bool   // the claim is free only because its owner's beat is old
+	Stream  uint64 // the id of the mapping's stream, if the owner has noted it
+	Refusal string // why the store refuses the mapping's writes, or empty
+}
+
+// Roster shows who works on what.
+type Roster struct {
+	Claims   map[string]Claim  // by mapping
+	Gateways map[string]*Offer // those that have a beat; nil for release 1.0.0
+	Notices  map[string]Notice // by epoch
+}
+
+// Roster reads all claims, beats and notices.
+func (s Store) Roster(ctx context.Context) (Roster, error) {
+	items, err := s.read(ctx, claimsGroup)
+	r := Roster{make(map[string]Claim), make(map[string]*Offer), make(map[string]Notice)}
+	lapsed := make(map[string]bool)
+	for _, it := range items {
+		gateway, isBeat := strings.CutPrefix(it.get("name"), beatPrefix)
+		switch n, isNotice := it.notice(); {
+		case isNotice:
+			r.Notices[strings.TrimPrefix(it.get("name"), noticePrefix)] = n
+		case !isBeat:
+		case it.age >= BeatLife:
+			lapsed[gateway] = true
+		default:
+			var o Offer
+			if r.Gateways[gateway] = nil; json.Unmarshal([]byte(it.get("json")), &o) == nil {
+				r.Gateways[gateway] = &o
+			}
+			for mapping, reason := range o.Refusals {
+				r.Claims[mapping] = Claim{Refusal: reason}
+			}
+		}
+	}
+	for _, it := range items {
+		c := r.Claims[it.get("name")]
+		if c.Epoch, c.Owner = it.get("epoch"), it.get("value"); c.Epoch != "" {
+			if _, alive := r.Gateways[c.Owner]; !alive {
+				c.Owner, c.Lapsed = "", lapsed[c.Owner]
+			}
+			c.Stream, _ = strconv.ParseUint(it.get("stream"), 10, 64)
+			r.Claims[it.get("name")] = c
+		}
+	}
+	return r, err
+}
+
+// Claims returns the claims by mapping.
+func (s Store) Claims(ctx context.Context) (map[string]Claim, error) {
+	r, err := s.Roster(ctx)
+	return r.Claims, err
+}
+
+// Take sets the owner of a mapping's claim, with a new epoch. It fails with ErrLost unless the claim still has the
+// previous epoch. With an empty owner, any gateway may take the claim again at once.
+func (s Store) Take(ctx context.Context, mapping, previous, owner string) (epoch string, err error) {
+	return s.TakeIn(ctx, 0, mapping, previous, owner)
+}
+
+// TakeIn is like Take, and notes the mapping's stream.
+func (s Store) TakeIn(ctx context.Context, stream uint64, mapping, previous, owner string) (epoch string, err error) {
+	epoch = rand.Text()
+	was := hasEpoch(previous)
+	if previous == "" {
+		was = absent("epoch")
+	}
+	return epoch, s.write(ctx, put(claimsGroup, mapping, or(was, hasEpoch(epoch)),
+		text("epoch", epoch), text("value", owner), text("stream", strconv.FormatUint(stream, 10))))
+}
+
+// Drop deletes the claim of a deleted mapping. It fails with ErrLost unless the claim has this epoch.
+func (s Store) Drop(ctx context.Context, mapping, epoch string) error {
+	w := remove(claimsGroup, mapping)
+	w.Condition = hasEpoch(epoch)
+	return s.write(ctx, w)
+}
+
+func hasEpoch(epoch string) *pb.Expression {
+	return compare(pb.Expression_KIND_EQ, text("epoch", epoch))
+}

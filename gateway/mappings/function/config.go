@@ -63,15 +63,18 @@ func New(c Config) (*Function, error) {
 	switch c.Protocol {
 	case "", "invoke":
 		e := c.invoke()
-		if f.Invoke = e.call; c.Name == emulatorName && c.Protocol == "" && c.Concurrency == 0 {
+		if f.Invoke, f.Timeout = e.call, e.timeout; c.Name == emulatorName && c.Protocol == "" && c.Concurrency == 0 {
 			f.mayBeEmulator = e.watchForEmulator()
 		}
 	case "http":
-		f.Invoke = c.http().call
+		e := c.http()
+		f.Invoke, f.Timeout = e.call, e.timeout
 	case "rie":
-		f.Invoke, f.Concurrency = c.rie().call, 1
+		e := c.rie()
+		f.Invoke, f.Timeout, f.Concurrency = e.call, e.timeout, 1
 	case "kinesis":
-		f.Invoke, f.Forwards = c.kinesis().call, true
+		e := c.kinesis()
+		f.Invoke, f.Timeout, f.Forwards = e.call, e.timeout, true
 	default:
 		return nil, errors.New("the protocol must be invoke, http, rie or kinesis")
 	}

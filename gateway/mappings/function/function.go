@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
 )
 
 // Function is one entry of the operator's configuration.
@@ -13,6 +14,7 @@ type Function struct {
 	Name        string
 	Role        string // the ARN of the role that has the function
 	Concurrency int    // how many calls one gateway makes at a time; at least 1
+	Timeout     time.Duration
 	// Forwards means that calls need Call.Records instead of Call.Event. Such a function has no windows,
 	// and takes records of any size.
 	Forwards bool

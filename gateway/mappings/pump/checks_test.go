@@ -160,7 +160,7 @@ func (w *world) checkWrites(p *process, writes []*pb.WriteItem) {
 			continue
 		}
 		old := w.cursors[c.Shard]
-		if p != w.holder || c.Cursor.Recoveries == old.GetRecoveries() && c.Cursor.Offset < old.GetOffset() {
+		if p != w.holder || c.Cursor.GetRecoveries() == old.GetRecoveries() && c.Cursor.GetOffset() < old.GetOffset() {
 			w.t.Errorf("E3: the checkpoint of shard %d goes from %v to %v; by the holder: %t", c.Shard, old, c.Cursor, p == w.holder)
 		}
 		w.cursors[c.Shard] = c.Cursor

@@ -176,5 +176,5 @@ func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (answe
 	if b.entries = present; len(present) == 0 && !b.final {
 		return function.Result{}, nil
 	}
-	return f.Invoke(s.finishing, c), nil
+	return s.invoke(ctx, f, c)
 }

@@ -22,9 +22,11 @@ var runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
 
 // TestSchedules runs three gateways whose calls fail, lose their answers, pause and kill them, while the
 // function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5.
+// Schedules with only planned changes check E9 too.
 func TestSchedules(t *testing.T) {
 	for seed := range uint64(*runs) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
+		t.Run(fmt.Sprint("planned=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runPlannedSchedule(t, seed) }) })
 		if t.Failed() {
 			return
 		}
@@ -130,6 +132,11 @@ var allMutants = []mutants.Mutant{
 	{Name: "late-write-counts", Rule: "E3", Edits: []mutants.Edit{{"internal/checkpoints/checkpoints.go", "strconv.FormatUint(c.Version, 10)", `"1"`}}},
 	{Name: "child-does-not-wait", Rule: "E4", Edits: []mutants.Edit{{dir + "shard.go", "range s.parents {", "range s.parents[:0] {"}}},
 	{Name: "lanes-ignore-keys", Rule: "E4", Edits: []mutants.Edit{{dir + "scan.go", "len(record.PartitionKey) > 0", "false"}}},
+	{Name: "update-does-not-wait", Rule: "E9", Edits: []mutants.Edit{{dir + "worker.go", "<-previous", ""}}},
+	{Name: "notice-ignored", Rule: "E9", Edits: []mutants.Edit{{dir + "worker.go", "err = s.awaitNotices(ctx)", ""}}},
+	{Name: "hang-up-ends-call", Rule: "E9", Edits: []mutants.Edit{{dir + "handover.go", "s.finishing.Err() == nil", "true"}}},
+	{Name: "replacement-ignores-notice", Rule: "E9", Edits: []mutants.Edit{{dir + "handover.go", "n.Work == work", "work == n.Mapping"}}},
+	{Name: "replacement-comes-early", Rule: "E9", Edits: []mutants.Edit{{dir + "claims.go", "streams[c.Stream] = true", ""}}},
 	{Name: "miss-counts", Rule: "E5", Edits: []mutants.Edit{{dir + "rules.go", "case !r.reached: // E5", "case !r.reached && b.attempts >= 1:"}}},
 }
 

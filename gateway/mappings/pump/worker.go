@@ -3,6 +3,8 @@ package pump
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,40 +20,54 @@ import (
 // worker holds the claim of one mapping, and keeps a goroutine for each of its shards.
 type worker struct {
 	*pump
+	Store    checkpoints.Store // the pump's, but notes refusals
 	streamID uint64
 	id       string
+	began    time.Time
 	stop     context.CancelFunc
-	ended    atomic.Bool
+	ended    atomic.Bool            // it has given up the claim; calls with a notice may still run
 	epoch    atomic.Pointer[string] // of the claim; nil until the worker has asked for it
+	heir     atomic.Value           // the name of the gateway that gets the claim next
+	activity activity
+
+	// Only run's goroutine uses these fields.
+	work       string                   // workOf the last job
+	exits      map[uint32]chan struct{} // closed when all goroutines that the shard has had so far have returned
+	goroutines sync.WaitGroup
+}
+
+func (p *pump) startWorker(ctx context.Context, streamID uint64, id, previous string) {
+	w := &worker{pump: p, Store: p.storeFor(id), streamID: streamID, id: id, began: time.Now(), exits: make(map[uint32]chan struct{})}
+	w.activity.calls = make(map[*runningCall]bool)
+	ctx, w.stop = context.WithCancel(ctx)
+	p.workers[id] = w
+	p.running.Go(func() { w.run(ctx, previous) })
 }
 
 // run takes the claim, if that still has the previous epoch. It then delivers until ctx ends, the claim is
 // lost, or the mapping stops. After a failure, the pump starts another worker.
 func (w *worker) run(ctx context.Context, previous string) {
-	defer w.ended.Store(true)
+	defer w.goroutines.Wait()
 	defer w.stop()
-	epoch, err := w.Store.Take(ctx, w.id, previous, w.Name)
-	w.epoch.Store(&epoch)
+	finishing, abort := context.WithCancel(w.calling)
+	defer abort()
+	epoch, err := w.Store.TakeIn(ctx, w.streamID, w.id, previous, w.Name)
+	if w.epoch.Store(&epoch); errors.Is(err, checkpoints.ErrLost) {
+		w.ended.Store(true)
+		return
+	}
 	for err == nil && ctx.Err() == nil {
 		m := w.Metadata.Load()
-		v, mapping := w.find(m)
-		if mapping == nil {
+		if v, mapping := w.find(m); mapping != nil {
+			err = w.deliver(ctx, finishing, m, v, mapping)
+		} else if w.deleted() || !w.awaitResume(ctx, m) {
 			break
-		}
-		var stored map[string]checkpoints.Shards
-		if stored, err = w.Store.Load(ctx, w.id); err == nil {
-			err = w.deliver(ctx, m, v, mapping, stored[w.id])
 		}
 	}
 	if err != nil {
 		w.Log.Debug("leaving an event source mapping", "mapping", w.id, "reason", err)
 	}
-	if !errors.Is(err, checkpoints.ErrLost) {
-		// Others see that the mapping is free, and a rewind knows that no call is running.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_, _ = w.Store.Take(ctx, w.id, epoch, "")
-	}
+	w.handOver(epoch)
 }
 
 // find returns nil for the mapping unless it should run.
@@ -64,49 +80,112 @@ func (w *worker) find(m *metadata.View) (*metadata.Stream, *pb.Mapping) {
 	return nil, nil
 }
 
-// deliver runs the shards until ctx ends or the mapping's settings change. It fails if the claim is lost.
-func (w *worker) deliver(ctx context.Context, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping, stored checkpoints.Shards) error {
+func (w *worker) deleted() bool {
+	v := w.Metadata.Load().Stream(w.streamID)
+	if v == nil {
+		return true
+	}
+	mapping := metadata.MappingByID(v.Stream, w.id)
+	return mapping == nil || metadata.IsDeletingMapping(mapping)
+}
+
+// awaitResume keeps a paused mapping's claim while calls run, so that their results count and a rewind waits.
+// It reports whether the stream or its mappings have changed meanwhile.
+func (w *worker) awaitResume(ctx context.Context, seen *metadata.View) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(w.whenIdle(), cancel)()
+	_, err := w.Metadata.Await(ctx, func(m *metadata.View) bool { return m.Stream(w.streamID) != seen.Stream(w.streamID) })
+	return err == nil
+}
+
+// whenIdle returns a context that ends when the shards' present goroutines have returned.
+func (w *worker) whenIdle() context.Context {
+	idle, cancel := context.WithCancel(context.Background())
+	exits := maps.Clone(w.exits)
+	w.goroutines.Go(func() {
+		defer cancel()
+		for _, exit := range exits {
+			<-exit
+		}
+	})
+	return idle
+}
+
+func workOf(streamID uint64, s *pb.MappingSettings) string {
+	return fmt.Sprintf("%d/%s/%s", streamID, s.Consumer, targetOf(s))
+}
+
+// deliver runs the shards until ctx ends or the mapping's settings change. It tells them to stop, but does not wait.
+func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) error {
 	j, err := newJob(w, m, v, mapping)
 	if err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	var abort context.CancelFunc
-	j.finishing, abort = context.WithCancel(context.WithoutCancel(ctx))
-	var running sync.WaitGroup
+	stored, err := w.Store.Load(ctx, w.id)
+	if err != nil {
+		return err
+	}
+	j.finishing, w.work = finishing, workOf(v.Id, j.settings)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	shards := make(map[uint32]*shard)
-	for err == nil {
+	for {
 		for _, sh := range v.Shards { // parents come before their children
 			s := shards[sh.Number]
 			switch {
 			case s != nil:
 				s.follow(ctx, sh)
 			case sh.State != pb.ShardState_SHARD_STATE_CREATING:
-				s = newShard(ctx, j, sh, stored[sh.Number], shards)
+				s = newShard(ctx, j, sh, nil, shards)
 				shards[sh.Number] = s
-				running.Go(func() {
-					if err := s.run(ctx); err != nil {
-						stop(err)
-					}
-				})
+				w.launch(ctx, s, stored[w.id][sh.Number])
 			}
 		}
-		if m, err = w.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v }); err == nil {
-			var now *pb.Mapping
-			if v, now = w.find(m); !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
-				break
-			}
+		if m, err = w.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v }); err != nil {
+			return err
+		}
+		var now *pb.Mapping
+		if v, now = w.find(m); !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
+			return nil
 		}
 	}
-	stop(nil)
-	timer := time.AfterFunc(grace, abort)
-	running.Wait()
-	timer.Stop()
-	abort()
-	if cause := context.Cause(ctx); errors.Is(cause, checkpoints.ErrLost) || errors.Is(cause, errMoved) {
-		return cause
+}
+
+// launch runs a shard after its goroutine of the previous job, which may be in a call (E9).
+func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpoint) {
+	previous, exit := w.exits[s.number], make(chan struct{})
+	w.exits[s.number] = exit
+	w.goroutines.Go(func() {
+		defer close(exit)
+		var err error
+		if previous != nil {
+			<-previous
+			stored, err = s.reload(ctx)
+		}
+		if proto.Merge(s.checkpoint, stored); err == nil {
+			err = s.awaitNotices(ctx)
+		}
+		if err == nil {
+			err = s.run(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			w.Log.Debug("a shard ends the work on an event source mapping", "mapping", w.id, "reason", err)
+			w.stop()
+		}
+	})
+}
+
+// reload returns the shard's stored checkpoint, or nil. It fails only if ctx ends.
+func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
+	for failures := 0; ctx.Err() == nil && acquire(ctx, s.ownReads) == nil; failures++ {
+		c, err := s.Store.LoadShard(ctx, s.id, s.number)
+		if <-s.ownReads; err == nil {
+			return c, nil
+		}
+		pause(ctx, failures, firstRetry, longestRetry)
 	}
-	return nil
+	return nil, ctx.Err()
 }
 
 // errMoved means that the gateway serves another cluster now, or that the stream is gone.

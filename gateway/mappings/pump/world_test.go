@@ -226,7 +226,7 @@ type process struct {
 	running     sync.WaitGroup
 }
 
-func (w *world) start() *process {
+func (w *world) start(changes ...func(*Config)) *process {
 	p := &process{w: w, seen: w.view}
 	cfg := Config{
 		Name: fmt.Sprint(w.rng.Uint64()), Log: slog.New(slog.DiscardHandler), NowMs: func() int64 { return time.Now().UnixMilli() }, Metadata: p, Store: p.lease,
@@ -241,6 +241,9 @@ func (w *world) start() *process {
 		},
 		PutRecord: func(ctx context.Context, _, _ string, data []byte) error { return p.putFailure(ctx, "", data) },
 		PutObject: func(ctx context.Context, _, _, key string, data []byte) error { return p.putFailure(ctx, key, data) },
+	}
+	for _, change := range changes {
+		change(&cfg)
 	}
 	var ctx context.Context
 	ctx, p.cancel = context.WithCancel(w.t.Context())

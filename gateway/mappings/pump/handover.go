@@ -1,0 +1,165 @@
+package pump
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"shardstream/gateway/mappings/function"
+	"shardstream/internal/checkpoints"
+	"shardstream/internal/wait"
+)
+
+// This file keeps the calls of a shard apart when a claim changes hands (E9).
+
+// activity has a worker's running calls, and its calls in a row that have not reached the function.
+type activity struct {
+	mu                  sync.Mutex
+	calls               map[*runningCall]bool
+	firstMiss, lastMiss time.Time
+}
+
+type runningCall struct {
+	shard    uint32
+	began    time.Time
+	function *function.Function
+}
+
+// invoke calls the function, unless ctx has ended. A call that has begun outlasts ctx.
+func (s *shard) invoke(ctx context.Context, f *function.Function, c function.Call) (function.Result, error) {
+	a, call := &s.activity, &runningCall{s.number, time.Now(), f}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if ctx.Err() != nil { // under the lock, so that no notice lacks this call
+		return function.Result{}, ctx.Err()
+	}
+	a.calls[call] = true
+	a.mu.Unlock()
+	r := f.Invoke(s.finishing, c)
+	a.mu.Lock()
+	if s.finishing.Err() == nil { // otherwise only the connection has ended
+		delete(a.calls, call)
+	}
+	if r.Outcome != function.NotReached || r.Status == http.StatusTooManyRequests || r.Done > 0 {
+		a.firstMiss, a.lastMiss = time.Time{}, time.Time{}
+	} else if a.lastMiss = time.Now(); a.firstMiss.IsZero() {
+		a.firstMiss = call.began
+	}
+	return r, nil
+}
+
+// left returns, by shard, how long the running calls can still take.
+func (a *activity) left() map[uint32]time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	left := make(map[uint32]time.Duration)
+	for c := range a.calls {
+		d := c.function.Timeout
+		if !c.function.Forwards { // a forwarder's timeout may just have restarted
+			d -= time.Since(c.began)
+		}
+		left[c.shard] = max(left[c.shard], d)
+	}
+	return left
+}
+
+// times returns for how long all calls have missed the function, and the age of the oldest running call.
+func (a *activity) times() (missing, oldest time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for c := range a.calls {
+		oldest = max(oldest, time.Since(c.began))
+	}
+	if time.Since(a.lastMiss) > rotateAfter { // the records have expired, and nothing is known since
+		return 0, oldest
+	}
+	return a.lastMiss.Sub(a.firstMiss), oldest
+}
+
+// handOver gives up the claim after the shards were told to stop. Calls that outlast the grace get a notice,
+// so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
+func (w *worker) handOver(epoch string) {
+	idle := w.whenIdle()
+	await := func(ctx context.Context, d time.Duration) (busy bool) {
+		select {
+		case <-idle.Done():
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+		return idle.Err() == nil && ctx.Err() == nil
+	}
+	for await(w.calling, grace) && hasOlder(w.roster.Load().Gateways) && !w.deleted() {
+		// Release 1.0.0 ignores notices, so only the claim keeps it away.
+	}
+	if len(w.activity.left()) == 0 {
+		w.release(epoch)
+		return
+	}
+	w.posting.Store(epoch, true)
+	defer w.posting.Delete(epoch)
+	if !w.post(epoch) {
+		w.unannounced.Store(true)
+		return
+	}
+	w.release(epoch)
+	for busy := w.calling.Err() == nil; busy; w.post(epoch) {
+		busy = await(w.calling, beatEvery)
+	}
+}
+
+// post stores the notice of the running calls. It fails only if the gateway must exit first.
+func (w *worker) post(epoch string) bool {
+	for failures := 0; w.leaving.Err() == nil; failures++ {
+		n := checkpoints.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
+		if err := w.Store.Post(w.leaving, epoch, n); err == nil || errors.Is(err, checkpoints.ErrNoTable) {
+			return true
+		}
+		pause(w.leaving, failures, firstRetry, time.Second)
+	}
+	return false
+}
+
+// release passes the claim to the heir, or frees it. After a failure, the pump's next round does that.
+func (w *worker) release(epoch string) {
+	defer w.ended.Store(true)
+	ctx, cancel := context.WithTimeout(w.leaving, time.Second)
+	defer cancel()
+	if heir, _ := w.heir.Load().(string); w.deleted() {
+		_ = w.Store.Drop(ctx, w.id, epoch)
+	} else {
+		_, _ = w.Store.Take(ctx, w.id, epoch, heir)
+	}
+}
+
+// awaitNotices waits until no previous holder's call can run in the shard. It reports a long wait.
+func (s *shard) awaitNotices(ctx context.Context) error {
+	work := workOf(s.streamID, s.settings)
+	for began, reported := time.Now(), false; ; {
+		r, left := s.roster.Load(), time.Duration(0)
+		for _, n := range r.Notices {
+			if n.Mapping == s.id || n.Work == work {
+				left = max(left, n.Left[s.number]-time.Since(r.at))
+			}
+		}
+		if left <= 0 && reported {
+			s.change(mend)
+			return s.save()
+		} else if left <= 0 {
+			return nil
+		}
+		if !reported && time.Since(began) >= patience {
+			until := time.UnixMilli(s.NowMs()).Add(left).UTC().Format(time.RFC3339)
+			problem := fmt.Sprintf("a call of the previous gateway may still run, so the shard waits for the function's timeout, until %s", until)
+			if err := s.report(problem, problem); err != nil {
+				return err
+			}
+			reported = true
+		}
+		if err := wait.For(ctx, min(left, time.Second)); err != nil {
+			return err
+		}
+	}
+}

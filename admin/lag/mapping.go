@@ -152,6 +152,9 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
 		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs))
 		p.FailingShards, p.Unattended = sum.FailingShards, claim.Owner == "" && time.Since(changed) > claimTime
+		if n.refusal = claim.Refusal; n.refusal != "" { // a gateway is there, and another one would not help
+			p.Unattended = false
+		}
 	}
 	for _, c := range saved {
 		p.NotJSON += c.Totals.GetNotJson()
@@ -202,7 +205,8 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	if err != nil {
 		return nil, err
 	} else if claims[m.Id].Owner != "" {
-		return nil, Refusal{InUse: true, error: errors.New("a gateway is still finishing the mapping's last calls: try again in a few seconds")}
+		return nil, Refusal{InUse: true, error: errors.New(
+			"a gateway is still finishing the mapping's last calls: try again when they have answered or timed out")}
 	}
 	all, err := c.Checkpoints().Load(ctx, m.Id)
 	if err != nil {

@@ -20,9 +20,10 @@ const stallTime = time.Minute
 
 // evidence is what the lease store has of a mapping.
 type evidence struct {
-	saved checkpoints.Shards
-	cause string // of the last failure
-	nowMs int64  // by the store's clock
+	refusal string // of the lease store
+	saved   checkpoints.Shards
+	cause   string // of the last failure
+	nowMs   int64  // by the store's clock
 }
 
 // account completes the progress of a mapping whose shards have their lag.
@@ -63,7 +64,10 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 		n.trouble(Failing, "mend the cause before the records expire; "+n.command("describe")+" shows the error",
 			"fails in %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
 	}
-	if shards, longest := n.stalls(); shards > 0 {
+	if n.refusal != "" {
+		n.trouble(Stalled, "delete mappings that you don't need; while a broker runs 1.0.0, deleting lease tables also makes room",
+			"can't store its progress: %s", n.refusal)
+	} else if shards, longest := n.stalls(); shards > 0 {
 		p.StalledSeconds = longest.Seconds()
 		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do; "+
 			"otherwise the gateway's log shows why it stores no checkpoint",

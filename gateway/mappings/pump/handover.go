@@ -136,14 +136,8 @@ func (w *worker) release(epoch string) {
 
 // awaitNotices waits until no previous holder's call can run in the shard. It reports a long wait.
 func (s *shard) awaitNotices(ctx context.Context) error {
-	work := workOf(s.streamID, s.settings)
 	for began, reported := time.Now(), false; ; {
-		r, left := s.roster.Load(), time.Duration(0)
-		for _, n := range r.Notices {
-			if n.Mapping == s.id || n.Work == work {
-				left = max(left, n.Left[s.number]-time.Since(r.at))
-			}
-		}
+		left := s.noticed(began)
 		if left <= 0 && reported {
 			s.change(mend)
 			return s.save()
@@ -162,4 +156,27 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// noticed returns how much longer a shard must wait that has waited since a time.
+func (s *shard) noticed(since time.Time) (left time.Duration) {
+	r, work, f := s.roster.Load(), workOf(s.streamID, s.settings), s.Function(s.settings.Function)
+	for _, n := range r.Notices {
+		sameFunction := n.Work == work
+		if n.Mapping != s.id && !sameFunction {
+			continue
+		}
+		d := n.Left[s.number]
+		if sameFunction && f != nil && f.Slots() == 1 { // the call of any shard occupies the function
+			for _, other := range n.Left {
+				d = max(d, other)
+			}
+		}
+		d -= time.Since(r.at)
+		if _, alive := r.Gateways[n.Gateway]; sameFunction && f != nil && !alive { // an operator can lower the timeout to end the wait
+			d = min(d, f.Timeout-time.Since(since))
+		}
+		left = max(left, d)
+	}
+	return left
 }

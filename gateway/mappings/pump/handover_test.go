@@ -27,7 +27,9 @@ type fleet struct {
 	takes     func(data string) time.Duration // by the call's first record
 	busyUntil map[string]time.Time            // by function and shard
 	fails     func(*pb.LeaseRequest) bool     // decides which calls don't reach the lease store
-	moves     int                             // how often a gateway has passed a claim to another
+	timeout   time.Duration
+	slots     int
+	moves     int // how often a gateway has passed a claim to another
 }
 
 type member struct {
@@ -41,7 +43,8 @@ type member struct {
 func newFleet(w *world) *fleet {
 	slow := map[string]time.Duration{"slow": time.Minute}
 	return &fleet{
-		world: w, busyUntil: map[string]time.Time{}, fails: func(*pb.LeaseRequest) bool { return false },
+		world: w, timeout: slowTimeout, slots: 16,
+		busyUntil: map[string]time.Time{}, fails: func(*pb.LeaseRequest) bool { return false },
 		takes: func(data string) time.Duration { defer delete(slow, data); return slow[data] },
 	}
 }
@@ -70,7 +73,7 @@ func (f *fleet) join() *member {
 				return nil
 			}
 			slow := *quick
-			slow.Timeout = slowTimeout
+			f.do(func() { slow.Timeout, slow.Concurrency = f.timeout, f.slots })
 			slow.Invoke = func(ctx context.Context, c function.Call) function.Result { return f.invoke(ctx, g, quick, c) }
 			return &slow
 		}
@@ -214,6 +217,10 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 				}
 			})
 		}, slowTimeout, "slow next"},
+		"exit and a lower timeout": {func(f *fleet, g *member) {
+			g.stop()
+			f.do(func() { f.timeout = time.Minute })
+		}, time.Minute + grace, "slow next"},
 		"exit and rewind": {func(f *fleet, g *member) {
 			f.do(func() { f.enable(false) })
 			g.stop()
@@ -232,6 +239,17 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAllShardsAwaitANoticeIfTheFunctionTakesOneCall(t *testing.T) {
+	scenario(t, defaults, []string{"slow"}, func(w *world) {
+		f := newFleet(w)
+		f.slots = 1
+		g := f.join()
+		f.after(time.Second, func() { f.join(); f.put(8, "beside"); g.cancel() })
+		f.after(time.Minute, func() { f.expectCalls("slow") })
+		f.after(slowTimeout, func() { f.checkSettled(f.all) })
+	})
 }
 
 func TestClaimWithoutAWorkerIsFreed(t *testing.T) {

@@ -58,8 +58,11 @@ func (s *shard) discard(ctx context.Context, b batch, condition string, calls in
 		return err
 	}
 	s.Log.Warn("an event source mapping has discarded records", "mapping", s.id, "shard", shard, "records", len(b.entries), "condition", condition)
+	s.finish(b.entries, fateDiscarded)
 	s.change(func(c *pb.MappingCheckpoint) {
-		c.Totals.Discarded, c.LastFailureRecord, c.DiscardedMs = c.Totals.Discarded+uint64(len(b.entries)), string(plain), now.UnixMilli()
+		if c.LastFailureRecord, c.DiscardedMs = string(plain), now.UnixMilli(); b.final {
+			s.ledger.loseWindow()
+		}
 		mend(c)
 	})
 	return nil

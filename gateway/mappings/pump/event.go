@@ -32,6 +32,8 @@ type job struct {
 	mapping   *pb.Mapping
 	settings  *pb.MappingSettings
 	filters   Filters
+	unpacks   bool
+	digest    uint64 // for replays
 	ownReads  chan struct{}
 	finishing context.Context // for calls and checkpoints; ends a grace after the job
 
@@ -47,9 +49,11 @@ func newJob(w *worker, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping
 		worker: w, ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
 		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
 	}
+	j.unpacks, j.digest = s.Unpacks, digestOf(s)
 	role := maxRoleARN
 	if f := w.Function(s.Function); f != nil {
 		role = len(RoleARN(f.Role, s, account))
+		j.unpacks = j.unpacks && !f.Forwards // a forwarder knows which aggregates its destination takes unpacked
 	}
 	j.overhead = recordText + role + len(s.Region) + len(j.sourceARN)
 	if s.TumblingWindowS > 0 {

@@ -15,8 +15,7 @@ import (
 // This file calls the function with the batches of a lane.
 
 // settle works on a lane's batches in order, until each record has succeeded or is discarded (E1).
-// end is the step's end.
-func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint64) error {
+func (s *shard) settle(ctx context.Context, batches []batch) error {
 	for len(batches) > 0 {
 		if ctx.Err() != nil { // pauses end at once now, and not every attempt notices
 			return context.Cause(ctx)
@@ -29,19 +28,11 @@ func (s *shard) settle(ctx context.Context, lane int, batches []batch, end uint6
 			return err
 		}
 		batches = append(rest, batches[1:]...)
-		moved := false
-		s.change(func(*pb.MappingCheckpoint) {
-			first := end
-			if len(batches) > 0 && !batches[0].final {
-				first = batches[0].entries[0].offset
-			}
-			moved, s.unfinished[lane] = first != s.unfinished[lane], first
-		})
 		switch {
 		case failed != nil:
 			err = s.report(failed.Cause(), failed.Problem)
-		case moved && len(batches) > 0: // otherwise the step saves
-			err = s.save()
+		case len(batches) > 0, ctx.Err() != nil: // otherwise the step saves
+			err = s.saveProgress()
 		}
 		if err != nil {
 			return err
@@ -68,10 +59,9 @@ func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
 		left = append(left, b.entries...)
 	}
 	w.early, w.records = true, w.records-len(left)
-	if err := s.settle(ctx, 0, []batch{{final: true}}, left[0].offset); err != nil {
+	if err := s.endWindow(ctx); err != nil {
 		return err
 	}
-	s.window = nil
 	err := s.save()
 	s.window = s.window.with(left, w.startMs)
 	return err
@@ -83,7 +73,11 @@ const quietMisses, quietMs = 5, 5000
 // attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
 	f, beganMs := s.Function(s.settings.Function), s.NowMs()
-	if n := tooOld(s.settings, b.entries, beganMs); n > 0 {
+	limits := s.limits
+	if b.final {
+		limits = s.settings
+	}
+	if n := tooOld(limits, b.entries, beganMs); n > 0 {
 		if n < len(b.entries) {
 			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
 		}
@@ -106,12 +100,16 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	if !r.ok && s.finishing.Err() != nil { // the function is not to blame
 		return nil, nil, s.finishing.Err()
 	}
+	s.finish(b.entries[:r.done], fateHandled)
 	s.change(func(c *pb.MappingCheckpoint) {
-		if c.Totals.Handled += uint64(r.done); r.ok {
+		if r.done > 0 {
+			c.HandledMs = s.NowMs()
+		}
+		if r.ok {
 			mend(c)
 		}
 	})
-	rest, discard := next(s.settings, b, r)
+	rest, discard := next(limits, b, r)
 	switch {
 	case discard:
 		if err := s.report(answer.Cause(), answer.Problem); err != nil {
@@ -172,9 +170,23 @@ func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (answe
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return function.Result{}, err
 	}
-	s.change(func(c *pb.MappingCheckpoint) { c.Totals.Expired += uint64(len(b.entries) - len(present)) })
+	if len(present) < len(b.entries) {
+		s.finish(without(b.entries, present), fateExpired)
+	}
 	if b.entries = present; len(present) == 0 && !b.final {
 		return function.Result{}, nil
 	}
 	return s.invoke(ctx, f, c)
+}
+
+// without returns the entries that are not among some of them.
+func without(all, some []entry) (rest []entry) {
+	for _, e := range all {
+		if len(some) > 0 && some[0] == e {
+			some = some[1:]
+		} else {
+			rest = append(rest, e)
+		}
+	}
+	return rest
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// These limit the bytes of all events and of one mapping's, and the reads of all mappings and of one (E7).
-	maxEvents, maxOwnEvents = 256 << 20, 32 << 20
+	maxEvents, maxOwnEvents = 256<<20 - maxShelved, 32 << 20
 	maxReads, maxOwnReads   = 64, 8
 )
 
@@ -42,9 +42,10 @@ type Config struct {
 type pump struct {
 	Config
 	claimant
-	events *transport.Budget
-	reads  chan struct{}
-	slots  sync.Map // *slots, by the function's name
+	events  *transport.Budget
+	shelves shelves
+	reads   chan struct{}
+	slots   sync.Map // *slots, by the function's name
 }
 
 // Run works on mappings until ctx ends, and then frees its claims.

@@ -113,7 +113,7 @@ type window struct {
 	state       []byte
 	first, last entry
 	records     int
-	early       bool // its state is too large
+	early       bool // its state is too large, or it has maxEdges
 }
 
 // with returns the window with more entries. If w is nil, it opens one.
@@ -138,6 +138,12 @@ func (j *job) chop(entries []entry) (batches []batch) {
 	for len(entries) > 0 {
 		n, size := 1, int(entries[0].size)
 		for ; n < min(len(entries), int(j.settings.BatchSize)) && size+int(entries[n].size) <= j.maxRecords; n++ {
+			// A report of a failure names a whole aggregate. If that began within a batch, the response's
+			// state would be kept, and would get the parts before the failed one twice.
+			begins := entries[n-1].offset != entries[n].offset && n+1 < len(entries) && entries[n+1].offset == entries[n].offset
+			if begins && j.settings.ReportsFailures && j.settings.TumblingWindowS > 0 {
+				break
+			}
 			size += int(entries[n].size)
 		}
 		batches, entries = append(batches, batch{entries: slices.Clip(entries[:n])}), entries[n:]

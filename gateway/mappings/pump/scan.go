@@ -2,18 +2,20 @@ package pump
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"shardstream/gateway/operation"
+	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// This file reads a shard. A step keeps only offsets, and each attempt reads its records again (E7).
+// This file reads a shard. A step keeps only places. Each attempt gets its records from the shelf, or reads them again (E7).
 
 const (
 	// maxScanMs is how long a step may pass over records that no filter accepts.
@@ -22,27 +24,57 @@ const (
 	maxIdle = time.Minute
 )
 
-// entry is a record that has passed the filters.
+// entry is a record, or a part of an aggregate, that has passed the filters.
 type entry struct {
-	offset    uint64
+	place
 	arrivalMs int64
 	size      int32 // in an event
+	index     int32 // in its step
 	lane      uint8
 }
 
-// step has the entries up to an offset.
+// step has the entries up to a place.
 type step struct {
 	entries               []entry
-	end                   uint64
-	filtered, expired     uint64
+	fates                 []fate // of the entries
+	passed                []passed
+	end                   place
+	restExpired           bool // of the aggregate within which the step begins
 	endsWindow, endsShard bool
 	bytes                 int
 	windowMs              int64 // the start of the tumbling window; 0 if there is none yet
 }
 
-// scan waits until the step that begins at an offset is due.
-func (s *shard) scan(ctx context.Context, from uint64) (step, error) {
-	st := step{end: from}
+// passed counts stored records without an entry.
+type passed struct {
+	before int // the index of the next entry
+	tally
+}
+
+func (st *step) pass(f fate, records uint64) {
+	if len(st.passed) == 0 || st.passed[len(st.passed)-1].before != len(st.entries) {
+		st.passed = append(st.passed, passed{before: len(st.entries)})
+	}
+	st.passed[len(st.passed)-1].tally[f] += records
+}
+
+// skipTo passes over records that no longer exist.
+func (st *step) skipTo(offset uint64) {
+	if offset <= st.end.offset {
+		return
+	}
+	if st.end.part > 0 {
+		st.restExpired = true
+		st.end.offset++
+	}
+	st.pass(fateExpired, offset-st.end.offset)
+	st.end = place{offset: offset}
+}
+
+// scan waits until the step that begins at a place is due.
+func (s *shard) scan(ctx context.Context, from place) (step, error) {
+	s.shelf.dropBelow(from.offset)
+	st := step{end: from, entries: make([]entry, 0, len(s.ledger.step.entries))}
 	if s.window != nil {
 		st.windowMs = s.window.startMs
 	}
@@ -51,16 +83,19 @@ func (s *shard) scan(ctx context.Context, from uint64) (step, error) {
 		var full, behind, settled bool
 		nowMs := s.NowMs()
 		err := s.persist(ctx, "read the shard", func() error {
-			return s.read(ctx, st.end, s.scanRecords(len(st.entries)), func(p operation.Page, sh *pb.Shard) {
-				if full = !s.add(&st, p); !full {
-					behind, settled, st.endsShard = st.end < p.HighWatermark, !p.Settling, metadata.EndsAt(sh, st.end)
+			// The more records the filters drop, the more the step asks for.
+			records := max(uint64(int(s.settings.Lanes*s.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
+			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p operation.Page, sh *pb.Shard) (err error) {
+				if full, err = s.add(ctx, &st, p); !full {
+					behind, settled, st.endsShard = st.end.offset < p.HighWatermark, !p.Settling, metadata.EndsAt(sh, st.end.offset)
 				}
+				return err
 			})
 		})
 		if err != nil || full || st.endsShard {
 			return st, err
 		}
-		if movedMs == 0 && st.end > from {
+		if movedMs == 0 && st.end != from {
 			movedMs = nowMs
 		}
 		if dueMs == 0 && len(st.entries) > 0 {
@@ -84,53 +119,135 @@ func (s *shard) scan(ctx context.Context, from uint64) (step, error) {
 			return st, nil
 		}
 		if !behind {
-			s.awaitRecord(st.end, min(maxIdle, time.Duration(untilMs-s.NowMs())*time.Millisecond))
+			s.awaitRecord(st.end.offset, min(maxIdle, time.Duration(untilMs-s.NowMs())*time.Millisecond))
 		}
 	}
 }
 
-// scanRecords returns how many records a step with some entries should ask for.
-func (s *shard) scanRecords(entries int) uint64 {
-	if len(s.filters) > 0 {
-		return operation.PageRecords
+// readAhead returns how many records the shelf is likely to have room for.
+func (s *shard) readAhead() uint64 {
+	if s.recordBytes == 0 {
+		return 0
 	}
-	return uint64(int(s.settings.Lanes*s.settings.BatchSize) - entries)
+	return uint64(s.shelf.room() / 2 / s.recordBytes)
 }
 
-// add adds a page to a step. It returns false if the step takes no more records.
-func (s *shard) add(st *step, p operation.Page) bool {
+// add adds a page to a step until that is full. It shelves the batches that this step or the next one needs.
+func (s *shard) add(ctx context.Context, st *step, p operation.Page) (full bool, err error) {
 	var scratch []byte
 	for _, b := range p.Batches {
-		arrivalMs := b.Arrival()
-		for o, record := range b.Records() {
-			if uint64(o) < st.end {
-				continue
-			}
-			if st.windowMs > 0 && s.windowOf(arrivalMs) != st.windowMs {
-				st.endsWindow = true
-				return false
-			}
-			st.expired += uint64(o) - st.end
-			st.end = uint64(o) + 1
-			if !s.filters.accept(record, &scratch) {
-				st.filtered++
-				continue
-			}
-			lane := uint64(o) // records without a key have no order
-			if len(record.PartitionKey) > 0 {
-				lane = xxhash.Sum64(record.PartitionKey)
-			}
-			e := entry{uint64(o), arrivalMs, s.sizeOf(record, &scratch), uint8(lane % uint64(s.settings.Lanes))}
-			st.entries, st.bytes, st.windowMs = append(st.entries, e), st.bytes+int(e.size), s.windowOf(arrivalMs)
-			if lanes := int(s.settings.Lanes); len(st.entries) >= lanes*int(s.settings.BatchSize) || st.bytes >= lanes*s.maxRecords {
-				return false
+		from, entries := st.end.offset, len(st.entries)
+		if !full {
+			if full, err = s.addBatch(ctx, st, b, &scratch); err != nil {
+				return false, err
 			}
 		}
+		if s.recordBytes = len(b) / b.Count(); full || len(st.entries) > entries {
+			s.shelf.keep(b, from)
+		}
 	}
-	if end := endOf(p); end > st.end {
-		st.expired, st.end = st.expired+end-st.end, end
+	if !full {
+		st.skipTo(endOf(p))
 	}
-	return true
+	return full, nil
+}
+
+func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch *[]byte) (full bool, err error) {
+	arrivalMs := b.Arrival()
+	for o, record := range b.Records() {
+		if uint64(o) < st.end.offset {
+			continue
+		}
+		if st.endsWindow = st.windowMs > 0 && s.windowOf(arrivalMs) != st.windowMs; st.endsWindow {
+			return true, nil
+		}
+		st.skipTo(uint64(o))
+		if err := s.addRecord(ctx, st, record, arrivalMs, scratch); err != nil || s.isFull(st) {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// addRecord adds the stored record at the step's end. The step can become full within an aggregate.
+func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, arrivalMs int64, scratch *[]byte) (err error) {
+	first, entries := st.end, len(st.entries)
+	var dropped fate
+	if parts := s.partsOf(record); parts == nil {
+		dropped, err = s.addEntry(ctx, st, record, arrivalMs, scratch)
+	} else if dropped, err = s.addParts(ctx, st, parts, arrivalMs, scratch); st.end.offset == first.offset {
+		return err
+	}
+	if st.end = (place{offset: first.offset + 1}); first.part == 0 && len(st.entries) == entries {
+		st.pass(dropped, 1) // otherwise the ledger counts it by its entries
+	}
+	return err
+}
+
+// addParts adds the parts of an aggregate from the step's end on, and returns the highest fate of those that the filters drop.
+func (s *shard) addParts(ctx context.Context, st *step, all parts, arrivalMs int64, scratch *[]byte) (dropped fate, _ error) {
+	entries := len(st.entries)
+	for i, part := range all {
+		if i < st.end.part {
+			continue
+		}
+		if st.end.part = i; len(st.entries) > entries && s.isFull(st) {
+			return dropped, nil
+		}
+		f, err := s.addEntry(ctx, st, part, arrivalMs, scratch)
+		if dropped = max(dropped, f); err != nil {
+			return dropped, err
+		}
+	}
+	st.end = place{offset: st.end.offset + 1}
+	return dropped, nil
+}
+
+// addEntry adds an entry at the step's end, or returns why the filters drop its record.
+func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, arrivalMs int64, scratch *[]byte) (dropped fate, _ error) {
+	switch verdict, err := s.filters.Judge(ctx, record, scratch); {
+	case err != nil, verdict == Differs:
+		return fateFiltered, err
+	case verdict == NotJSON:
+		return fateNotJSON, nil
+	}
+	lane := st.end.offset // records without a key have no order
+	if len(record.PartitionKey) > 0 {
+		lane = xxhash.Sum64(record.PartitionKey)
+	}
+	e := entry{st.end, arrivalMs, s.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.settings.Lanes))}
+	st.entries, st.fates = append(st.entries, e), append(st.fates, s.ledger.replay.fateOf(e.place))
+	st.bytes, st.windowMs = st.bytes+int(e.size), s.windowOf(arrivalMs)
+	return fateWaiting, nil
+}
+
+func (s *shard) isFull(st *step) bool {
+	n, lanes := len(st.entries), int(s.settings.Lanes)
+	return n >= lanes*int(s.settings.BatchSize) || st.bytes >= lanes*s.maxRecords ||
+		n > 0 && s.ledger.replay.separates(st.entries[0].place, st.end)
+}
+
+// parts are the user's records in an aggregate, with their numbers.
+type parts = iter.Seq2[uint32, stream.Record]
+
+// partsOf returns nil unless the record is an aggregate that the mapping unpacks.
+func (j *job) partsOf(record stream.Record) parts {
+	if !j.unpacks {
+		return nil
+	}
+	all, isAggregate := payload.Parts(record.Data)
+	if !isAggregate {
+		return nil
+	}
+	return func(yield func(uint32, stream.Record) bool) {
+		var i uint32
+		for p := range all {
+			if !yield(i, stream.Record{PartitionKey: p.Key, Data: p.Data}) {
+				return
+			}
+			i++
+		}
+	}
 }
 
 // endOf returns the offset below which a page has all records that still exist (E1).
@@ -143,22 +260,47 @@ func endOf(p operation.Page) uint64 {
 
 // load passes the records of entries to use, and returns the entries whose records still exist.
 func (s *shard) load(ctx context.Context, entries []entry, use func(entry, stream.Record)) (present []entry, err error) {
-	for left := entries; len(left) > 0 && err == nil; {
+	present, left := make([]entry, 0, len(entries)), entries
+	take := func(record stream.Record) {
+		use(left[0], record)
+		present, left = append(present, left[0]), left[1:]
+	}
+	takeParts := func(all parts) {
+		offset := left[0].offset
+		for i, part := range all {
+			if len(left) == 0 || left[0].offset != offset {
+				break
+			}
+			if left[0].part == i {
+				take(part)
+			}
+		}
+	}
+	for len(left) > 0 && err == nil {
 		before := len(left)
-		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, func(p operation.Page, sh *pb.Shard) {
+		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, 0, func(p operation.Page, sh *pb.Shard) error {
 			for _, b := range p.Batches {
 				for o, record := range b.Records() {
-					for ; len(left) > 0 && left[0].offset <= uint64(o); left = left[1:] {
-						if left[0].offset == uint64(o) {
-							use(left[0], record)
-							present = append(present, left[0])
-						}
+					for len(left) > 0 && left[0].offset < uint64(o) {
+						left = left[1:]
+					}
+					if len(left) == 0 {
+						return nil
+					}
+					if left[0].offset > uint64(o) {
+						continue
+					}
+					if all := s.partsOf(record); all != nil {
+						takeParts(all)
+					} else {
+						take(record)
 					}
 				}
 			}
 			for len(left) > 0 && (left[0].offset < endOf(p) || hasExpired(sh)) {
 				left = left[1:]
 			}
+			return nil
 		})
 		if err == nil && len(left) == before {
 			err = stream.Errorf(stream.Stale, "gateway.pump", "a new leader does not serve offset %d yet", left[0].offset)
@@ -179,8 +321,8 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 	return m, v, v.Shard(s.number), nil
 }
 
-// read passes the page at an offset to use, which must not keep its bytes.
-func (s *shard) read(ctx context.Context, from, records uint64, use func(operation.Page, *pb.Shard)) error {
+// read passes the page at an offset to use, which must not keep its bytes. It asks a broker for at least ahead records.
+func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(operation.Page, *pb.Shard) error) error {
 	for _, slots := range []chan struct{}{s.ownReads, s.reads} {
 		if err := acquire(ctx, slots); err != nil {
 			return err
@@ -195,16 +337,18 @@ func (s *shard) read(ctx context.Context, from, records uint64, use func(operati
 	case !hasExpired(sh) && uint32(len(sh.Recoveries)) != s.recoveries:
 		return errRecovered
 	case hasExpired(sh), metadata.EndsAt(sh, from):
-		use(operation.Page{End: max(from, sh.FinalOffset)}, sh)
-		return nil
+		return use(operation.Page{End: max(from, sh.FinalOffset)}, sh)
+	}
+	if p, ok := s.shelf.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.NowMs())); ok {
+		return use(p, sh)
 	}
 	var loan rpc.Loan
 	defer loan.Return()
-	p, err := s.Pages.Read(route.ctx, m, v, sh, from, records, &loan)
-	if err == nil {
-		use(p, sh)
+	p, err := s.Pages.Read(route.ctx, m, v, sh, from, max(records, ahead), &loan)
+	if err != nil {
+		return err
 	}
-	return err
+	return use(p, sh)
 }
 
 // awaitRecord waits until the shard may have a record at an offset, or its metadata changes, but at most for limit.

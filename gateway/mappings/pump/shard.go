@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,12 +36,16 @@ type shard struct {
 	route   atomic.Pointer[route]
 	caller  *caller
 
-	recoveries uint32  // of the shard when the current step began
-	window     *window // the open tumbling window, or nil
+	recoveries  uint32              // of the shard when the current step began
+	window      *window             // the open tumbling window, or nil
+	limits      *pb.MappingSettings // with the limits of age and retries for the step's records
+	shelf       shelf
+	recordBytes int // the mean of the last batch that was scanned
 
 	lock       chan struct{} // capacity 1; guards the fields below, also while they are saved
 	checkpoint *pb.MappingCheckpoint
-	unfinished []uint64 // for each lane of the step, the offset of its first unfinished record
+	ledger     *ledger // nil while the shard waits to begin
+	saved      place   // how far the ledger was at the last save
 }
 
 // route ends the calls to a shard's leader when the shard's metadata changes.
@@ -55,7 +58,7 @@ type route struct {
 func newShard(ctx context.Context, j *job, sh *pb.Shard, stored *pb.MappingCheckpoint, others map[uint32]*shard) *shard {
 	s := &shard{
 		job: j, number: sh.Number, created: metadata.CreatedSecond(sh), done: make(chan struct{}), lock: make(chan struct{}, 1),
-		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}},
+		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}}, shelf: shelf{all: &j.shelves},
 	}
 	proto.Merge(s.checkpoint, stored)
 	for _, p := range sh.Parents {
@@ -104,11 +107,13 @@ func (s *shard) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next := metadata.MappingPosition(s.mapping, s.checkpoint, sh)
-	s.checkpoint.ShardCreatedMs = sh.CreatedMs
-	s.recoveries, s.window = uint32(len(sh.Recoveries)), nil
-	s.checkpoint.Cursor, s.unfinished = &pb.ChannelCursor{Offset: next, Recoveries: s.recoveries}, nil
-	for ended := metadata.EndsAt(sh, next); !ended; {
+	defer s.shelf.clear()
+	s.ledger = s.resume(s.checkpoint, sh)
+	next := s.ledger.at
+	s.recoveries, s.window, s.saved = uint32(len(sh.Recoveries)), nil, next
+	s.checkpoint.Cursor, s.checkpoint.ShardCreatedMs = &pb.ChannelCursor{Offset: next.offset, Recoveries: s.recoveries}, sh.CreatedMs
+	s.ledger.store(s.checkpoint, s.digest)
+	for ended := metadata.EndsAt(sh, next.offset); !ended; {
 		st, err := s.scan(ctx, next)
 		if err == nil {
 			err = s.step(ctx, st)
@@ -123,41 +128,65 @@ func (s *shard) advance(ctx context.Context) error {
 
 // step settles the records of a step, and then moves the checkpoint.
 func (s *shard) step(ctx context.Context, st step) error {
-	s.checkpoint.Totals.Filtered += st.filtered
-	s.checkpoint.Totals.Expired += st.expired
-	lanes := make([][]entry, s.settings.Lanes)
-	s.unfinished = slices.Repeat([]uint64{st.end}, len(lanes))
-	for _, e := range st.entries {
-		lanes[e.lane] = append(lanes[e.lane], e)
-		s.unfinished[e.lane] = min(s.unfinished[e.lane], e.offset)
+	if len(st.entries) > 0 {
+		if s.limits = s.ledger.replay.limits(s.settings, st.entries[0].place); s.settings.TumblingWindowS > 0 {
+			s.window = s.window.with(st.entries, s.windowOf(st.entries[0].arrivalMs))
+		}
 	}
-	if s.settings.TumblingWindowS > 0 && len(st.entries) > 0 {
-		s.window = s.window.with(st.entries, s.windowOf(st.entries[0].arrivalMs))
+	s.ledger.begin(st, s.window != nil)
+	if err := s.settleLanes(ctx, st); err != nil {
+		return err
+	}
+	crowded := s.ledger.replay.edgesBefore(st.end) >= maxEdges
+	if w := s.window; w != nil && (st.endsWindow || st.endsShard || len(w.state) > maxState || crowded) {
+		w.early = !st.endsWindow && !st.endsShard
+		if err := s.endWindow(ctx); err != nil {
+			return err
+		}
+	}
+	s.change(mend) // the records that failed may have expired, or new filters may drop them
+	return s.save()
+}
+
+// settleLanes runs the lanes of a step at once.
+func (s *shard) settleLanes(ctx context.Context, st step) error {
+	lanes := make([][]entry, s.settings.Lanes)
+	for i := range lanes {
+		lanes[i] = make([]entry, 0, len(st.entries)/len(lanes))
+	}
+	for i, e := range st.entries {
+		if st.fates[i] == fateWaiting {
+			lanes[e.lane] = append(lanes[e.lane], e)
+		}
+	}
+	if len(lanes) == 1 {
+		return s.settle(ctx, s.chop(lanes[0]))
 	}
 	errs := make([]error, len(lanes))
-	laneCtx, stop := context.WithCancelCause(ctx)
+	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var running sync.WaitGroup
 	for lane, entries := range lanes {
 		running.Go(func() {
-			if errs[lane] = s.settle(laneCtx, lane, s.chop(entries), st.end); errs[lane] != nil {
+			if errs[lane] = s.settle(ctx, s.chop(entries)); errs[lane] != nil {
 				stop(errs[lane])
 			}
 		})
 	}
 	running.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return err
+	return errors.Join(errs...)
+}
+
+// endWindow makes the last call of the open window. It saves first, so that a successor would repeat that call with the same state.
+func (s *shard) endWindow(ctx context.Context) error {
+	err := s.saveProgress()
+	if err == nil {
+		err = s.settle(ctx, []batch{{final: true}})
 	}
-	if w := s.window; w != nil && (st.endsWindow || st.endsShard || len(w.state) > maxState) {
-		w.early = !st.endsWindow && !st.endsShard
-		if err := s.settle(ctx, 0, []batch{{final: true}}, st.end); err != nil {
-			return err
-		}
+	if err == nil {
 		s.window = nil
 	}
-	s.change(mend) // the records that failed may have expired, or new filters may drop them
-	return s.save()
+	return err
 }
 
 // change changes the checkpoint in memory.
@@ -171,8 +200,13 @@ func (s *shard) change(f func(*pb.MappingCheckpoint)) {
 // successor has no state, so it must repeat the window.
 func (s *shard) save() (err error) {
 	s.change(func(c *pb.MappingCheckpoint) {
-		if c.Version++; s.window == nil && s.unfinished != nil {
-			c.Cursor = &pb.ChannelCursor{Offset: slices.Min(s.unfinished), Recoveries: s.recoveries}
+		if c.Version++; s.ledger != nil {
+			if s.saved = s.ledger.at; s.window == nil {
+				s.ledger.commit(c, s.NowMs())
+			}
+			s.ledger.store(c, s.digest)
+		} else if c.Replay != nil {
+			c.Replay.Version++ // it stays as valid as it was
 		}
 		for failures := 0; ; failures++ {
 			err = s.Store.Save(s.finishing, s.id, *s.epoch.Load(), c)

@@ -21,7 +21,7 @@ import (
 var runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
 
 // TestSchedules runs three gateways whose calls fail, lose their answers, pause and kill them, while the
-// function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5.
+// function fails, shards split, records expire, and recoveries reuse offsets. The world checks E1 to E5, and E10.
 // Schedules with only planned changes check E9 too.
 func TestSchedules(t *testing.T) {
 	for seed := range uint64(*runs) {
@@ -34,11 +34,13 @@ func TestSchedules(t *testing.T) {
 }
 
 func runSchedule(t *testing.T, seed uint64) {
-	windows := seed%4 == 3
+	windows, discards := seed%4 == 3, seed%8 == 7
 	w := newWorld(t, seed, func(s *pb.MappingSettings) {
 		s.BatchSize, s.BatchingWindowS, s.Bisect, s.ReportsFailures = uint32(2+seed%5), uint32(seed/4%2), seed%3 == 0, seed%2 == 0
 		if s.Filters = []string{`{"data":{"skip":[false]}}`}; windows {
-			s.TumblingWindowS = 5
+			if s.TumblingWindowS = 5; discards {
+				s.MaxRetries = 0
+			}
 		} else {
 			s.Lanes, s.MaxRetries = uint32(1+seed%7%3), 1
 		}
@@ -50,7 +52,13 @@ func runSchedule(t *testing.T, seed uint64) {
 		switch {
 		case w.chance(3 * w.faults):
 			return function.Result{Problem: "busy"}
-		case w.chance(w.faults), poison >= 0 && !w.settings().ReportsFailures:
+		case discards && e.IsFinalInvokeForWindow:
+			window := e.ShardID + e.Window.Start.String()
+			if sum, ended := sums[window]; ended && sum != e.State.Count {
+				t.Errorf("E10: a window has ended with %d records, and its replay with %d", sum, e.State.Count)
+			}
+			sums[window] = e.State.Count
+		case discards && w.chance(25), w.chance(w.faults), poison >= 0 && !w.settings().ReportsFailures:
 			return raises
 		case poison >= 0:
 			return e.reporting(poison)
@@ -72,6 +80,7 @@ func runSchedule(t *testing.T, seed uint64) {
 					gateways[i] = w.start()
 				}
 			}
+			w.checkTotals()
 			for range w.rng.IntN(5) {
 				skip := w.chance(10)
 				w.put(w.rng.IntN(16), fmt.Sprintf(`{"n":%d,"skip":%t,"poison":%t}`, len(w.all), skip, !windows && w.chance(3))).filtered = skip
@@ -99,10 +108,22 @@ func runSchedule(t *testing.T, seed uint64) {
 		for _, n := range sums {
 			total += n
 		}
+		if w.checkTotals(); discards {
+			total += int(w.summary().Totals.Discarded)
+		}
 		if want := len(slices.DeleteFunc(slices.Clone(w.all), func(r *record) bool { return r.filtered })); windows && total != want {
 			t.Errorf("E1: the windows have %d records instead of %d", total, want)
 		}
 	})
+}
+
+// checkTotals requires that each record below a cursor counts once. A recovery gives an offset to several records.
+func (w *world) checkTotals() {
+	for _, c := range w.storedCheckpoints() {
+		if n := c.Totals; c.Cursor.Recoveries == 0 && n.Handled+n.Filtered+n.Discarded+n.Expired != c.Cursor.Offset {
+			w.t.Errorf("E1: the totals at offset %d are %v", c.Cursor.Offset, n)
+		}
+	}
 }
 
 // checkSum compares the final state of a window with the records that arrived in it.
@@ -123,8 +144,8 @@ const dir = "gateway/mappings/pump/"
 
 // The rule of each mutant is the invariant that TestSchedules must report.
 var allMutants = []mutants.Mutant{
-	{Name: "checkpoint-follows-fastest-lane", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "slices.Min(s.unfinished)", "slices.Max(s.unfinished)"}}},
-	{Name: "checkpoint-inside-window", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "s.window == nil && s.unfinished != nil", "s.unfinished != nil"}}},
+	{Name: "checkpoint-passes-waiting", Rule: "E1", Edits: []mutants.Edit{{dir + "ledger.go", "if f == fateWaiting {", "if to == st.end {"}}},
+	{Name: "checkpoint-inside-window", Rule: "E1", Edits: []mutants.Edit{{dir + "shard.go", "; s.window == nil {", "; true {"}}},
 	{Name: "settling-leader-ends-window", Rule: "E1", Edits: []mutants.Edit{{dir + "scan.go", "settled && nowMs >= closesMs", "(settled || true) && nowMs >= closesMs"}}},
 	{Name: "recovery-unnoticed", Rule: "E1", Edits: []mutants.Edit{{"metadata/mapping.go", "surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())", "cursor.GetOffset()"}}},
 	{Name: "failure-record-tried-once", Rule: "E2", Edits: []mutants.Edit{{dir + "discard.go", "return s.PutRecord(s.finishing, failures, s.id+\"/\"+shard, plain)", "_ = s.PutRecord(s.finishing, failures, s.id, plain)"}}},
@@ -137,6 +158,10 @@ var allMutants = []mutants.Mutant{
 	{Name: "hang-up-ends-call", Rule: "E9", Edits: []mutants.Edit{{dir + "handover.go", "s.finishing.Err() == nil", "true"}}},
 	{Name: "replacement-ignores-notice", Rule: "E9", Edits: []mutants.Edit{{dir + "handover.go", "n.Work == work", "work == n.Mapping"}}},
 	{Name: "replacement-comes-early", Rule: "E9", Edits: []mutants.Edit{{dir + "claims.go", "streams[c.Stream] = true", ""}}},
+	{Name: "totals-count-again", Rule: "E1", Edits: []mutants.Edit{{dir + "ledger.go", "= tally{},", "= l.sums,"}}},
+	{Name: "replay-gives-up", Rule: "E10", Edits: []mutants.Edit{{dir + "replay.go", "s.MaxRetries = -1", ""}}},
+	{Name: "replay-forgets-discards", Rule: "E10", Edits: []mutants.Edit{{dir + "replay.go", "return fateDiscarded", ""}}},
+	{Name: "last-call-before-save", Rule: "E10", Edits: []mutants.Edit{{dir + "shard.go", "err := s.saveProgress()", "var err error"}}},
 	{Name: "miss-counts", Rule: "E5", Edits: []mutants.Edit{{dir + "rules.go", "case !r.reached: // E5", "case !r.reached && b.attempts >= 1:"}}},
 }
 

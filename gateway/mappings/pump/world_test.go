@@ -48,6 +48,8 @@ type world struct {
 	holder      *process // of the newest epoch
 	cursors     map[uint32]*pb.ChannelCursor
 	reads, uses int // calls of the broker, and of the lease store
+	readBytes   int
+	perPut      uint64 // records in a stored batch, if they all arrive at once; with 0, pages are tiny
 }
 
 type shardLog struct {
@@ -358,13 +360,20 @@ func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOp
 		if out.Settling = p.w.chance(p.w.faults); out.Settling {
 			out.HighWatermark = l.start
 		}
-		from := max(in.Offset, l.start)
-		for o := from; o < min(from+uint64(min(in.MaxRecords+1, 8)), out.HighWatermark); o++ {
-			r := l.records[o]
+		from, perPut, size := max(in.Offset, l.start), max(1, p.w.perPut), 0
+		records := uint64(in.MaxRecords + 1)
+		if p.w.perPut == 0 {
+			records = min(records, 8)
+		}
+		for o := from - from%perPut; max(o, from) < min(from+records, out.HighWatermark) && size < int(in.MaxBytes); o += perPut {
+			put := l.records[o:min(o+perPut, out.HighWatermark)]
 			b := stream.NewBatch(nil, stream.ShardID{Stream: stream.StreamID(p.w.id), Number: in.Shard.Shard}, [16]byte{1}, [16]byte{}, 1)
-			b = b.AppendRecord(stream.Record{PartitionKey: []byte(r.key), Data: []byte(r.data)})
-			stream.FinishBatch(b, 1)
-			b.Stamp(stream.Epoch(r.epoch), stream.Offset(o), r.arrival)
+			for _, r := range put {
+				b = b.AppendRecord(stream.Record{PartitionKey: []byte(r.key), Data: []byte(r.data)})
+			}
+			stream.FinishBatch(b, len(put))
+			b.Stamp(stream.Epoch(put[0].epoch), stream.Offset(o), put[0].arrival)
+			size, p.w.readBytes = size+len(b), p.w.readBytes+len(b)
 			out.Batches = append(out.Batches, b)
 		}
 		return nil

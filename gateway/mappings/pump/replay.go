@@ -1,0 +1,122 @@
+package pump
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file lets a successor rebuild the state of an open window from the same records (E10).
+
+// maxEdges ends a window early, so that its checkpoint stays small. Each run of discarded records has two edges.
+const maxEdges = 512
+
+// replay is what has happened to the records of an open window.
+type replay struct {
+	reached place   // the records before it are finished
+	edges   []place // where runs of discarded records begin and end, in turns
+	timely  uint64  // the records below it have passed the age limit, maybe with other filters or another function
+}
+
+// note extends the replay to a place, whose record has a fate.
+func (r *replay) note(p place, f fate) {
+	if p.before(r.reached) {
+		return
+	}
+	r.reached, r.timely = p, max(r.timely, p.offset+uint64(min(p.part, 1)))
+	if inRun := len(r.edges)%2 == 1; f != fateWaiting && inRun != (f == fateDiscarded) {
+		r.edges = append(r.edges, p)
+	}
+}
+
+// edgesBefore returns the number of edges before a place.
+func (r *replay) edgesBefore(p place) int {
+	n, _ := slices.BinarySearchFunc(r.edges, p, place.compare)
+	return n
+}
+
+// fateOf returns the fate with which an entry begins. What a window has discarded stays out of it.
+func (r *replay) fateOf(p place) fate {
+	if p.before(r.reached) && r.edgesBefore(place{p.offset, p.part + 1})%2 == 1 {
+		return fateDiscarded
+	}
+	return fateWaiting
+}
+
+// forget drops what the cursor has passed.
+func (r *replay) forget(cursor place) {
+	if r.edges = r.edges[r.edgesBefore(cursor)/2*2:]; !cursor.before(r.reached) {
+		r.reached, r.edges = place{}, nil
+	}
+}
+
+// limits returns the settings for a step that begins at a place. A record that has been part of a window's state
+// must become part of it again, however long that takes.
+func (r *replay) limits(s *pb.MappingSettings, first place) *pb.MappingSettings {
+	if first.offset >= r.timely {
+		return s
+	}
+	s = proto.CloneOf(s)
+	if s.MaxAgeS = -1; first.before(r.reached) {
+		s.MaxRetries = -1
+	}
+	return s
+}
+
+// separates reports whether the records at two places have different limits.
+func (r *replay) separates(p, q place) bool {
+	return p.offset < r.timely && (q.offset >= r.timely || p.before(r.reached) != q.before(r.reached))
+}
+
+// digestOf stands for the settings that decide whether a record succeeds.
+func digestOf(s *pb.MappingSettings) uint64 {
+	return xxhash.Sum64(fmt.Appendf(nil, "%q %q %q %t", s.Function, s.Qualifier, s.Filters, s.ReportsFailures))
+}
+
+// store adds to a checkpoint what a successor needs besides the cursor.
+func (l *ledger) store(c *pb.MappingCheckpoint, digest uint64) {
+	if c.Replay = nil; l.cursorPart == 0 && l.replay.timely <= c.Cursor.Offset {
+		return
+	}
+	c.Replay = &pb.MappingReplay{Version: c.Version, Part: l.cursorPart, Fate: uint32(l.cursorFate), Timely: l.replay.timely, Digest: digest}
+	var previous uint64
+	for _, p := range append(slices.Clip(l.replay.edges), l.replay.reached) {
+		c.Replay.Places, previous = append(c.Replay.Places, p.offset-previous, uint64(p.part)), p.offset
+	}
+}
+
+// resume returns the ledger at a checkpoint.
+func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *ledger {
+	l := &ledger{at: place{offset: metadata.MappingPosition(j.mapping, c, sh)}}
+	stored := c.Replay
+	if stored == nil || stored.Version != c.Version || c.ShardCreatedMs != sh.CreatedMs {
+		return l
+	}
+	// A recovery may have given the offsets from here on to new records.
+	end := metadata.RangeEnd(&pb.ChannelRange{End: max(stored.Timely, c.Cursor.GetOffset()+1), Recoveries: c.Cursor.GetRecoveries()}, sh)
+	if end <= c.Cursor.GetOffset() {
+		return l
+	}
+	if stored.Part > 0 {
+		l.at.part, l.begun = stored.Part, max(fateFiltered, min(fate(stored.Fate), fateDiscarded))
+		l.cursorPart, l.cursorFate = l.at.part, l.begun
+	}
+	r := &l.replay
+	if r.timely = min(stored.Timely, end); stored.Digest != j.digest {
+		return l
+	}
+	for p := stored.Places; len(p) >= 2; p = p[2:] {
+		r.reached = place{r.reached.offset + p[0], uint32(p[1])}
+		r.edges = append(r.edges, r.reached)
+	}
+	if r.reached.offset >= end {
+		r.reached = place{offset: end}
+	}
+	r.edges = r.edges[:r.edgesBefore(r.reached)]
+	return l
+}

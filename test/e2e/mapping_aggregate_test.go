@@ -1,0 +1,53 @@
+package e2e
+
+import (
+	"crypto/md5"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/proctest"
+)
+
+func TestOnlyAMappingOnAConsumerUnpacksAggregates(t *testing.T) {
+	t.Parallel()
+	var events sync.Map // by whether the source is a consumer
+	function := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		event, _ := io.ReadAll(r.Body)
+		events.Store(strings.Contains(string(event), "/consumer/"), string(event))
+	}))
+	t.Cleanup(function.Close)
+	n := start(t, "--ephemeral", "--stream", "orders:1", "--function", "f="+function.URL)
+	l, k := lambda{t, n.endpoint, "dev"}, client(n.endpoint)
+	c, err := k.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{
+		StreamARN: new(streamARNs + "orders"), ConsumerName: new("c"),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.expect(l.create(""), "202 ")
+	l.expect(l.create(`,"EventSourceArn":"`+*c.Consumer.ConsumerARN+`"`), "202 ")
+	message := []byte("\x0a\x01k\x1a\x08\x08\x00\x1a\x04part")
+	aggregate := fmt.Appendf(nil, "\xf3\x89\x9a\xc2%s%s", message, md5.Sum(message))
+	put := &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("a"), Data: aggregate}
+	if _, err := k.PutRecord(t.Context(), put); err != nil {
+		t.Fatal(err)
+	}
+	for onConsumer, want := range map[bool][]byte{false: aggregate, true: []byte("part")} {
+		proctest.Eventually(t, func() error {
+			event, ok := events.Load(onConsumer)
+			if !ok {
+				return fmt.Errorf("no event with %q", want)
+			}
+			l.expect(event.(string), `"data":"`+base64.StdEncoding.EncodeToString(want)+`"`)
+			return nil
+		})
+	}
+}

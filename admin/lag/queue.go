@@ -34,7 +34,7 @@ func QueueTroubles(name string, b *pb.Backlog) []Trouble {
 	}
 	switch {
 	case longAgo(a.GetCalledMs()) && t.GetInFlight() == 0:
-		n.trouble(Unattended, "start a worker before the records expire, or delete the queue",
+		n.trouble(Unattended, "start a worker before the records expire, or delete the queue; if a worker runs, see its errors",
 			"has %s, and no worker since %s", words.Plural(t.Visible, "waiting record"), words.Time(a.CalledMs))
 	case longAgo(a.GetFailingMs()):
 		n.trouble(Failing, "see the workers' logs, and check that the work ends within the visibility timeout",

@@ -63,8 +63,13 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 	return r
 }
 
-// problem returns why the destination gets no records, or "".
-func (r *channelRow) problem() string { return cmp.Or(r.obstacle(), r.onlyDeadLetters()) }
+// problem returns why the destination gets no records or has recently missed some, or "".
+func (r *channelRow) problem() string {
+	if r.Progress == nil {
+		return r.obstacle()
+	}
+	return cmp.Or(r.obstacle(), r.onlyDeadLetters(), troublesLine(r.Progress.Troubles))
+}
 
 // onlyDeadLetters returns why all records, or all of the last delivery, became dead letters, or "".
 func (r *channelRow) onlyDeadLetters() string {

@@ -13,6 +13,7 @@ func TestChannelStatusNamesTheProblem(t *testing.T) {
 		"no gateway delivers: start one without --no-deliver": {Unattended: true, Failures: 2, Error: "refused"},
 		"2 failures in a row: refused":                        {Failures: 2, Error: "refused"},
 		"shardId-000000000003 is unreadable: offline":         {Shards: []lag.ChannelShard{{Number: 3, Problem: "offline"}}},
+		"has lost 2 records (act)":                            {Troubles: []lag.Trouble{{What: "has lost 2 records", Do: "act"}}},
 
 		"all records became dead letters: not JSON":                             {DeadLetters: 3, DeadLetterReason: "not JSON"},
 		"all records became dead letters: the reasons are in s3://lake/errors/": {DeadLetters: 3},

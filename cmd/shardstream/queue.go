@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
@@ -79,8 +80,9 @@ type queueRow struct {
 	Created string `json:"created"`
 	ARN     string `json:"arn"`
 
-	Backlog *backlogRow `json:"backlog,omitempty"`
-	Problem string      `json:"problem,omitempty"`
+	Backlog  *backlogRow   `json:"backlog,omitempty"`
+	Problem  string        `json:"problem,omitempty"`
+	Troubles []lag.Trouble `json:"troubles,omitempty"`
 }
 
 type queueListCmd struct {
@@ -206,6 +208,9 @@ func (c *queueDescribeCmd) Run(e *env) error {
 	if b := d.Backlog; b != nil {
 		fmt.Fprintf(table, "  backlog\t%s visible, %s in flight, %s\n", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))
 		fmt.Fprintf(table, "  oldest record\t%s\n", b.oldest())
+		if b.Expired > 0 {
+			fmt.Fprintf(table, "  LOST\t%s expired without an acknowledgement\n", text.Plural(b.Expired, "record"))
+		}
 	}
 	return table.Flush()
 }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"shardstream/admin/health"
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 	"shardstream/metadata"
@@ -24,6 +26,7 @@ type backlogRow struct {
 	Oldest     int64  `json:"oldestSeconds"`
 	HeldBack   bool   `json:"heldBack"`
 	Incomplete bool   `json:"incomplete"`
+	Expired    uint64 `json:"expired"`
 }
 
 func backlogOf(b *pb.Backlog) *backlogRow {
@@ -31,7 +34,9 @@ func backlogOf(b *pb.Backlog) *backlogRow {
 	if t == nil {
 		return nil
 	}
-	return &backlogRow{t.Visible, t.InFlight, t.DeadVisible + t.DeadInFlight, t.OldestAgeMs / 1000, b.HeldBack, t.Incomplete}
+	return &backlogRow{
+		t.Visible, t.InFlight, t.DeadVisible + t.DeadInFlight, t.OldestAgeMs / 1000, b.HeldBack, t.Incomplete, b.Losses.GetExpired(),
+	}
 }
 
 const backlogColumns = "VISIBLE\tIN FLIGHT\tDEAD\tOLDEST"
@@ -67,14 +72,29 @@ func (f endpointFlags) addBacklogs(ctx context.Context, rows ...*queueRow) error
 	if err != nil {
 		return err
 	}
-	askEach(rows, func(r *queueRow) {
-		r.Backlog = backlogOf(sdk.QueueBacklog(ctx, client, r.ARN))
-		if b := r.Backlog; b != nil && b.Dead > 0 && b.Visible+b.InFlight == 0 && !b.Incomplete {
-			r.Problem = fmt.Sprintf("only dead letters are left: %s reached max receives without an acknowledgement (see 'shardstream queue dead-letters %s')",
-				text.Plural(b.Dead, "record"), r.Name)
-		}
-	})
+	askEach(rows, func(r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
 	return ctx.Err()
+}
+
+func (r *queueRow) setBacklog(backlog *pb.Backlog) {
+	r.Backlog, r.Troubles = backlogOf(backlog), lag.QueueTroubles(r.Name, backlog)
+	switch b := r.Backlog; {
+	case len(r.Troubles) == 0:
+	case r.Troubles[0].Reason == lag.Discarded && b.Visible+b.InFlight == 0:
+		r.Problem = fmt.Sprintf("only dead letters are left: %s reached max receives without an acknowledgement "+
+			"(see 'shardstream queue dead-letters %s')", text.Plural(b.Dead, "record"), r.Name)
+	default:
+		r.Problem = troublesLine(r.Troubles)
+	}
+}
+
+// troublesLine returns the troubles of a queue or a channel with their advice, or "".
+func troublesLine(troubles []lag.Trouble) string {
+	var parts []string
+	for _, t := range troubles {
+		parts = append(parts, fmt.Sprintf("%s (%s)", t.What, t.Do))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // askEach asks about several rows at once, because a shard without a leader takes seconds.

@@ -2,19 +2,21 @@ package queues
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // Behaviour: AWS reports a backlog only to CloudWatch. If a DescribeQueue in JSON has the header
-// "Shardstream-Backlog: true", our answer has the additional member ShardstreamBacklog. The member is
-// absent if the queue leader does not answer in time.
+// "Shardstream-Backlog: true", our answer has the additional members ShardstreamBacklog and
+// ShardstreamTroubles. They are absent if the queue leader does not answer in time.
 
 const backlogTimeout = 3 * time.Second
 
@@ -38,10 +40,11 @@ func withBacklog(c *operation.Call, q operation.Queue, out *kinesis.DescribeQueu
 		c.Log.Debug("can't get the backlog of a queue", "queue", q.Ledger.Queue.Name, "error", err)
 		return out, nil
 	}
-	if failure := c.Reserve(len(backlog)); failure != nil {
+	troubles, _ := json.Marshal(lag.QueueTroubles(q.Ledger.Queue.Name, response.Backlog)) // strings always encode
+	if failure := c.Reserve(len(backlog) + len(troubles)); failure != nil {
 		return nil, failure
 	}
 	object := kinesis.AppendOutput(c.Out[:0], kinesis.JSON, out)
-	c.Out = fmt.Appendf(object[:len(object)-1], `,"ShardstreamBacklog":%s}`, backlog)
+	c.Out = fmt.Appendf(object[:len(object)-1], `,"ShardstreamBacklog":%s,"ShardstreamTroubles":%s}`, backlog, troubles)
 	return nil, nil
 }

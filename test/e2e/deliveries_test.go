@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -21,6 +22,18 @@ func (j *jobs) expect(wantStatus int, want, command string) {
 	}
 }
 
+// expectFinding waits until `cluster status --consumers` has an exit status and prints want.
+func (j *jobs) expectFinding(wantStatus int, want string) {
+	j.t.Helper()
+	proctest.Eventually(j.t, func() error {
+		out, stderr, status := proctest.Command(program, nil, "cluster", "status", "--consumers", "--broker", j.operator)
+		if status != wantStatus || !strings.Contains(out, want) {
+			return fmt.Errorf("status %d, want %d and %q in:\n%s%s", status, wantStatus, want, out, stderr)
+		}
+		return nil
+	})
+}
+
 func TestQueueWithOnlyDeadLettersSaysSo(t *testing.T) {
 	t.Parallel()
 	j := startJobs(t, 1, "--max-receives", "1", "--visibility", "0s")
@@ -30,7 +43,9 @@ func TestQueueWithOnlyDeadLettersSaysSo(t *testing.T) {
 	j.expect(0, "queue q: "+problem, "queue list")
 	j.expect(0, "PROBLEM "+problem, "queue status q")
 	j.expect(0, `"problem": "`+problem, "queue describe q --json")
+	j.expectFinding(1, "'shardstream queue restore q --all'")
 	j.expect(0, `{ "restored": 1 }`, "queue restore q --all --json")
+	j.expectFinding(0, "healthy\n")
 	if out := j.queue("describe", "q"); strings.Contains(out, "PROBLEM") {
 		t.Error(out)
 	}
@@ -46,6 +61,7 @@ func TestChannelWithOnlyDeadLettersSaysSo(t *testing.T) {
 	const problem = "all records became dead letters: The record is not valid JSON."
 	j.expect(0, "PROBLEM "+problem, "channel describe c --wait")
 	j.expect(0, "0 1 0 0s "+problem, "channel list")
+	j.expectFinding(1, "channel c of stream s has made 1 dead letter")
 	j.expect(0, `"failures": 0, "deadLetterReason": "The record is not valid JSON."`, "channel status c --json")
 	j.expect(0, `"freshnessSeconds": 60`, "channel update c --freshness 1m --json")
 	j.expect(0, `"deleted": true, "name": "c"`, "channel delete c --json")

@@ -23,10 +23,13 @@ func QueueBacklog(ctx context.Context, client *kinesis.Client, arn string) *pb.B
 	return backlog
 }
 
-// CheckReadable returns an error if the endpoint reports that the queue can't read all its shards. A
+// CheckReadable returns an error if the endpoint reports that the queue can't deliver all its records. A
 // receive then has no error, but an empty answer does not mean that the queue is empty.
 func (q *Queue) CheckReadable(ctx context.Context) error {
-	if QueueBacklog(ctx, q.client, *q.QueueARN).GetTotal().GetIncomplete() {
+	switch b := QueueBacklog(ctx, q.client, *q.QueueARN); {
+	case b.GetHeldBack():
+		return errors.New("the queue holds back new records, because too many are unacknowledged or dead letters")
+	case b.GetTotal().GetIncomplete():
 		return errors.New("some shards of the queue's stream are unreadable, and may have records; 'shardstream cluster status' names the cause")
 	}
 	return nil

@@ -86,6 +86,18 @@ test("a queue is created, says that only dead letters are left, and is deleted",
   await page.keyboard.press("Escape");
   await page.getByText("This queue has 1 open record").waitFor();
 
+  await page.route("**/DescribeQueue", async (route) => {
+    const json = await (await route.fetch()).json();
+    assert.ok("ShardstreamTroubles" in json);
+    json.ShardstreamBacklog.losses = { expired: "3" };
+    json.ShardstreamTroubles = [{ reason: "expired", what: "has lost 3 records", do: "add workers" }];
+    await route.fulfill({ json });
+  });
+  await page.reload();
+  await page.getByText("This queue has lost 3 records: add workers.").waitFor();
+  await page.getByText("expired unacknowledged").waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+
   await deleteShown(page, "Delete queue resize", "resize");
   await page.getByText("No queues yet").waitFor();
 });

@@ -1,3 +1,4 @@
+import type { Consumer } from "../consumers/model";
 import { kinesis } from "../lib/api";
 import { formatBytes, formatDateTime, formatDuration, plural, shardId } from "../lib/format";
 import {
@@ -18,6 +19,7 @@ interface Progress {
   lag: { records: number; seconds: number };
   shards: { shard: number; problem?: string }[];
   unattended: boolean;
+  troubles?: Consumer["troubles"];
   records: number;
   bytesOut: number;
   deadLetters: number;
@@ -105,6 +107,8 @@ function problemOf(channel: Channel): Answer | undefined {
     return because("All records became dead letters", channel.deadLetterReason);
   if (channel.onlyDeadLetters)
     return because("The last delivery had only dead letters", channel.deadLetterReason);
+  const trouble = channel.troubles?.[0];
+  if (trouble) return because(`This channel ${trouble.what}`, `${trouble.do}.`);
 }
 
 const warningOf = ({ status, reason }: Channel) => (status === "FAILED" ? undefined : reason);

@@ -1,4 +1,5 @@
 import { useSession } from "../access/session";
+import type { Consumer } from "../consumers/model";
 import { kinesis } from "../lib/api";
 import { formatDateTime, formatDuration, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
@@ -27,6 +28,8 @@ interface Queue extends Entry, QueueDetails {
   oldestMs?: number;
   incomplete?: boolean;
   heldBack?: boolean;
+  expired: number;
+  troubles: Consumer["troubles"];
 }
 
 type Figure = "visible" | "inFlight" | "deadVisible" | "deadInFlight" | "oldestAgeMs";
@@ -45,7 +48,9 @@ interface Output {
   ShardstreamBacklog?: {
     total?: { [name in Figure]?: string } & { incomplete?: boolean };
     heldBack?: boolean;
+    losses?: { expired?: string };
   };
+  ShardstreamTroubles?: Consumer["troubles"];
 }
 
 async function describe(arn: string): Promise<Queue> {
@@ -68,6 +73,8 @@ async function describe(arn: string): Promise<Queue> {
     oldestMs: sum("oldestAgeMs"),
     incomplete: backlog?.total?.incomplete,
     heldBack: backlog?.heldBack,
+    expired: Number(backlog?.losses?.expired ?? 0),
+    troubles: output.ShardstreamTroubles,
   };
 }
 
@@ -79,6 +86,9 @@ function problemOf(queue: Queue): Answer | undefined {
     return { headline: "The counts are unknown", rest: ": the queue's leader does not answer." };
   if (queue.incomplete)
     return { headline: "Some shards are unreadable", rest: ", so more records may wait." };
+  // Dead letters have their own figure.
+  const trouble = queue.troubles?.find(({ reason }) => reason !== "discarded");
+  if (trouble) return { headline: `This queue ${trouble.what}`, rest: `: ${trouble.do}.` };
   if (queue.deadLetters && !waiting(queue)) {
     const records = plural(queue.deadLetters, "record");
     return {
@@ -113,6 +123,9 @@ function Page({ details: queue, onChange }: { details: Queue; onChange: () => vo
         <Stat label="Visible" value={formatCount(queue.visible)} hint="waiting for a worker" />
         <Stat label="In flight" value={formatCount(queue.inFlight)} hint="received, not acknowledged" />
         <Stat label="Dead letters" value={formatCount(deadLetters)} tone={deadLetters ? "bad" : undefined} />
+        {queue.expired > 0 && (
+          <Stat label="Lost" value={formatCount(queue.expired)} hint="expired unacknowledged" tone="bad" />
+        )}
         <Stat label="Oldest" value={formatOldest(queue)} hint="visible or in flight" />
       </div>
       <div class="columns">

@@ -310,7 +310,10 @@ groups:
           runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
 
       - alert: ShardstreamConsumerLosesRecords
-        expr: max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{reason=~"discarded|expired"}[5m])) > 0
+        # The dead letters of queues and channels have their own alerts.
+        expr: >-
+          max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{reason="expired"}[5m])
+          or max_over_time(shardstream_consumer_trouble{kind="mapping", reason="discarded"}[5m])) > 0
         labels: {severity: ticket}
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} has lost records: {{ $labels.reason }}."

@@ -50,3 +50,16 @@ tests:
           - {labels: '{alertname="ShardstreamConsumerStandsStill", consumer="q"}', value: 1}
           - {labels: '{alertname="ShardstreamMappingStuck", mapping="alone"}', value: 1}
           - {labels: '{alertname="ShardstreamMappingStuck", mapping="fails"}', value: 1}
+
+  - name: a channel without a gateway alerts, and dead letters get no second alert
+    interval: 1m
+    input_series:
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="c", kind="channel", reason="unattended"}
+        values: 1x30
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="c", kind="channel", reason="expired"}
+        values: _x20 1x10
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="q", kind="queue", reason="discarded"}
+        values: 1x30
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 25m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 2}]}

@@ -122,10 +122,11 @@ func (c *caller) take(ctx context.Context, f *function.Function, b *batch) error
 func (c *caller) free(b *batch, r function.Result) {
 	c.update(func() {
 		if c.hold(-1); r.Throttled() {
-			c.limit, c.limitAt, c.accepted = max(1, c.running), time.Now(), 0
-			if c.running == 0 && b.misses < quietMisses { // later, the function may refuse just this batch
+			// A single throttle may be chance. After many, the function may refuse just this batch.
+			if c.running == 0 && c.accepted == 0 && b.misses < quietMisses {
 				c.gap = min(max(2*c.gap, firstMiss), longestGap)
 			}
+			c.limit, c.limitAt, c.accepted = max(1, c.running), time.Now(), 0
 			return
 		}
 		if b.round = 0; r.Outcome == function.NotReached {

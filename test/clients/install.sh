@@ -70,6 +70,7 @@ component node "node npm" node npm_ci node
 component multilang "java mvn node" "java/pom.xml java/multilang" maven multilang
 component async python3 async/requirements.txt venv async
 component lambda python3 "lambda/requirements.txt ../../examples/clicks/requirements.txt" venv lambda
+component lambda-emulator go lambda/install-emulator.sh lambda/install-emulator.sh
 component lambda-go go "go/go.mod go/go.sum go/lambda" go_build lambda
 component lambda-node "micromamba cmake make g++" "lambda/install-node.sh lambda/package-lock.json" lambda/install-node.sh
 component terraform micromamba terraform/install.sh terraform/install.sh

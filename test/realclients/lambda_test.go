@@ -15,7 +15,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// handler is a running `shardstream function`, and a server that knows it as the function f.
+// handler is a running `shardstream function` or emulator, and a server that knows it as a function.
 type handler struct {
 	*server
 	process *process
@@ -27,13 +27,16 @@ type handler struct {
 func startHandler(t *testing.T, env []string, command ...string) *handler {
 	t.Helper()
 	h := new(handler)
-	h.process = launch(t, "function", clientEnv(env...), func(line string) {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.lines = append(h.lines, line)
-	}, append([]string{program, "function", "--listen", "127.0.0.1:0", "-j", "2", "--timeout", "5m", "--"}, command...)...)
+	h.process = launch(t, "function", clientEnv(env...), h.keep,
+		append([]string{program, "function", "--listen", "127.0.0.1:0", "-j", "2", "--timeout", "5m", "--"}, command...)...)
 	h.server = startServer(t, "--function", "f="+h.process.Banner(t, "endpoint"), "--stream", "orders,failed")
 	return h
+}
+
+func (h *handler) keep(line string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lines = append(h.lines, line)
 }
 
 // printed returns the rest of each line of the handler that begins with prefix.

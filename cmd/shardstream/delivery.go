@@ -10,7 +10,7 @@ import (
 
 // functionFlag names the functions of event source mappings that need no role.
 type functionFlag struct {
-	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Repeat the flag for more functions."`
+	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, and http+URL for a plain POST. Repeat the flag for more functions."`
 }
 
 func (f functionFlag) checkFunctions() error {

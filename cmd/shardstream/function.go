@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"os/exec"
@@ -8,11 +9,14 @@ import (
 
 	"shardstream/cmd/internal/function"
 	"shardstream/cmd/internal/work"
+	mappingfunction "shardstream/gateway/mappings/function"
 	"shardstream/internal/text"
 )
 
 type functionCmd struct {
 	Command     []string      `arg:"" help:"The handler's runtime client and its arguments, after '--'."`
+	Name        string        `placeholder:"NAME" help:"The function's name in the handler's context (default: AWS_LAMBDA_FUNCTION_NAME, or function)."`
+	AccountID   string        `name:"account-id" placeholder:"DIGITS" help:"AWS account in the function's ARN (default: 000000000000)."`
 	Listen      string        `default:"127.0.0.1:9100" placeholder:"HOST:PORT" help:"Address of Lambda's Invoke. With port 0 the system chooses a free port (${default})."`
 	Concurrency int           `short:"j" default:"1" placeholder:"N" help:"Processes, each of which handles one call at a time (${default})."`
 	Timeout     time.Duration `default:"30s" help:"Fail a call after this time, and replace its process."`
@@ -29,13 +33,19 @@ a second, the call gets status 429, and a mapping repeats it. If the handler can
 Ctrl-C or SIGTERM lets the running calls finish. A second one kills them.
 
 Examples:
-  shardstream function -j 4 -- python3 -m awslambdaric app.handler
-  shardstream function --listen 9101 --timeout 5m -- ./bootstrap
-  shardstream function --listen 9102 -- npx aws-lambda-ric index.handler
+  shardstream function --name charge -j 4 -- python3 -m awslambdaric app.handler
+  shardstream function --name ship --listen 9101 --timeout 5m -- ./bootstrap
+  shardstream function --name notify --listen 9102 -- npx aws-lambda-ric index.handler
   shardstream dev --function charge=http://127.0.0.1:9100`
 }
 
 func (c *functionCmd) Run(e *env) error {
+	if err := (accountFlag{c.AccountID}).checkAccount(); err != nil {
+		return usagef("%w", err)
+	}
+	if c.Name != "" && !mappingfunction.ValidName(c.Name) {
+		return usagef("--name %q: want 1 to 64 letters, digits, _ or -", c.Name)
+	}
 	at, err := net.ResolveTCPAddr("tcp", c.Listen)
 	switch {
 	case err != nil:
@@ -65,12 +75,13 @@ func (c *functionCmd) Run(e *env) error {
 	defer stopGuard()
 	r := &function.Runner{
 		Args: c.Command, Processes: c.Concurrency, Timeout: c.Timeout, StartTimeout: max(c.Timeout, 30*time.Second), Patience: time.Second,
-		Stdout: e.stdout, Stderr: e.stderr, Guard: guard, Log: e.log,
+		Name: c.Name, Account: c.AccountID, Stdout: e.stdout, Stderr: e.stderr, Guard: guard, Log: e.log,
 	}
 	if text.IsTerminal(e.stdout) {
 		r.Stdout = function.Terminal{Out: e.stdout}
 	}
 	return r.Serve(e.ctx, l, func() {
-		fmt.Fprintf(e.stderr, "endpoint: http://%s\nThe handler is ready for 'shardstream dev --function NAME=http://%[1]s'. Ctrl-C stops it.\n", reachable(l.Addr().String()))
+		fmt.Fprintf(e.stderr, "endpoint: http://%s\nThe handler is ready for 'shardstream dev --function %s=http://%[1]s'. Ctrl-C stops it.\n",
+			reachable(l.Addr().String()), cmp.Or(c.Name, "NAME"))
 	})
 }

@@ -9,6 +9,8 @@ func TestFunctionRefusesBadUsage(t *testing.T) {
 	for line, want := range map[string]string{
 		"--listen :0 -- true":           "not authenticated: listen on 127.0.0.1, or accept that with --insecure",
 		"--listen 0.0.0.0:0 -- true":    "not authenticated",
+		"--name a:b -- true":            "want 1 to 64 letters",
+		"--account-id 12 -- true":       "want 12 digits",
 		"-j 0 -- true":                  "want 1 to 1000",
 		"--listen x -- true":            "want HOST:PORT, such as 127.0.0.1:9100",
 		"--listen ::1 -- true":          "such as [::1]:9100",

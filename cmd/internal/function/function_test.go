@@ -228,6 +228,28 @@ func TestEnvironment(t *testing.T) {
 		"200  function 256 "+f.dir+" [] arn:aws:lambda:eu-west-1:000000000000:function:charge:live")
 }
 
+func TestNameAndAccount(t *testing.T) {
+	t.Setenv("AWS_REGION", "eu-west-1")
+	t.Setenv("AWS_LAMBDA_FUNCTION_NAME", "inherited")
+	for flag, c := range map[string]struct {
+		name     string
+		warnings int
+	}{"charge": {"charge", 0}, "": {"inherited", 1}} {
+		var log strings.Builder
+		f := start(t, func(r *Runner) {
+			r.Name, r.Account, r.Log = flag, "111122223333", slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for range 2 {
+			f.expect("context $AWS_LAMBDA_FUNCTION_NAME $AWS_LAMBDA_LOG_GROUP_NAME",
+				"200  "+c.name+" /aws/lambda/"+c.name+" arn:aws:lambda:eu-west-1:111122223333:function:charge:live")
+		}
+		f.stop()
+		if err := f.wait(); err != nil || strings.Count(log.String(), "set --name") != c.warnings {
+			t.Errorf("--name %q: want %d warnings, got %q, %v", flag, c.warnings, log.String(), err)
+		}
+	}
+}
+
 func TestBusyThenStop(t *testing.T) {
 	f := start(t, func(r *Runner) { r.Processes, r.Patience = 2, 10*time.Millisecond })
 	first, firstAnswer := f.meet()

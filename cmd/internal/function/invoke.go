@@ -28,6 +28,7 @@ const (
 // Runner runs the processes of one handler. Serve may be called once.
 type Runner struct {
 	Args           []string
+	Name, Account  string // in the handler's context; may be empty
 	Processes      int
 	Timeout        time.Duration // for one call
 	StartTimeout   time.Duration // until a new process asks for its first event
@@ -39,6 +40,7 @@ type Runner struct {
 	calls      chan *call    // unbuffered: only a process that waits for an event receives
 	admitted   chan struct{} // has an element for each call that runs or waits
 	startFails atomic.Bool   // the latest start of a process has failed
+	misnamed   sync.Once     // warns of a call for another function
 }
 
 // call is one invocation. The process that receives it sends exactly one result.
@@ -131,7 +133,9 @@ func (r *Runner) invoke(serving context.Context, w http.ResponseWriter, req *htt
 	case len(event) == 0:
 		event = []byte("{}")
 	}
-	c := &call{id: uuid.NewString(), arn: functionARN(req.PathValue("name"), req.URL.Query().Get("Qualifier")), event: event, done: make(chan result, 1)}
+	arn := r.functionARN(req.PathValue("name"), req.URL.Query().Get("Qualifier"))
+	r.checkName(arn)
+	c := &call{id: uuid.NewString(), arn: arn, event: event, done: make(chan result, 1)}
 	select {
 	case r.calls <- c:
 	case <-time.After(r.Patience):

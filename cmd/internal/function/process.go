@@ -82,7 +82,7 @@ func (r *Runner) run(ctx context.Context, p *process, ready func()) error {
 
 	life, end := context.WithCancel(context.Background())
 	cmd := exec.CommandContext(life, r.Args[0], r.Args[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = environment(r.Args, l.Addr().String()), r.Stdout, r.Stderr
+	cmd.Env, cmd.Stdout, cmd.Stderr = r.environment(l.Addr().String()), r.Stdout, r.Stderr
 	signal := syscall.SIGKILL
 	cmd.Cancel, cmd.WaitDelay = func() error { return syscall.Kill(-cmd.Process.Pid, signal) }, killAfter
 	go func() {

@@ -113,30 +113,43 @@ func region() string {
 }
 
 // functionARN returns the ARN for the name in a request, which may be an ARN already.
-func functionARN(name, qualifier string) string {
+func (r *Runner) functionARN(name, qualifier string) string {
 	if !strings.HasPrefix(name, "arn:") {
-		name = "arn:aws:lambda:" + region() + ":000000000000:function:" + name
+		name = "arn:aws:lambda:" + region() + ":" + cmp.Or(r.Account, "000000000000") + ":function:" + name
 	}
 	return strings.TrimSuffix(name+":"+qualifier, ":")
 }
 
+func (r *Runner) name() string {
+	return cmp.Or(r.Name, os.Getenv("AWS_LAMBDA_FUNCTION_NAME"), "function")
+}
+
+// checkName warns of the first call whose ARN has another name than the handler.
+func (r *Runner) checkName(arn string) {
+	_, called, _ := strings.Cut(arn, ":function:")
+	if called, _, _ = strings.Cut(called, ":"); called != r.name() {
+		r.misnamed.Do(func() {
+			r.Log.Warn("a call names another function than the handler sees in its context; set --name, "+
+				"because handlers with one name share idempotency keys and metrics", "called", fmt.Sprintf("%.64s", called), "name", r.name())
+		})
+	}
+}
+
 // environment returns Lambda's variables and those of this process. Of two with one name, the later counts.
-func environment(args []string, runtimeAPI string) []string {
-	name := cmp.Or(os.Getenv("AWS_LAMBDA_FUNCTION_NAME"), "function")
+func (r *Runner) environment(runtimeAPI string) []string {
 	dir, _ := os.Getwd() // a client that needs the directory names the missing variable
 	defaults := []string{
-		"AWS_LAMBDA_FUNCTION_NAME=" + name,
 		"AWS_LAMBDA_FUNCTION_VERSION=" + version,
 		"AWS_LAMBDA_FUNCTION_MEMORY_SIZE=1024",
 		"AWS_LAMBDA_INITIALIZATION_TYPE=on-demand",
-		"AWS_LAMBDA_LOG_GROUP_NAME=/aws/lambda/" + name,
+		"AWS_LAMBDA_LOG_GROUP_NAME=/aws/lambda/" + r.name(),
 		"AWS_LAMBDA_LOG_STREAM_NAME=" + runtimeAPI,
 		"AWS_REGION=" + region(),
 		"AWS_DEFAULT_REGION=" + region(),
 		"LAMBDA_TASK_ROOT=" + dir,
-		"_HANDLER=" + args[len(args)-1], // the client for Node.js ignores its argument
+		"_HANDLER=" + r.Args[len(r.Args)-1], // the client for Node.js ignores its argument
 	}
 	// With AWS_LAMBDA_MAX_CONCURRENCY, a client would ask for several events at a time.
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_LAMBDA_MAX_CONCURRENCY=") })
-	return slices.Concat(defaults, inherited, []string{"AWS_LAMBDA_RUNTIME_API=" + runtimeAPI})
+	return slices.Concat(defaults, inherited, []string{"AWS_LAMBDA_FUNCTION_NAME=" + r.name(), "AWS_LAMBDA_RUNTIME_API=" + runtimeAPI})
 }

@@ -102,7 +102,8 @@ channels:
   schemas: ""
 
 # Functions that event source mappings may call, at servers for Lambda's Invoke, such as {charge: "http://charge:9100"}.
-# For other protocols, keys or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/mappings.md.
+# A URL can begin with the protocol rie+ or http+.
+# For forwarding, keys or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/mappings.md.
 functions: {}
 
 # Moves older records to a bucket. Once records are there, never clear or change url. See docs/archive.md.

@@ -44,7 +44,7 @@ func New(c Config) (*Function, error) {
 	u, err := url.Parse(c.URL)
 	isServer := err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil && !strings.ContainsAny(c.URL, "?#")
 	switch {
-	case !functionName.MatchString(c.Name):
+	case !ValidName(c.Name):
 		return nil, errors.New("the name must have 1 to 64 letters, digits, _ or -")
 	case c.URL == "aws" && (c.Protocol == "http" || c.Protocol == "rie"):
 		return nil, errors.New("the URL aws needs the protocol invoke or kinesis")
@@ -80,6 +80,9 @@ func New(c Config) (*Function, error) {
 	}
 	return f, nil
 }
+
+// ValidName reports whether Lambda allows a name for a function.
+func ValidName(name string) bool { return functionName.MatchString(name) }
 
 func validPort(port string) bool {
 	n, err := strconv.ParseUint(port, 10, 16)

@@ -16,9 +16,10 @@ const emulatorName = "function"
 // followsInvoke reports whether the server sets Invoke's headers, so that a missing X-Amz-Function-Error means success.
 func (a answer) followsInvoke() bool { return a.header.Get("X-Amz-Executed-Version") != "" }
 
-// hasRuntimeError reports whether the body is what a runtime writes for an error, a crash or a timeout.
+// hasRuntimeError reports whether the answer is what a runtime writes for an error, a crash or a timeout.
 func (a answer) hasRuntimeError() bool {
-	if bytes.HasPrefix(a.body, []byte("Task timed out")) {
+	// The emulator sets Error-Type only with AWS_LAMBDA_MAX_CONCURRENCY.
+	if a.header.Get("Error-Type") != "" || bytes.HasPrefix(a.body, []byte("Task timed out")) {
 		return true
 	}
 	var members map[string]json.RawMessage

@@ -80,6 +80,7 @@ func TestAnswers_E5(t *testing.T) {
 		{"rie", 200, "", `"Task timed out"`, Answered, ""},
 		{"rie", 200, "", thrown, Failed, "KeyError"},
 		{"rie", 200, "", "Task timed out after 3.00 seconds", Failed, "after 3.00 seconds"},
+		{"rie", 200, "Error-Type=Runtime.Unknown", "", Failed, "failed"},
 		{"rie", 502, "", "", Failed, "502"},
 		{"rie", 400, "", "", NotReached, "400"},
 	} {

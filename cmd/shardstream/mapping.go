@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/cmd/internal/sdk"
+	"shardstream/gateway/mappings/pump"
 )
 
 type mappingCmd struct {
@@ -54,6 +55,8 @@ type mappingCreateCmd struct {
 	sourceFlags
 	endpointFlags
 	Paused bool `env:"-" help:"Make no calls until 'shardstream mapping resume'."`
+	DryRun bool `env:"-" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
+	Last   int  `env:"-" placeholder:"N" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
 
 	BatchSize      int           `default:"100" env:"-" placeholder:"N" help:"The most records in one call, up to 10000 (${default})."`
 	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
@@ -75,7 +78,8 @@ func (mappingCreateCmd) Help() string {
 Examples:
   shardstream mapping create charge orders --from trim-horizon
   shardstream mapping create ship orders --retries 3 --bisect --on-failure failed-orders
-  shardstream mapping create alert orders --filter '{"data": {"total": [{"numeric": [">", 1000]}]}}'`
+  shardstream mapping create alert orders --filter '{"data": {"total": [{"numeric": [">", 1000]}]}}'
+  shardstream mapping create ship orders --filter '{"data": {"status": ["paid"]}}' --dry-run`
 }
 
 func (c *mappingCreateCmd) Run(e *env) error {
@@ -87,8 +91,13 @@ func (c *mappingCreateCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	if err := c.rehearse(e, client, source, from); err != nil {
-		return c.explain(err)
+	if c.DryRun {
+		return c.dryRun(e, client, source, from)
+	}
+	if c.CreateStream {
+		if err := c.rehearse(e, client, source, from); err != nil {
+			return c.explain(err)
+		}
 	}
 	streamARN, err := sdk.AwaitStream(e.ctx, client, source, c.CreateStream)
 	if err != nil {
@@ -102,14 +111,16 @@ func (c *mappingCreateCmd) Run(e *env) error {
 	if err != nil {
 		return c.explain(err)
 	}
+	filters, _ := pump.ParseFilters(c.Filter) // the endpoint decides what is valid
+	printWarnings(e.stderr, filters.Warnings())
 	return c.printf(e, mappingRowOf(m, nil), "%s", m.UUID)
 }
 
-// rehearse returns the gateway's refusal of the function or the settings, before --create-stream creates a stream.
-// Deleting that stream afterwards could lose another client's records. The request names a consumer that can't
+// rehearse returns the gateway's refusal of the function or the settings, and creates nothing. --create-stream asks first,
+// because deleting its stream afterwards could lose another client's records. The request names a consumer that can't
 // exist, and a gateway looks for the source last.
 func (c *mappingCreateCmd) rehearse(e *env, client *kinesis.Client, source string, from sdk.Position) error {
-	if !c.CreateStream || c.Endpoint == "aws" || !streamName.MatchString(source) {
+	if c.Endpoint == "aws" || !streamName.MatchString(source) {
 		return nil
 	}
 	absent := arn.ARN{Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000", Resource: "stream/" + source + "/consumer/rehearsal:1"}
@@ -129,6 +140,10 @@ func (c *mappingCreateCmd) explain(err error) error {
 
 func (c *mappingCreateCmd) check() error {
 	switch {
+	case c.Last != 0 && !c.DryRun:
+		return usagef("--last goes with --dry-run; --from sets where a mapping starts")
+	case c.Last < 0 || c.Last > sdk.MaxLast:
+		return usagef("--last %d: want 1 to %d", c.Last, sdk.MaxLast)
 	case c.BatchSize < 1 || c.BatchSize > 10_000:
 		return usagef("--batch-size %d: want 1 to 10000", c.BatchSize)
 	case c.Parallel < 1 || c.Parallel > 10:

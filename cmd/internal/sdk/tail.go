@@ -17,6 +17,7 @@ import (
 	"shardstream/internal/payload"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	"shardstream/stream"
 )
 
 const (
@@ -53,6 +54,8 @@ type Tail struct {
 	GiveUpAfter  time.Duration // how long a shard may be unreadable; 0: no limit
 	Limit        int32         // maximum number of records in one GetRecords
 	Log          io.Writer     // gets warnings and hints, and a start message if it is a terminal
+	// Visit, if set, gets the records instead of the output, one at a time.
+	Visit func(sequence string, r stream.Record) error
 
 	readers sync.WaitGroup
 	walked  atomic.Int64          // records read in the search for the last ones
@@ -246,7 +249,7 @@ func (t *Tail) print(records []record) error {
 		if isFull() {
 			break
 		}
-		if err := t.out.print(t.decodeLocked(r)); err != nil {
+		if err := t.emitLocked(t.decodeLocked(r)); err != nil {
 			return err
 		}
 	}
@@ -254,6 +257,14 @@ func (t *Tail) print(records []record) error {
 		return err
 	}
 	return errDone
+}
+
+func (t *Tail) emitLocked(r record) error {
+	if t.Visit == nil {
+		return t.out.print(r)
+	}
+	t.out.printed++
+	return t.Visit(r.sequence, stream.Record{PartitionKey: []byte(r.key), Data: r.data})
 }
 
 // decodeLocked decodes gzip data if the user wants that. On a terminal, it names the flag that makes

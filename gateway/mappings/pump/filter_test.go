@@ -1,0 +1,68 @@
+package pump
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"shardstream/stream"
+)
+
+func filtersOf(t *testing.T, patterns ...string) Filters {
+	t.Helper()
+	filters, err := ParseFilters(patterns)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filters
+}
+
+func TestVerdictsOfFilters(t *testing.T) {
+	gzip := "\x1f\x8b\x08" + strings.Repeat("\x00", 20)
+	for pattern, records := range map[string]map[string]Verdict{
+		`{"data":{"order.status":["paid"]}}`: {`{"order":{"status":"paid"}}`: Passes, `{}`: Differs, "paid": NotJSON, gzip: NotJSON},
+		`{"data.a":[{"exists":false}]}`:      {`{}`: Passes, ` {"a":1}`: Differs, "text": NotJSON, "": NotJSON},
+		`{"data":[{"prefix":"ERROR"}]}`:      {"ERROR \"\xff\"\n": Passes, `"ERROR"`: Passes, "INFO": Differs},
+		`{"data":[{"anything-but":5}]}`:      {"5": Differs, "6": Passes, "text": Passes, gzip: NotJSON},
+		`{"partitionKey":["k"]}`:             {gzip: Passes},
+		`{"partitionKey":["l"]}`:             {gzip: Differs},
+
+		`{"$or":[{"data":{"a":[1]}},{"partitionKey":["k"]}]}`:  {"text": Passes},
+		`{"$or":[{"data":{"a":[1]}},{"data":["x"]}]}`:          {"x": Passes, `{"a":1}`: Passes, "y": Differs},
+		`{"$or":[{"data":[{"exists":false}]},{"data":["x"]}]}`: {"y": Passes},
+	} {
+		for data, want := range records {
+			got, err := filtersOf(t, pattern).Judge(t.Context(), stream.Record{PartitionKey: []byte("k"), Data: []byte(data)}, new([]byte))
+			if got != want || err != nil {
+				t.Errorf("%s for %q: got %d and %v, want %d", pattern, data, got, err, want)
+			}
+		}
+	}
+}
+
+func TestTrapsAndNewSyntaxOfFilters(t *testing.T) {
+	for pattern, want := range map[string]struct{ warns, isNew bool }{
+		`{"partitionKey":{"id":["7"]}}`:                      {warns: true},
+		`{"$or":[{"partitionKey":[7,{"numeric":[">",1]}]}]}`: {warns: true},
+		`{"partitionKey":[7,"7"],"data":{"a.b":["cidr"]}}`:   {},
+		`{"partitionKey":[{"cidr":"10.0.0.0/8"}]}`:           {isNew: true},
+		`{"data":[{"anything-but":{"wildcard":"a*"}}]}`:      {isNew: true},
+		`{"$or":[{"data.a":[1]}]}`:                           {isNew: true},
+	} {
+		if f := filtersOf(t, pattern); (f.Warnings() != nil) != want.warns || (f.NewSyntax() != "") != want.isNew {
+			t.Errorf("%s: got %q and %q", pattern, f.Warnings(), f.NewSyntax())
+		}
+	}
+}
+
+func TestInterruptedMatchDecidesNothing_E1(t *testing.T) {
+	filters, r := filtersOf(t, `{"data":{"a":[1]}}`), stream.Record{Data: []byte(`{"a":[` + strings.Repeat("0,", 1<<18) + "1]}")}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := filters.Judge(ended, r, new([]byte)); err == nil {
+		t.Error("the match has not ended with its context")
+	}
+	if verdict, err := filters.Judge(t.Context(), r, new([]byte)); verdict != Passes {
+		t.Errorf("got %d and %v", verdict, err)
+	}
+}

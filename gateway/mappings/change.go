@@ -64,6 +64,9 @@ func create(c call) (any, *kinesis.Error) {
 		c.Log.Warn("a new event source mapping will not unpack aggregates; for that, create it when the cluster is updated", "stream", v.Name)
 	}
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
+	if failure := c.checkFilters(made); failure != nil {
+		return nil, failure
+	}
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure
 	}
@@ -197,6 +200,11 @@ func update(c call) (any, *kinesis.Error) {
 	}
 	if f.Enabled || !proto.Equal(f.Settings, old.Settings) {
 		if failure := cmp.Or(c.AuthorizeSource(f.view, operation.Address{Name: f.source.Name}, f.Settings.Consumer), c.checkTargets(f.view, f.source.Name, f.Settings)); failure != nil {
+			return nil, failure
+		}
+	}
+	if in.FilterCriteria != nil {
+		if failure := c.checkFilters(f); failure != nil {
 			return nil, failure
 		}
 	}

@@ -179,9 +179,3 @@ func (f filter) compare(ctx context.Context, r stream.Record, format string, scr
 	}
 	return Cause{CauseDiffers, why.Path}, ok, err
 }
-
-// accept reports whether a record matches any filter.
-func (all Filters) accept(r stream.Record, scratch *[]byte) bool {
-	verdict, _ := all.Judge(context.Background(), r, scratch)
-	return verdict == Passes
-}

@@ -312,7 +312,9 @@ func TestFilters(t *testing.T) {
 	for record, want := range map[[2]string]bool{
 		{"k", `{"b":1}`}: true, {"k", ` {"a":1}`}: false, {"k", `text`}: false, {`k"1`, `text`}: true, {"k", `1,"partitionKey":"k\"1"`}: false,
 	} {
-		if got := filters.accept(stream.Record{PartitionKey: []byte(record[0]), Data: []byte(record[1])}, new([]byte)); got != want {
+		r := stream.Record{PartitionKey: []byte(record[0]), Data: []byte(record[1])}
+		verdict, _ := filters.Judge(t.Context(), r, new([]byte))
+		if got := verdict == Passes; got != want {
 			t.Errorf("%q: got %t", record, got)
 		}
 	}

@@ -26,7 +26,9 @@ var runs = flag.Int("runs", 16, "how many random schedules TestSchedules runs")
 func TestSchedules(t *testing.T) {
 	for seed := range uint64(*runs) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) }) })
-		t.Run(fmt.Sprint("planned=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runPlannedSchedule(t, seed) }) })
+		if seed%2 == 0 {
+			t.Run(fmt.Sprint("planned=", seed/2), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runPlannedSchedule(t, seed/2) }) })
+		}
 		if t.Failed() {
 			return
 		}

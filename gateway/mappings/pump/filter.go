@@ -111,7 +111,7 @@ const (
 	CauseAggregate = "aggregate"
 )
 
-// Judge tests a record. It fails only if ctx ends during a slow match. The record is then undecided, and the
+// Judge tests a record. It fails only if ctx ends. The record is then undecided, and the
 // caller must not move past it (E1).
 func (all Filters) Judge(ctx context.Context, r stream.Record, scratch *[]byte) (Verdict, error) {
 	return all.Explain(ctx, r, scratch, func(Cause) {})
@@ -121,6 +121,9 @@ func (all Filters) Judge(ctx context.Context, r stream.Record, scratch *[]byte) 
 func (all Filters) Explain(ctx context.Context, r stream.Record, scratch *[]byte, refused func(Cause)) (Verdict, error) {
 	if len(all) == 0 {
 		return Passes, nil
+	}
+	if err := ctx.Err(); err != nil { // a page of quick matches can be slow too
+		return Differs, err
 	}
 	verdict, format := Differs, ""
 	if slices.ContainsFunc(all, func(f filter) bool { return f.readsData }) {

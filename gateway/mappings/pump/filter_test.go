@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -56,13 +57,14 @@ func TestTrapsAndNewSyntaxOfFilters(t *testing.T) {
 }
 
 func TestInterruptedMatchDecidesNothing_E1(t *testing.T) {
-	filters, r := filtersOf(t, `{"data":{"a":[1]}}`), stream.Record{Data: []byte(`{"a":[` + strings.Repeat("0,", 1<<18) + "1]}")}
+	s := &shard{job: &job{mapping: &pb.Mapping{}, settings: &pb.MappingSettings{}, filters: filtersOf(t, `{"data":{"a":[1]}}`)}}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := filters.Judge(ended, r, new([]byte)); err == nil {
-		t.Error("the match has not ended with its context")
-	}
-	if verdict, err := filters.Judge(t.Context(), r, new([]byte)); verdict != Passes {
-		t.Errorf("got %d and %v", verdict, err)
+	for _, elements := range []int{1, 1 << 18} {
+		var st step
+		r := stream.Record{Data: []byte(`{"a":[` + strings.Repeat("0,", elements) + "2]}")}
+		if err := s.addRecord(ended, &st, r, 1, new([]byte)); err == nil || st.end.offset != 0 {
+			t.Errorf("%d elements: got %v, and the step ends at %d", elements, err, st.end.offset)
+		}
 	}
 }

@@ -174,7 +174,9 @@ func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, a
 	first, entries := st.end, len(st.entries)
 	var dropped fate
 	if parts := s.partsOf(record); parts == nil {
-		dropped, err = s.addEntry(ctx, st, record, arrivalMs, scratch)
+		if dropped, err = s.addEntry(ctx, st, record, arrivalMs, scratch); err != nil {
+			return err
+		}
 	} else if dropped, err = s.addParts(ctx, st, parts, arrivalMs, scratch); st.end.offset == first.offset {
 		return err
 	}

@@ -172,7 +172,10 @@ func (r *Replica) cut(c *cursor) {
 	complete := r.lead.inSync.spare == 0 && slices.Contains(r.lead.commitSet, c.replica)
 	to, restart, ok := reconcile(r.summary(), *c.theirs, complete)
 	if !ok {
-		r.env.Alarm(r, c.node, "as an in-sync follower, it had no record in common with its leader")
+		// No commit waits for a follower that is joining a quorum with a spare, so a trim can pass its end.
+		if r.lead.next.spare == 0 || slices.Contains(r.lead.inSync.members, c.replica) {
+			r.env.Alarm(r, c.node, "as an in-sync follower, it had no record in common with its leader")
+		}
 		to, restart = r.log.Start(), true
 	}
 	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendCut = cutting, nil, to, restart, false, true

@@ -73,7 +73,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 		{"idle", func(s *scene) { s.saved[3], s.laterS = at(3, 10), 600 }, "", "", "OK"},
 		{"expiry while paused", func(s *scene) { s.trim(5); s.m.Enabled = false }, "expired", "mapping resume m", expired},
 		{"expiry while failing", func(s *scene) { s.trim(5); fail(s) }, "failing expired", "lost 3 records", failed},
-		{"expiry without a gateway", func(s *scene) { s.trim(10); s.orphaned, s.laterS = true, 61 }, "unattended expired", "lost 8", "No gateway"},
+		{"expiry, no gateway", func(s *scene) { s.trim(10); s.orphaned, s.laterS = true, 61 }, "unattended expired", "lost 8", "No gateway"},
 		{"expiry of a shard", func(s *scene) {
 			s.saved[0], s.Meta.StreamByName("orders").Shard(0).State = at(0, 4), pb.ShardState_SHARD_STATE_EXPIRED
 		}, "expired", "lost 6 records", expired},
@@ -106,11 +106,13 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			if strings.Join(reasons, " ") != c.reasons || !strings.Contains(said, c.what) || strings.Contains(said, "secret") {
 				t.Errorf("got %s, want %q with %q", said, c.reasons, c.what)
 			}
-			if got := s.LastResults(ctx, s.Checkpoints(), []StreamMapping{{s.Meta.StreamByName("orders"), s.m}}); !strings.Contains(got[0], c.result) {
+			got := s.LastResults(ctx, s.Checkpoints(), []StreamMapping{{s.Meta.StreamByName("orders"), s.m}})
+			if !strings.Contains(got[0], c.result) {
 				t.Errorf("the last result is %q, want %q", got, c.result)
 			}
 
-			e, registry := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return s.Cluster }}, prometheus.NewPedanticRegistry()
+			e := &Exporter{Leads: func() bool { return true }, Cluster: func() Cluster { return s.Cluster }}
+			registry := prometheus.NewPedanticRegistry()
 			registry.MustRegister(e)
 			e.measure(ctx)
 			families, err := registry.Gather()

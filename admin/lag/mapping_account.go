@@ -64,11 +64,11 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 		n.trouble(Failing, "mend the cause before the records expire; "+n.command("describe")+" shows the error",
 			"fails in %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
 	}
-	if n.refusal != "" {
+	shards, longest := n.stalls()
+	if p.StalledSeconds = longest.Seconds(); n.refusal != "" {
 		n.trouble(Stalled, "delete mappings that you don't need; while a broker runs 1.0.0, deleting lease tables also makes room",
 			"can't store its progress: %s", n.refusal)
-	} else if shards, longest := n.stalls(); shards > 0 {
-		p.StalledSeconds = longest.Seconds()
+	} else if shards > 0 {
 		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do; "+
 			"otherwise the gateway's log shows why it stores no checkpoint",
 			"stands still in %s, for up to %v", words.Plural(shards, "shard"), longest.Round(time.Second))

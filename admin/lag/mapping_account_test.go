@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"shardstream/internal/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -146,5 +147,15 @@ func TestRewindKeepsExpiredRecordsInTheTotals(t *testing.T) {
 		if n := w.measured("m"); n.Mapping.Progress.Expired != 3 || len(n.Troubles) != 1 {
 			t.Errorf("got %+v with %v", n.Mapping.Progress, n.Troubles)
 		}
+	}
+}
+
+// The alert for a standstill needs its duration.
+func TestRefusedMappingHasStalledSeconds(t *testing.T) {
+	w := newWorld(t)
+	w.addMapping("m")
+	w.must(w.Checkpoints().Offer(t.Context(), "other", checkpoints.Offer{Refusals: map[string]string{"m": "no room"}}))
+	if n := w.measured("m"); n.Mapping.Progress.StalledSeconds != 100 || !strings.Contains(fmt.Sprint(n.Troubles), "no room") {
+		t.Errorf("got %+v with %v", n.Mapping.Progress, n.Troubles)
 	}
 }

@@ -44,6 +44,9 @@ func (h *History) Check() (found []Violation, counts map[string]int) {
 	if h.Queue != nil {
 		c.queue()
 	}
+	for i := range h.Mappings {
+		c.mapping(&h.Mappings[i])
+	}
 	return c.found, c.counts
 }
 

@@ -1,5 +1,5 @@
 // Package judge checks the history of a run: what clients put and read must fit the promises
-// of a stream and its queue. It has no I/O. Histories come from package run, or from tests that plant a
+// of a stream, its queue and its mappings. It has no I/O. Histories come from package run, or from tests that plant a
 // fault.
 //
 // It assumes that the application puts each value once (an SDK may send it more often), and
@@ -87,6 +87,7 @@ type History struct {
 	Puts      []Put
 	Readings  []Reading
 	Shards    []Shard
+	Mappings  []Mapping
 	Queue     *Queue // nil if the stream has none
 	Auto      bool   // the stream distributes records itself, so a key has no order across shards
 }

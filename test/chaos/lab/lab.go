@@ -269,7 +269,7 @@ func (l *Lab) Processes() []*Process {
 	return append(all, l.Gateways...)
 }
 
-// Majority reports whether a gateway can reach a majority of the brokers. Brokers for which
+// Majority reports whether a gateway runs and can reach a majority of the brokers. Brokers for which
 // except returns true count as unreachable. Any goroutine may call Majority.
 func (l *Lab) Majority(gateway int, except func(node string) bool) bool {
 	l.mu.Lock()
@@ -280,7 +280,7 @@ func (l *Lab) Majority(gateway int, except func(node string) bool) bool {
 			up++
 		}
 	}
-	return 2*up > len(l.Brokers)
+	return 2*up > len(l.Brokers) && l.Gateways[gateway].Active()
 }
 
 // Endpoint returns the URL of a gateway for processes on the clients' host.
@@ -313,6 +313,11 @@ func (l *Lab) Run(ctx context.Context, args ...string) (stdout string, err error
 // Cluster runs `shardstream cluster COMMAND` with the addresses of all brokers.
 func (l *Lab) Cluster(ctx context.Context, command string, args ...string) (string, error) {
 	return l.Run(ctx, append([]string{"cluster", command, "--broker", l.brokers()}, args...)...)
+}
+
+// Consumers runs `shardstream consumers COMMAND` with the addresses of all brokers.
+func (l *Lab) Consumers(ctx context.Context, command string, args ...string) (string, error) {
+	return l.Run(ctx, append([]string{"consumers", command, "--broker", l.brokers()}, args...)...)
 }
 
 // Status has the fields of `cluster status --json` that tests use.

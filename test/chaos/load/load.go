@@ -1,5 +1,5 @@
 // Package load has the clients of a chaos run: writers, all kinds of readers, workers of a queue,
-// and a client that reshards. They use only the public Kinesis API. What they do and get becomes a
+// functions of mappings, and a client that reshards. They use only the public APIs. What they do and get becomes a
 // judge.History.
 //
 // The package does not check the records. Only errors that no client should ever get are
@@ -69,6 +69,8 @@ type Style struct {
 	Queue bool
 	// Leases adds clients of the lease store.
 	Leases bool
+	// Mappings adds two event source mappings. The caller serves their Functions.
+	Mappings bool
 	// Auto makes the stream on-demand, with the RecordDistributionStrategy AUTO. Only the cluster
 	// reshards such a stream.
 	Auto bool
@@ -78,7 +80,10 @@ type Style struct {
 
 func (s Style) String() string {
 	var words []string
-	for word, on := range map[string]bool{"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited, "queue": s.Queue, "leases": s.Leases, "auto": s.Auto} {
+	for word, on := range map[string]bool{
+		"stay": s.Stay, "quiet": s.Quiet, "encrypted": s.Encrypted, "limited": s.Limited,
+		"queue": s.Queue, "leases": s.Leases, "mappings": s.Mappings, "auto": s.Auto,
+	} {
 		if on {
 			words = append(words, word)
 		}
@@ -89,6 +94,8 @@ func (s Style) String() string {
 
 // Load is a running set of clients.
 type Load struct {
+	Mappings []*Mapping // empty without Style.Mappings
+
 	cfg     Config
 	started time.Time
 	rec     *recorder
@@ -145,6 +152,11 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 	}
 	if cfg.Leases {
 		if err := l.createLeaseTable(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.Mappings {
+		if err := l.createMappings(ctx); err != nil {
 			return nil, err
 		}
 	}

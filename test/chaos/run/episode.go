@@ -49,6 +49,8 @@ type Config struct {
 	Queues bool // adds a queue and its workers
 	Leases bool // adds clients of the lease store
 	Auto   bool // see load.Style
+	// Mappings adds event source mappings, except with wrong clocks: a window could then stay open for days.
+	Mappings bool
 }
 
 type Result struct {
@@ -69,6 +71,7 @@ type Result struct {
 	Queue         *judge.QueueTotals // nil without a queue
 	QueueStall    time.Duration      // longest time without deliveries while a majority of the brokers could serve
 	Leases        LeaseTotals
+	Mappings      MappingTotals
 	Counts        map[string]int
 	Violations    []judge.Violation
 	Complaints    []string // errors that no client should get
@@ -136,6 +139,9 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	if style.Queue {
 		c.GatewayArgs = []string{"--queues-on-provisioned"}
 	}
+	if style.Mappings {
+		c.Prepare = nameFunctions
+	}
 	if style.Auto { // the cluster splits shards within an episode
 		c.Args = append(c.Args, "--on-demand-interval", "1s", "--on-demand-split-rate", "50000", "--on-demand-max-shards", "12")
 	}
@@ -179,6 +185,13 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	if err != nil {
 		return nil, err
 	}
+	if w.mappings = clients.Mappings; style.Mappings {
+		stop, err := w.serveFunctions(clients.Functions())
+		if err != nil {
+			return nil, err
+		}
+		defer stop()
+	}
 	if acknowledge == "two" && n.Needs != Previous { // a program ignores variables that it does not know
 		if err := l.AwaitTwo(starting, stream); err != nil {
 			return nil, err
@@ -193,8 +206,11 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	if style.Queue && cfg.Aim {
 		w.ledgers = append(w.ledgers, "queue/"+clients.QueueID())
 	}
-	if style.Leases && cfg.Aim {
+	if (style.Leases || style.Mappings) && cfg.Aim {
 		w.ledgers = append(w.ledgers, "leases/store")
+	}
+	if style.Mappings && cfg.Aim { // they depend on the shards as much as on their checkpoints
+		w.ledgers = append(w.ledgers, stream)
 	}
 	for _, ledger := range w.ledgers {
 		if w.aimAt(starting, ledger); w.target == nil {
@@ -216,8 +232,10 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	}
 	r.Put, r.Acknowledged, r.Unknown = clients.Counts()
 	r.Complaints = clients.Complaints()
+	r.addMappings(h, n, w.finished)
 	r.Violations, r.Counts = h.Check()
 	r.wrongVerdict(uncured)
+	r.wrongVerdict(w.unreported)
 	r.judgeVerdict(w.watcher)
 	ops := clients.StreamOps()
 	r.StreamCalls = len(ops)
@@ -257,6 +275,7 @@ func drawStyle(cfg Config, n Nemesis, seed uint64) load.Style {
 	if n.Needs != Previous { // the previous release may lack these features
 		s.Encrypted, s.Limited = rnd.IntN(3) == 0, rnd.IntN(5) == 0
 		s.Queue, s.Leases, s.Auto = cfg.Queues, cfg.Leases, cfg.Auto
+		s.Mappings = n.Needs == Mappings || cfg.Mappings && n.Needs != Clocks
 	}
 	if n.Needs == Keys {
 		s.Encrypted, s.Quiet, s.KeysAway = true, true, true
@@ -309,7 +328,7 @@ func (w *World) strike(ctx context.Context, cfg Config, n Nemesis, r *Result) {
 }
 
 // settle heals everything, waits until the cluster is healthy, checks that it accepts writes
-// and reshards, reads every shard to its end, and drains the queue. It returns an error if a finding or
+// and reshards, reads every shard to its end, and drains the queue and the mappings. It returns an error if a finding or
 // an alert remains.
 func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Result) (uncured error) {
 	problem := func(format string, args ...any) {
@@ -359,6 +378,10 @@ func (w *World) settle(ctx context.Context, clients *load.Load, n Nemesis, r *Re
 	}
 	w.Events.Add("read to the end", "clients")
 	clients.Stop()
+	if err := w.finishMappings(ctx, limit); err != nil {
+		problem("%v", err)
+	}
+	n.Leaves = append(w.awaitLosses(ctx), n.Leaves...)
 	curing, cancelCure := w.pace.WithTimeout(ctx, limit)
 	defer cancelCure()
 	if w.clocksLost { // the records seem to be days old

@@ -63,7 +63,7 @@ func lifeNemeses() []Nemesis {
 		}},
 		{Name: "certificates", Needs: TLS, What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed", Strike: rotateCertificates},
 		{Name: "keys-away", Needs: Keys, What: "one gateway has no keys for the encrypted stream, and then both", Strike: takeKeys},
-		{Name: "reshard", What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
+		{Name: "reshard", Planned: true, What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
 			w.Events.Add("reshard", "stream")
 			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
 				return err

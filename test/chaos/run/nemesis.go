@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"shardstream/internal/wait"
+	"shardstream/test/chaos/judge"
 	"shardstream/test/chaos/lab"
+	"shardstream/test/chaos/load"
 	"shardstream/test/chaos/network"
 	"shardstream/test/harness/verdict"
 )
@@ -24,6 +26,8 @@ type Nemesis struct {
 	// returns an error if something could not be healed.
 	Strike func(ctx context.Context, w *World) error
 	Needs  Need
+	// Planned means that no process, disk or link of the cluster fails, so the calls of a mapping must not overlap.
+	Planned bool
 	// Padding sets load.Config.Padding. Args are additional flags of the brokers.
 	Padding int
 	Args    []string
@@ -46,6 +50,7 @@ const (
 	Previous Need = "previous" // the binary of the previous release, with which the episode starts
 	TLS      Need = "TLS"      // certificates between the nodes
 	Keys     Need = "keys"     // a stream that stays encrypted
+	Mappings Need = "mappings" // event source mappings, also without Config.Mappings
 )
 
 // World is the cluster and the clients of an episode, as a nemesis sees them.
@@ -66,6 +71,10 @@ type World struct {
 
 	ledgers []string    // the streams at whose leaders faults aim
 	target  *lab.Broker // a leader before the current fault; may be nil
+
+	mappings   []*load.Mapping
+	finished   []judge.Mapping // their histories, in the same order
+	unreported error           // their troubles that the cluster has not reported
 
 	damaged  *lab.Broker // for rot-live: the broker whose segments get damaged
 	flips    int         // for rot-live: number of flipped bits
@@ -189,16 +198,28 @@ func (w *World) up(ctx context.Context, victims []*lab.Broker) error {
 	return nil
 }
 
+// startGateway starts a gateway and waits until it serves.
+func (w *World) startGateway(ctx context.Context, g *lab.Process) error {
+	w.Events.Add("start", g.Name)
+	if err := g.Start(); err != nil {
+		return err
+	}
+	ctx, cancel := w.within(ctx, time.Minute)
+	defer cancel()
+	return g.Ready(ctx)
+}
+
 // Nemeses returns all nemeses, in the order in which a run uses them. Those that are most
 // likely to find bugs come first.
 func Nemeses() []Nemesis {
 	all := slices.Concat(fileNemeses(), lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
+	all = append(all, mappingNemeses()...)
 	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
 }
 
 func processNemeses() []Nemesis {
 	return []Nemesis{
-		{Name: "none", What: "no fault", Strike: func(ctx context.Context, _ *World) error {
+		{Name: "none", Planned: true, What: "no fault", Strike: func(ctx context.Context, _ *World) error {
 			wait.For(ctx, time.Second)
 			return nil
 		}},
@@ -268,13 +289,7 @@ func processNemeses() []Nemesis {
 			w.Events.Add("kill -9", g.Name)
 			g.Kill()
 			wait.For(ctx, w.span(0, time.Second))
-			w.Events.Add("start", g.Name)
-			if err := g.Start(); err != nil {
-				return err
-			}
-			ctx, cancel := w.within(ctx, time.Minute)
-			defer cancel()
-			return g.Ready(ctx)
+			return w.startGateway(ctx, g)
 		}},
 		{Name: "pause", What: "one broker is frozen (SIGSTOP) for 0.3 to 5 s", Strike: func(ctx context.Context, w *World) error {
 			return w.freeze(ctx, w.some(1), w.span(300*time.Millisecond, 5*time.Second))

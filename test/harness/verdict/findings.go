@@ -7,7 +7,10 @@ import (
 	"strings"
 )
 
-type finding struct{ Severity, What, Do string }
+type finding struct {
+	Severity, What, Do string
+	Consumer           consumer
+}
 
 func (f finding) String() string { return fmt.Sprintf("{%s: %s; do: %s}", f.Severity, f.What, f.Do) }
 

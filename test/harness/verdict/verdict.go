@@ -3,6 +3,7 @@
 //
 //   - If clients have lost records, or have failed for MaxSilence, a critical finding names the shard
 //     or a broker, and the condition of an alert that pages holds (Reported, Outages).
+//   - If a consumer loses records or stands still, a finding names it, and an alert's condition holds (AwaitTrouble).
 //   - A finding that promises a repair ends without an operator (Follow, Cured).
 //   - The command that a finding advises ends that finding (Follow).
 //   - After the cure, no finding and no alert remains (Cured).
@@ -27,6 +28,7 @@ import (
 var (
 	ErrNoFinding = errors.New("no critical finding names the shard or a broker")
 	ErrNoAlert   = errors.New("no alert pages")
+	ErrSilent    = errors.New("a consumer loses records or stands still in silence")
 	ErrPromise   = errors.New("a promised repair does not happen")
 	ErrAdvice    = errors.New("the advice does not work")
 	ErrRemains   = errors.New("a finding or an alert remains after the cure")
@@ -177,7 +179,9 @@ func (w *Watcher) Cured(ctx context.Context, except ...string) error {
 	}
 	w.look(ctx)
 	return w.await(ctx, func(l look) error {
-		l.findings = slices.DeleteFunc(slices.Clone(l.findings), func(f finding) bool { return mayRemain(f.What) })
+		l.findings = slices.DeleteFunc(slices.Clone(l.findings), func(f finding) bool {
+			return mayRemain(f.What) || mayRemain(f.Consumer.String())
+		})
 		if err := l.promised(); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 const shard = "orders/shardId-000000000001"
 
 var (
-	offline = finding{"critical", "1 shard is offline: " + shard, "start it; or else: shardstream cluster recover --gone b, and wait"}
-	repairs = finding{"warning", "1 shard has fewer in-sync replicas than wanted: " + shard, "nothing: the cluster repairs it by itself"}
+	offline = finding{"critical", "1 shard is offline: " + shard, "start it; or else: shardstream cluster recover --gone b, and wait", consumer{}}
+	repairs = finding{"warning", "1 shard has fewer in-sync replicas than wanted: " + shard, "nothing: the cluster repairs it by itself", consumer{}}
 )
 
 // fake is a cluster with one broker. In its metrics, NOW stands for a counter that grows.
@@ -76,10 +76,10 @@ func TestOutages(t *testing.T) {
 	const pages, failures = "shardstream_shards_offline 1", `shardstream_gateway_requests_total{code="InternalFailure",operation="PutRecord"} `
 	says("").expect(t, "two short ones", nil, failFor(29, 29))
 	says(pages, offline).expect(t, "reported", nil, failFor(35))
-	says(failures+"NOW", finding{"critical", "the disk of broker a is full", ""}).expect(t, "a broker and a rate", nil, failFor(35))
+	says(failures+"NOW", finding{Severity: "critical", What: "the disk of broker a is full"}).expect(t, "a broker and a rate", nil, failFor(35))
 	says(failures+"1e+06", offline).expect(t, "earlier failures", ErrNoAlert, failFor(35))
 	says(pages, repairs).expect(t, "only a warning", ErrNoFinding, failFor(35))
-	says(pages, finding{"critical", "a shard is offline: orders/shardId-000000000002", ""}).expect(t, "another shard", ErrNoFinding, failFor(35))
+	says(pages, finding{Severity: "critical", What: "a shard is offline: orders/shardId-000000000002"}).expect(t, "another shard", ErrNoFinding, failFor(35))
 	says("shardstream_shards_under_replicated 1", offline).expect(t, "only a ticket", ErrNoAlert, failFor(35))
 }
 
@@ -92,8 +92,8 @@ func TestLoss(t *testing.T) {
 
 func TestCured(t *testing.T) {
 	cure := func(ctx context.Context, w *Watcher) error { return w.Cured(ctx, "(?i)backup") }
-	says("shardstream_backup_failed 1", finding{"note", "the last backup has failed", ""}).expect(t, "exceptions", nil, cure)
-	says("", finding{"note", "broker a is catching up", ""}).expect(t, "a note", ErrRemains, cure)
+	says("shardstream_backup_failed 1", finding{Severity: "note", What: "the last backup has failed"}).expect(t, "exceptions", nil, cure)
+	says("", finding{Severity: "note", What: "broker a is catching up"}).expect(t, "a note", ErrRemains, cure)
 	says("shardstream_disk_stalled 1").expect(t, "an alert", ErrRemains, cure)
 	says("", repairs).expect(t, "a promise", ErrPromise, cure)
 }
@@ -113,4 +113,25 @@ func TestFollow(t *testing.T) {
 	follow("changes nothing", ErrAdvice, says("", offline), offline)
 	follow("not advised", ErrAdvice, says(""))
 	follow("a promise needs the command", ErrPromise, says("", offline, repairs))
+}
+
+func TestTroubles(t *testing.T) {
+	note := func(name, reason string) finding {
+		return finding{"note", "a trouble", "mend it", consumer{name, reason}}
+	}
+	series := func(reason string) string {
+		return `shardstream_consumer_trouble{consumer="m",stream="orders",kind="mapping",reason="` + reason + `"} 1`
+	}
+	await := func(trouble Trouble) func(context.Context, *Watcher) error {
+		return func(ctx context.Context, w *Watcher) error { return w.AwaitTrouble(ctx, "m", trouble) }
+	}
+	says(series("discarded"), note("m", "discarded")).expect(t, "a loss", nil, await(Discarded))
+	says(series("stalled"), note("m", "stalled")).expect(t, "a standstill", nil, await(Stalled))
+	says(series("stalled"), note("n", "stalled"), note("m", "failing")).expect(t, "other findings", ErrSilent, await(Stalled))
+	says(series("discarded"), note("m", "stalled")).expect(t, "another alert", ErrSilent, await(Stalled))
+
+	cure := func(ctx context.Context, w *Watcher) error { return w.Cured(ctx, Discarded.Pattern("m")) }
+	says(series("discarded"), note("m", "discarded")).expect(t, "a true loss remains", nil, cure)
+	says("", note("n", "discarded")).expect(t, "a false loss remains", ErrRemains, cure)
+	says("", note("m", "stalled")).expect(t, "a standstill remains", ErrRemains, cure)
 }

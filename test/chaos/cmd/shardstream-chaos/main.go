@@ -39,7 +39,7 @@ type options struct {
 	shards           int
 	once, verbose    bool
 	insecure         bool
-	leases           bool
+	leases, mappings bool
 	queues, aim      bool
 	auto             bool
 	acknowledge      string
@@ -70,6 +70,7 @@ func command(args []string) int {
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
 	f.BoolVar(&o.queues, "queues", false, "add a queue and its workers")
 	f.BoolVar(&o.leases, "leases", false, "add clients of the lease store")
+	f.BoolVar(&o.mappings, "mappings", false, "add event source mappings; the nemeses mapping-* always have them")
 	f.BoolVar(&o.aim, "aim", true, "faults prefer the leader of the queue, the lease store or the stream to a random broker")
 	f.StringVar(&o.acknowledge, "acknowledge", cmp.Or(os.Getenv("SHARDSTREAM_ACKNOWLEDGE"), "all"), "the brokers' --acknowledge: all or two; if empty, each episode's seed chooses ($SHARDSTREAM_ACKNOWLEDGE)")
 	f.StringVar(&o.leaders, "leaders", os.Getenv("SHARDSTREAM_LEADERS"), "the brokers' --leaders: by-load or spread; if empty, each episode's seed chooses ($SHARDSTREAM_LEADERS)")
@@ -138,7 +139,7 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 	}
 	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
 	cfg.Queues, cfg.Leases, cfg.Aim, cfg.Auto = o.queues, o.leases, o.aim, o.auto
-	cfg.Acknowledge, cfg.Leaders = o.acknowledge, o.leaders
+	cfg.Acknowledge, cfg.Leaders, cfg.Mappings = o.acknowledge, o.leaders, o.mappings
 	if o.verbose {
 		cfg.Tell = func(s string) { fmt.Println("  ", s) }
 	}
@@ -225,6 +226,9 @@ func printResult(r *run.Result) {
 	}
 	if r.Leases.Calls > 0 {
 		fmt.Printf("    leases: %+v\n", r.Leases)
+	}
+	if r.Mappings.Calls > 0 {
+		fmt.Printf("    mappings: %+v\n", r.Mappings)
 	}
 	if r.Queue != nil {
 		fmt.Printf("    queue: %+v, longest stall %s\n", *r.Queue, r.QueueStall)

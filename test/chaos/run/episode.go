@@ -140,7 +140,7 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		c.GatewayArgs = []string{"--queues-on-provisioned"}
 	}
 	if style.Mappings {
-		c.Prepare = nameFunctions
+		c.Prepare = n.nameFunctions
 	}
 	if style.Auto { // the cluster splits shards within an episode
 		c.Args = append(c.Args, "--on-demand-interval", "1s", "--on-demand-split-rate", "50000", "--on-demand-max-shards", "12")

@@ -5,6 +5,7 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -25,34 +26,36 @@ func mappingNemeses() []Nemesis {
 			return strike(w, ctx)
 		}}
 	}
+	gateways := nemesis("gateways", true, (*World).restartCaller, "a gateway stops during its slow call, and joins during the other's")
+	gateways.CallTimeout = 2 * slowestCall // a successor waits this long for a call whose gateway has stopped
 	return []Nemesis{
 		nemesis("update", true, (*World).updateMappings, "during slow calls, the mappings get other settings"),
 		nemesis("pause", true, (*World).pauseMappings, "during slow calls, the mappings are paused and resumed"),
 		nemesis("rewind", true, (*World).rewindMappings, "during slow calls, the mappings are paused, rewound and resumed"),
 		nemesis("reshard", true, (*World).reshardMappings, "during slow calls, the stream is resharded twice"),
-		nemesis("gateways", true, (*World).restartCaller, "a gateway gets SIGTERM during its slow call, and joins during those of the other"),
+		gateways,
 		nemesis("unreachable", true, (*World).refuseCaller, "a gateway can't reach a function, and the other one must take over"),
 		nemesis("standstill", true, (*World).stopFunctions, "one function is down and the other hangs, until the cluster reports both"),
 		nemesis("kill", false, (*World).killCaller, "during slow calls, the mappings get other settings, and a gateway and a broker are killed"),
 	}
 }
 
-// duringSlowCalls starts a change while each mapping has a slow call. The change gets the gateway of one of these.
+// duringSlowCalls starts a change while each mapping has a slow call. The change gets the gateways of these calls.
 // The calls end by themselves, because the change may wait for them.
-func (w *World) duringSlowCalls(ctx context.Context, change func(caller *lab.Process) error) error {
+func (w *World) duringSlowCalls(ctx context.Context, change func(callers []*lab.Process) error) error {
 	holding, release := context.WithCancel(ctx)
 	defer release()
-	var callers []string
+	var callers []*lab.Process
 	for _, m := range w.mappings {
 		caller, err := m.Hold(holding)
 		if err != nil {
 			return err
 		}
 		w.Events.Add("slow call of "+m.Name, w.gatewayAt(caller).Name)
-		callers = append(callers, caller)
+		callers = append(callers, w.gatewayAt(caller))
 	}
 	defer time.AfterFunc(w.span(slowestCall/2, slowestCall), release).Stop()
-	err := change(w.gatewayAt(w.anyOf(callers)))
+	err := change(callers)
 	<-holding.Done()
 	return err
 }
@@ -74,12 +77,12 @@ func (w *World) changeSettings(ctx context.Context) error {
 }
 
 func (w *World) updateMappings(ctx context.Context) error {
-	return w.duringSlowCalls(ctx, func(*lab.Process) error { return w.changeSettings(ctx) })
+	return w.duringSlowCalls(ctx, func([]*lab.Process) error { return w.changeSettings(ctx) })
 }
 
 // whilePaused pauses the mappings during slow calls, and resumes each of them after do.
 func (w *World) whilePaused(ctx context.Context, what string, do func(*load.Mapping) error) error {
-	return w.duringSlowCalls(ctx, func(*lab.Process) error {
+	return w.duringSlowCalls(ctx, func([]*lab.Process) error {
 		return errors.Join(
 			w.eachMapping("pause", func(m *load.Mapping) error { return m.Enable(ctx, false) }),
 			w.eachMapping(what, func(m *load.Mapping) error { return errors.Join(do(m), m.Enable(ctx, true)) }),
@@ -101,7 +104,7 @@ func (w *World) rewindMappings(ctx context.Context) error {
 }
 
 func (w *World) reshardMappings(ctx context.Context) error {
-	return w.duringSlowCalls(ctx, func(*lab.Process) error {
+	return w.duringSlowCalls(ctx, func([]*lab.Process) error {
 		for range 2 {
 			w.reshardWithin(ctx, 30*time.Second)
 		}
@@ -111,18 +114,29 @@ func (w *World) reshardMappings(ctx context.Context) error {
 
 func (w *World) restartCaller(ctx context.Context) error {
 	var stopped *lab.Process
-	if err := w.duringSlowCalls(ctx, func(caller *lab.Process) error {
-		stopped = caller
-		w.Events.Add("SIGTERM", caller.Name)
-		return caller.Stop(ctx)
+	if err := w.duringSlowCalls(ctx, func(callers []*lab.Process) error {
+		stopped = callers[w.Rand.IntN(len(callers))]
+		w.Events.Add("SIGTERM", stopped.Name)
+		return stopped.Stop(ctx)
 	}); err != nil {
 		return err
 	}
-	return w.duringSlowCalls(ctx, func(*lab.Process) error { return w.startGateway(ctx, stopped) })
+	for moved := false; !moved; {
+		if err := w.duringSlowCalls(ctx, func(callers []*lab.Process) error {
+			if moved = slices.Contains(callers, stopped); stopped.Running() {
+				return nil
+			}
+			return w.startGateway(ctx, stopped)
+		}); err != nil {
+			return fmt.Errorf("no mapping has moved to %s: %w", stopped.Name, err)
+		}
+	}
+	return nil
 }
 
 func (w *World) killCaller(ctx context.Context) error {
-	return w.duringSlowCalls(ctx, func(caller *lab.Process) error {
+	return w.duringSlowCalls(ctx, func(callers []*lab.Process) error {
+		caller := callers[w.Rand.IntN(len(callers))]
 		err := w.changeSettings(ctx)
 		w.Events.Add("kill -9", caller.Name)
 		caller.Kill()

@@ -3,6 +3,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"time"
 
 	"shardstream/test/chaos/judge"
@@ -31,11 +34,14 @@ type MappingTotals struct {
 
 func functionAddress(clients *network.Host) string { return clients.Address + ":9100" }
 
-// nameFunctions also lets a gateway that stops wait for the slow calls.
-func nameFunctions(clients *network.Host, c *lab.Config) {
-	url := "=http://" + functionAddress(clients)
-	c.GatewayArgs = append(c.GatewayArgs, "--function", load.PlainFunction+url, "--function", load.WindowFunction+url)
-	c.GatewayArgs = append(c.GatewayArgs, "--shutdown-timeout", (3 * slowestCall).String())
+// nameFunctions gives the gateways a roles file with the functions.
+func (n Nemesis) nameFunctions(clients *network.Host, c *lab.Config) {
+	file, roles := filepath.Join(c.Dir, "roles.yaml"), "roles:\n- arn: arn:aws:iam::000000000000:role/chaos\n  functions:\n"
+	for _, name := range []string{load.PlainFunction, load.WindowFunction} {
+		roles += fmt.Sprintf("  - {name: %s, url: 'http://%s', timeout: %s}\n", name, functionAddress(clients), cmp.Or(n.CallTimeout, 15*time.Minute))
+	}
+	_ = os.WriteFile(file, []byte(roles), 0o600) // without the file, no gateway starts
+	c.GatewayArgs = append(c.GatewayArgs, "--delivery-roles", file)
 }
 
 func (w *World) serveFunctions(functions http.Handler) (stop func(), _ error) {

@@ -28,6 +28,8 @@ type Nemesis struct {
 	Needs  Need
 	// Planned means that no process, disk or link of the cluster fails, so the calls of a mapping must not overlap.
 	Planned bool
+	// CallTimeout is the timeout of the mappings' functions. By default, no call of an episode reaches it.
+	CallTimeout time.Duration
 	// Padding sets load.Config.Padding. Args are additional flags of the brokers.
 	Padding int
 	Args    []string

@@ -24,7 +24,7 @@ import (
 // short lists the nemeses that TestShort runs. The last one combines faults.
 var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", "rot", "reshard-kill", "lag-then-kill", "everything"}
 
-// withLedgers lists those that also have a queue and leases, and aim at their leaders. A drain takes about 4 s.
+// withLedgers lists those that also have a queue, leases and mappings, and aim at their leaders. A drain takes up to 20 s.
 var withLedgers = []string{"isolate-from-brokers", "everything"}
 
 // TestShort runs one episode for each nemesis in short. With -short, it runs only the last one and
@@ -72,7 +72,7 @@ func TestShort(t *testing.T) {
 				cfg.Clocks = build(t, t.TempDir(), "shardstream/cmd/shardstream", "-overlay", overlay)
 			}
 			cfg.Queues = slices.Contains(withLedgers, name)
-			cfg.Leases = cfg.Queues
+			cfg.Leases, cfg.Mappings = cfg.Queues, cfg.Queues
 			r, err := run.Episode(t.Context(), cfg, nemeses[name], seed+uint64(i))
 			if err != nil {
 				t.Fatal(err)
@@ -80,7 +80,7 @@ func TestShort(t *testing.T) {
 			t.Logf("seed %d, %s, TLS %s: %d faults, %d records put, %d of unknown outcome, longest time without writes %s, with a majority %s; load %q",
 				r.Seed, r.Settings, r.TLS, r.Strikes, r.Put, r.Unknown, r.LongestGap.Round(time.Millisecond), r.LongestStall, r.Load)
 			if r.Queue != nil {
-				t.Logf("queue: %+v; leases: %+v", *r.Queue, r.Leases)
+				t.Logf("queue: %+v; leases: %+v; mappings: %+v", *r.Queue, r.Leases, r.Mappings)
 			}
 			if r.OK() {
 				return

@@ -56,8 +56,15 @@ func (w *world) follow(command string, run func(args []string) error) {
 func (w *world) cured() {
 	w.t.Helper()
 	left := []string{`(?i)backup|backs up`, `written to the archive's location too`} // of drills and restores
+	left = append(left, verdict.Unmeasured.Pattern(""))                              // a wait for the next measurement would add 10 s to each fault
+	for _, q := range w.queues {
+		left = append(left, verdict.Unattended.Pattern(q.name)) // its workers run only in some steps
+	}
+	if w.returns+w.giveUps > 0 {
+		left = append(left, verdict.Expired.Pattern(".*")) // the operator has accepted the loss of records
+	}
 	if w.returns > 0 {
-		left = append(left, `(?i)channel`) // its bucket is ahead of the cluster
+		left = append(left, `(?i)channel`, "^ShardstreamConsumerStandsStill$") // its bucket is ahead of the cluster
 	}
 	if w.rollbacks > 0 {
 		left = append(left, `(?i)archive`) // see removeNamed

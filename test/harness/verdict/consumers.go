@@ -10,10 +10,12 @@ import (
 type Trouble struct{ reason, alert string }
 
 var (
-	Discarded = Trouble{"discarded", "ShardstreamConsumerLosesRecords"}
-	Expired   = Trouble{"expired", "ShardstreamConsumerLosesRecords"}
-	Stalled   = Trouble{"stalled", "ShardstreamConsumerStandsStill"}
-	Failing   = Trouble{"failing", "ShardstreamMappingStuck"}
+	Discarded  = Trouble{"discarded", "ShardstreamConsumerLosesRecords"}
+	Expired    = Trouble{"expired", "ShardstreamConsumerLosesRecords"}
+	Stalled    = Trouble{"stalled", "ShardstreamConsumerStandsStill"}
+	Unattended = Trouble{"unattended", "ShardstreamConsumerStandsStill"} // of a queue or a channel
+	Unmeasured = Trouble{"unknown", "ShardstreamConsumerLagUnknown"}
+	Failing    = Trouble{"failing", "ShardstreamMappingStuck"} // of a mapping
 )
 
 // consumer is the subject of a finding about a mapping, a queue or a channel.

@@ -119,19 +119,17 @@ func TestTroubles(t *testing.T) {
 	note := func(name, reason string) finding {
 		return finding{"note", "a trouble", "mend it", consumer{name, reason}}
 	}
-	series := func(reason string) string {
-		return `shardstream_consumer_trouble{consumer="m",stream="orders",kind="mapping",reason="` + reason + `"} 1`
-	}
+	const discards = `shardstream_consumer_trouble{consumer="m",kind="mapping",reason="discarded"} 1`
 	await := func(trouble Trouble) func(context.Context, *Watcher) error {
 		return func(ctx context.Context, w *Watcher) error { return w.AwaitTrouble(ctx, "m", trouble) }
 	}
-	says(series("discarded"), note("m", "discarded")).expect(t, "a loss", nil, await(Discarded))
-	says(series("stalled"), note("m", "stalled")).expect(t, "a standstill", nil, await(Stalled))
-	says(series("stalled"), note("n", "stalled"), note("m", "failing")).expect(t, "other findings", ErrSilent, await(Stalled))
-	says(series("discarded"), note("m", "stalled")).expect(t, "another alert", ErrSilent, await(Stalled))
+	says(discards, note("m", "discarded")).expect(t, "a loss", nil, await(Discarded))
+	says(stalledSeconds+" 61", note("m", "stalled")).expect(t, "a standstill", nil, await(Stalled))
+	says(stalledSeconds+" 61", note("n", "stalled"), note("m", "failing")).expect(t, "other findings", ErrSilent, await(Stalled))
+	says(discards+"\n"+stalledSeconds+" 0", note("m", "stalled")).expect(t, "another alert", ErrSilent, await(Stalled))
 
 	cure := func(ctx context.Context, w *Watcher) error { return w.Cured(ctx, Discarded.Pattern("m")) }
-	says(series("discarded"), note("m", "discarded")).expect(t, "a true loss remains", nil, cure)
+	says(discards, note("m", "discarded")).expect(t, "a true loss remains", nil, cure)
 	says("", note("n", "discarded")).expect(t, "a false loss remains", ErrRemains, cure)
 	says("", note("m", "stalled")).expect(t, "a standstill remains", ErrRemains, cure)
 }

@@ -52,7 +52,7 @@ var (
 // All returns the saboteurs that a chaos run must detect. Rules that matter only in a rare order of
 // events have no saboteur, because test/sim covers them.
 func All() []Saboteur {
-	return []Saboteur{
+	return append(ofMappings(), []Saboteur{
 		{RemovedFiles, []string{"removed-all"}},
 		{OlderLeader, []string{"older-disk"}},
 		{mutants.Mutant{
@@ -141,5 +141,5 @@ func All() []Saboteur {
 			Name: "leases-repeat-write", Rule: "a gateway never repeats a write that may have taken effect (L1)",
 			Edits: []mutants.Edit{{"gateway/leases/execute.go", `if inDoubt && changed != "" {`, "if inDoubt && false {"}},
 		}, []string{"kill", "power-slow"}},
-	}
+	}...)
 }

@@ -56,7 +56,8 @@ func (w *world) follow(command string, run func(args []string) error) {
 func (w *world) cured() {
 	w.t.Helper()
 	left := []string{`(?i)backup|backs up`, `written to the archive's location too`} // of drills and restores
-	left = append(left, verdict.Unmeasured.Pattern(""))                              // a wait for the next measurement would add 10 s to each fault
+	// A wait for the next measurement would add 10 s to each fault.
+	left = append(left, verdict.Unmeasured.Pattern(""))
 	for _, q := range w.queues {
 		left = append(left, verdict.Unattended.Pattern(q.name)) // its workers run only in some steps
 	}

@@ -54,7 +54,9 @@ func (m *Mapping) invoke(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadGateway) // costs no attempt
 		return
 	}
-	call := judge.Call{Shard: e.ShardID, Gateway: gateway, Final: e.IsFinalInvokeForWindow, StartMs: e.Window.Start.UnixMilli(), State: e.State}
+	call := judge.Call{
+		Shard: e.ShardID, Gateway: gateway, Final: e.IsFinalInvokeForWindow, StartMs: e.Window.Start.UnixMilli(), State: e.State,
+	}
 	for _, record := range e.Records {
 		k := record.Kinesis
 		call.Shard, _, _ = strings.Cut(record.EventID, ":")

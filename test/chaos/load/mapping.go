@@ -42,7 +42,8 @@ type Mapping struct {
 }
 
 func (l *Load) createMappings(ctx context.Context) error {
-	if _, err := l.clients[0].CreateStream(ctx, &kinesis.CreateStreamInput{StreamName: new(failureStream), ShardCount: aws.Int32(1)}); err != nil {
+	failures := &kinesis.CreateStreamInput{StreamName: new(failureStream), ShardCount: aws.Int32(1)}
+	if _, err := l.clients[0].CreateStream(ctx, failures); err != nil {
 		return err
 	}
 	plain := judge.Mapping{Name: PlainFunction, Excluded: "-3", Attempts: 2, Parallel: true}

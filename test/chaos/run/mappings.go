@@ -37,8 +37,9 @@ func functionAddress(clients *network.Host) string { return clients.Address + ":
 // nameFunctions gives the gateways a roles file with the functions.
 func (n Nemesis) nameFunctions(clients *network.Host, c *lab.Config) {
 	file, roles := filepath.Join(c.Dir, "roles.yaml"), "roles:\n- arn: arn:aws:iam::000000000000:role/chaos\n  functions:\n"
+	timeout := cmp.Or(n.CallTimeout, 15*time.Minute)
 	for _, name := range []string{load.PlainFunction, load.WindowFunction} {
-		roles += fmt.Sprintf("  - {name: %s, url: 'http://%s', timeout: %s}\n", name, functionAddress(clients), cmp.Or(n.CallTimeout, 15*time.Minute))
+		roles += fmt.Sprintf("  - {name: %s, url: 'http://%s', timeout: %s}\n", name, functionAddress(clients), timeout)
 	}
 	_ = os.WriteFile(file, []byte(roles), 0o600) // without the file, no gateway starts
 	c.GatewayArgs = append(c.GatewayArgs, "--delivery-roles", file)

@@ -16,8 +16,12 @@ import (
 const shard = "orders/shardId-000000000001"
 
 var (
-	offline = finding{"critical", "1 shard is offline: " + shard, "start it; or else: shardstream cluster recover --gone b, and wait", consumer{}}
-	repairs = finding{"warning", "1 shard has fewer in-sync replicas than wanted: " + shard, "nothing: the cluster repairs it by itself", consumer{}}
+	offline = finding{
+		"critical", "1 shard is offline: " + shard, "start it; or else: shardstream cluster recover --gone b, and wait", consumer{},
+	}
+	repairs = finding{
+		"warning", "1 shard has fewer in-sync replicas than wanted: " + shard, "nothing: the cluster repairs it by itself", consumer{},
+	}
 )
 
 // fake is a cluster with one broker. In its metrics, NOW stands for a counter that grows.
@@ -76,10 +80,12 @@ func TestOutages(t *testing.T) {
 	const pages, failures = "shardstream_shards_offline 1", `shardstream_gateway_requests_total{code="InternalFailure",operation="PutRecord"} `
 	says("").expect(t, "two short ones", nil, failFor(29, 29))
 	says(pages, offline).expect(t, "reported", nil, failFor(35))
-	says(failures+"NOW", finding{Severity: "critical", What: "the disk of broker a is full"}).expect(t, "a broker and a rate", nil, failFor(35))
+	says(failures+"NOW", finding{Severity: "critical", What: "the disk of broker a is full"}).
+		expect(t, "a broker and a rate", nil, failFor(35))
 	says(failures+"1e+06", offline).expect(t, "earlier failures", ErrNoAlert, failFor(35))
 	says(pages, repairs).expect(t, "only a warning", ErrNoFinding, failFor(35))
-	says(pages, finding{Severity: "critical", What: "a shard is offline: orders/shardId-000000000002"}).expect(t, "another shard", ErrNoFinding, failFor(35))
+	says(pages, finding{Severity: "critical", What: "a shard is offline: orders/shardId-000000000002"}).
+		expect(t, "another shard", ErrNoFinding, failFor(35))
 	says("shardstream_shards_under_replicated 1", offline).expect(t, "only a ticket", ErrNoAlert, failFor(35))
 }
 

@@ -138,7 +138,8 @@ func TestForwardingIsOrderedByDefault(t *testing.T) {
 }
 
 func TestFlagChoosesAProtocol(t *testing.T) {
-	for url, slots := range map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "rie:9000": 16} {
+	valid := map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "rie:9000": 16}
+	for url, slots := range valid {
 		if s, err := new(Set).WithFunctions([]string{"f=" + url}); err != nil || s.Function("f").Slots() != slots {
 			t.Errorf("%s: want %d slots; error %v", url, slots, err)
 		}

@@ -240,10 +240,12 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	if m == nil || m.Enabled {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
 	}
-	if err := store.Create(ctx); err != nil { // a recovery may have lost the table
-		return err
-	}
 	epoch, err := store.Take(ctx, id, steps[0].move.epoch, "")
+	if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
+		if err = store.Create(ctx); err == nil {
+			epoch, err = store.Take(ctx, id, steps[0].move.epoch, "")
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}

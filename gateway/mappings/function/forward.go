@@ -173,7 +173,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	r.Outcome = Answered
 	for i, o := range out.Records {
 		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Answered {
-			r = Result{Problem: "the destination has not taken a record" + quote(o.ErrorCode, o.ErrorMessage)}
+			r = Result{Problem: "the destination has not taken a record" + quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}
 	return r, true

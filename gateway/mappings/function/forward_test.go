@@ -118,6 +118,9 @@ func TestForwardingReportsFinishedRecords(t *testing.T) {
 	if check(t, "throttle", r, NotReached, "ProvisionedThroughputExceededException"); r.Done != 1 || slices.Contains(s.stored, "c=4") {
 		t.Errorf("%d are done, and the stream has %q", r.Done, s.stored)
 	}
+	if !strings.Contains(r.Cause(), "does not take all records") {
+		t.Errorf("the cause is %q", r.Cause())
+	}
 
 	s = &remote{}
 	r = serve(t, toOrders, s.ServeHTTP).Invoke(t.Context(), records("a=1", "b="+strings.Repeat("2", 2<<20), "c=3", "d="+strings.Repeat("4", 3<<20), "e=5"))

@@ -86,6 +86,8 @@ func (r Result) Cause() string {
 		return "the function has failed"
 	case r.Outcome == Answered:
 		return "the function's response reports a failure, or is not valid"
+	case r.Status == http.StatusOK:
+		return "the server answers, but does not take all records"
 	case r.Status > http.StatusOK:
 		return fmt.Sprint("the function's server answers with status ", r.Status)
 	}

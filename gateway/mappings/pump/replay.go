@@ -83,7 +83,9 @@ func (l *ledger) store(c *pb.MappingCheckpoint, digest uint64) {
 	if c.Replay = nil; l.cursorPart == 0 && l.replay.timely <= c.Cursor.Offset {
 		return
 	}
-	c.Replay = &pb.MappingReplay{Version: c.Version, Part: l.cursorPart, Fate: uint32(l.cursorFate), Timely: l.replay.timely, Digest: digest}
+	c.Replay = &pb.MappingReplay{
+		Version: c.Version, Part: l.cursorPart, Fate: uint32(l.cursorFate), Timely: l.replay.timely, Digest: digest,
+	}
 	var previous uint64
 	for _, p := range append(slices.Clip(l.replay.edges), l.replay.reached) {
 		c.Replay.Places, previous = append(c.Replay.Places, p.offset-previous, uint64(p.part)), p.offset

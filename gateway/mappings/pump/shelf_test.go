@@ -31,7 +31,8 @@ func TestBacklogIsReadAtMostFourTimes(t *testing.T) {
 						return answer("")
 					}
 					for i := range records {
-						w.put(i%8, fmt.Sprintf(`{"n":%d,"pad":"%s"}`, i%2, strings.Repeat("-", 984))).filtered = name == "filter" && i%2 == 1
+						r := w.put(i%8, fmt.Sprintf(`{"n":%d,"pad":"%s"}`, i%2, strings.Repeat("-", 984)))
+						r.filtered = name == "filter" && i%2 == 1
 					}
 					w.run(time.Minute, func() {
 						w.checkSettled(w.all)

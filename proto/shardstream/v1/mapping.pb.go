@@ -664,6 +664,7 @@ type MappingTotals struct {
 	Discarded     uint64                 `protobuf:"varint,3,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	Expired       uint64                 `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"`                // or given up by an operator, before the mapping got to them
 	NotJson       uint64                 `protobuf:"varint,5,opt,name=not_json,json=notJson,proto3" json:"not_json,omitempty"` // the part of filtered whose data a pattern needed as JSON
+	Skipped       uint64                 `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`                // by rewinds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +730,13 @@ func (x *MappingTotals) GetExpired() uint64 {
 func (x *MappingTotals) GetNotJson() uint64 {
 	if x != nil {
 		return x.NotJson
+	}
+	return 0
+}
+
+func (x *MappingTotals) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -810,13 +818,14 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\x04fate\x18\x03 \x01(\rR\x04fate\x12\x16\n" +
 	"\x06timely\x18\x04 \x01(\x04R\x06timely\x12\x16\n" +
 	"\x06digest\x18\x05 \x01(\x06R\x06digest\x12\x16\n" +
-	"\x06places\x18\x06 \x03(\x04R\x06places\"\x98\x01\n" +
+	"\x06places\x18\x06 \x03(\x04R\x06places\"\xb2\x01\n" +
 	"\rMappingTotals\x12\x18\n" +
 	"\ahandled\x18\x01 \x01(\x04R\ahandled\x12\x1a\n" +
 	"\bfiltered\x18\x02 \x01(\x04R\bfiltered\x12\x1c\n" +
 	"\tdiscarded\x18\x03 \x01(\x04R\tdiscarded\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\x04R\aexpired\x12\x19\n" +
-	"\bnot_json\x18\x05 \x01(\x04R\anotJson*\xd6\x01\n" +
+	"\bnot_json\x18\x05 \x01(\x04R\anotJson\x12\x18\n" +
+	"\askipped\x18\x06 \x01(\x04R\askipped*\xd6\x01\n" +
 	"\x11MappingTransition\x12\x1b\n" +
 	"\x17MAPPING_TRANSITION_NONE\x10\x00\x12\x1f\n" +
 	"\x1bMAPPING_TRANSITION_CREATING\x10\x01\x12\x1f\n" +

@@ -8,7 +8,7 @@ var commandGroups = []helpGroup{
 	{"Work with streams", "stream put tail search consumers"},
 	{"Process and deliver records", "queue work function channel mapping"},
 	{"Test and measure", "fault bench"},
-	{"Operate a cluster", "cluster backup restore archive certs keyring log support-bundle"},
+	{"Operate a cluster", "cluster backup restore archive access certs keyring log support-bundle"},
 	{"About this program", "help completion version"},
 }
 

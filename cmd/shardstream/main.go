@@ -65,6 +65,7 @@ type cli struct {
 	Archive    archiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
 	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
 	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
+	Access     accessCmd     `cmd:"" help:"Check what access keys and roles may do."`
 	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
 	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
 	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`

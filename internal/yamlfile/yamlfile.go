@@ -24,7 +24,7 @@ import (
 func Decode(text []byte, list string, into any, others ...string) error {
 	members, err := Read(text)
 	if err == nil {
-		err = decodeStruct(members, reflect.ValueOf(into).Elem())
+		err = decodeStruct(1, members, reflect.ValueOf(into).Elem())
 	}
 	if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == list || slices.Contains(others, m.Name) }) {
 		return fmt.Errorf("there is no list %q in the file; for an empty list, write %[1]s: []", list)
@@ -86,7 +86,7 @@ func decode(m Member, into reflect.Value) error {
 		if err != nil {
 			return err
 		}
-		return decodeStruct(members, into)
+		return decodeStruct(m.Line, members, into)
 	default:
 		text, err := m.Text()
 		if err != nil {
@@ -99,12 +99,38 @@ func decode(m Member, into reflect.Value) error {
 	return nil
 }
 
+// Place is where an entry stands in its file. Decode fills each exported field of this type.
+type Place struct {
+	Line    int
+	members []Member
+}
+
+// LineOf returns the line of an item in a member of the entry. If the member lacks the item, it returns
+// the member's line. If the entry lacks the member, it returns the entry's line.
+func (p Place) LineOf(member, item string) int {
+	for _, m := range p.members {
+		if m.Name != member {
+			continue
+		}
+		for _, n := range m.Value.Content {
+			if item != "" && target(n).Value == item {
+				return n.Line
+			}
+		}
+		return m.Line
+	}
+	return p.Line
+}
+
 // decodeStruct treats the fields of an embedded struct like the struct's own.
-func decodeStruct(members []Member, into reflect.Value) error {
+func decodeStruct(line int, members []Member, into reflect.Value) error {
 	fields := reflect.VisibleFields(into.Type())
 	names := make([]string, len(fields))
 	for i := range names {
 		names[i], _, _ = strings.Cut(fields[i].Tag.Get("yaml"), ",")
+		if fields[i].Type == reflect.TypeFor[Place]() {
+			into.FieldByIndex(fields[i].Index).Set(reflect.ValueOf(Place{line, members}))
+		}
 	}
 	for _, m := range members {
 		i := slices.Index(names, m.Name)

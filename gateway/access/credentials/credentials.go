@@ -3,13 +3,12 @@
 package credentials
 
 import (
-	"slices"
 	"strings"
 
 	"shardstream/gateway/access/issuer"
-	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/access/sigv4"
+	"shardstream/internal/yamlfile"
 )
 
 // Set is the content of a credentials file. Only its cache changes.
@@ -17,7 +16,9 @@ type Set struct {
 	Tenants quota.Tenants
 	Issuers []issuer.Config
 	// Gaps lists what the file lacks. A key, an issuer or a role that lacks a value is disabled.
-	Gaps     []error
+	Gaps []error
+	// Warnings lists what is valid, but probably a mistake. Each begins with its line, and has no secret.
+	Warnings []string
 	byKey    map[string]*Credential
 	roles    map[string]*role // by name
 	sessions sessionCache
@@ -62,6 +63,9 @@ type rights struct {
 	streams []string // patterns of names or ARNs; nil allows all
 	leases  []string // patterns of applications' names; see HasLeases
 	roles   []string // patterns of roles' names or ARNs; see MayPassRole
+
+	ofTenant bool // streams is the tenant's list
+	place    yamlfile.Place
 }
 
 // Resource is the target of a call: a stream, a consumer, a queue, a channel, or the whole account.
@@ -102,68 +106,4 @@ func (c *Credential) IsFree(account string) bool {
 // IsUnrestricted is like IsFree, but also requires that the credential has no tenant and no list of leases or roles.
 func (c *Credential) IsUnrestricted(account string) bool {
 	return c.IsFree(account) && c.Tenant == "" && c.leases == nil && c.roles == nil
-}
-
-// AllowsAction reports whether the credential's list of actions allows an action.
-func (c *rights) AllowsAction(action string) bool {
-	return c.actions == nil || slices.ContainsFunc(c.actions, func(p string) bool { return policy.Grants(p, action) })
-}
-
-// LacksFullName reports whether the credential may not use an action only because its list of actions
-// matches it by a partial pattern.
-func (c *Credential) LacksFullName(action string) bool {
-	return !c.AllowsAction(action) && slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
-}
-
-// Allows reports whether the credential's lists allow an action, such as
-// kinesis:PutRecord. If the credential has a list of streams, it may call an operation on
-// the whole account only if it also has a list of actions that contains the operation.
-func (c *Credential) Allows(action string, r Resource) bool {
-	if !c.AllowsAction(action) {
-		return false
-	}
-	if c.streams == nil {
-		return true
-	}
-	if r.Account {
-		// The account's settings apply to all tenants.
-		return c.actions != nil && (c.Tenant == "" || action != "kinesis:UpdateAccountSettings")
-	}
-	return slices.ContainsFunc(c.streams, func(p string) bool {
-		if !strings.HasPrefix(p, "arn:") {
-			return policy.Match(p, r.Name)
-		}
-		return policy.MatchARN(p, r.ARN) || policy.MatchARN(p, r.Stream)
-	})
-}
-
-// HasLeases reports whether the credential may use an application's lease table and metrics. Without
-// a list of leases, only a key that may use all streams of the cluster's account has any.
-func (c *Credential) HasLeases(application, account string) bool {
-	if c.leases == nil {
-		_, of := c.Principal(account)
-		return c.streams == nil && of == account
-	}
-	return slices.ContainsFunc(c.leases, func(p string) bool { return policy.Match(p, application) })
-}
-
-// passRole is the action that lets a caller give a role to a channel.
-const passRole = "iam:PassRole"
-
-// MayPassRole reports whether the credential may give a role to a channel. A role can write to buckets.
-// So without a list of roles, only a key that may use all streams of the cluster's account has any.
-func (c *Credential) MayPassRole(arn, account string) bool {
-	if !c.AllowsAction(passRole) {
-		return false
-	}
-	if c.roles == nil {
-		_, of := c.Principal(account)
-		return c.streams == nil && of == account
-	}
-	return slices.ContainsFunc(c.roles, func(p string) bool {
-		if !strings.HasPrefix(p, "arn:") {
-			p = "arn:aws:iam::" + account + ":role/" + p
-		}
-		return policy.Match(p, arn)
-	})
 }

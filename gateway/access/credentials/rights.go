@@ -22,6 +22,7 @@ type rightsEntry struct {
 	Streams yaml.Node `yaml:"streams"`
 	Leases  yaml.Node `yaml:"leases"`
 	Roles   yaml.Node `yaml:"roles"`
+	Place   yamlfile.Place
 }
 
 func (e *rightsEntry) limits() members {
@@ -39,6 +40,7 @@ var (
 
 // set reads all rights from an entry. Owner must be set.
 func (c *rights) set(e *rightsEntry, tenants *quota.Tenants) error {
+	c.place = e.Place
 	if yamlfile.IsBlank(e.Tenant) {
 		return gapf("tenant of %s has no value: give it one, or remove the member", c.Owner)
 	}
@@ -90,7 +92,7 @@ func (c *rights) joinTenant(tenants *quota.Tenants) error {
 	case c.streams == nil && t.Patterns == nil:
 		return gapf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", c.Owner, t.Name)
 	case c.streams == nil:
-		c.streams = t.Patterns
+		c.streams, c.ofTenant = t.Patterns, true
 	}
 	return nil
 }

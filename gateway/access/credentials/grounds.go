@@ -1,0 +1,161 @@
+package credentials
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"shardstream/gateway/access/policy"
+)
+
+// Ground is an answer of a credential's lists, with the part of the file that decides it.
+// Only its methods allocate.
+type Ground struct {
+	Allowed bool
+	Member  string // actions, streams, tenant, leases, roles or user; "" if the entry has no list that applies
+	Pattern string // the item of Member that matches, if any
+
+	of   *rights
+	says string // replaces the usual words of String
+}
+
+// Line returns the line of the credentials file that decides.
+func (g Ground) Line() int {
+	if g.of == nil {
+		return 0
+	}
+	at := g.of.place // the file may have an action without its prefix
+	return max(at.LineOf(g.Member, g.Pattern), at.LineOf(g.Member, strings.TrimPrefix(g.Pattern, actionPrefix)))
+}
+
+// String returns the reason without its line, such as "streams of WRITER has orders".
+func (g Ground) String() string {
+	switch {
+	case g.of == nil:
+		return ""
+	case g.says != "":
+		return g.of.Owner + " " + g.says
+	case g.Member == "":
+		return g.of.Owner + " has no list that limits this"
+	}
+	list := g.Member + " of " + g.of.Owner
+	if g.Member == "tenant" {
+		list = "streams of the tenant " + g.of.Tenant
+	}
+	switch {
+	case g.Allowed:
+		return fmt.Sprintf("%s has %s", list, g.Pattern)
+	case g.Pattern != "":
+		return fmt.Sprintf("%s has %s, but not with this action", list, g.Pattern)
+	}
+	return list + " has no entry that matches"
+}
+
+func (c *rights) search(member string, list []string, matches func(pattern string) bool) Ground {
+	if i := slices.IndexFunc(list, matches); i >= 0 {
+		return Ground{Allowed: true, Member: member, Pattern: list[i], of: c}
+	}
+	return Ground{Member: member, of: c}
+}
+
+// AllowsAction reports whether the credential's lists allow an action, whatever its resource is.
+func (c *rights) AllowsAction(action string) bool { return c.WhyAction(action).Allowed }
+
+// WhyAction is AllowsAction with its reason.
+func (c *rights) WhyAction(action string) Ground {
+	if c.actions == nil {
+		return Ground{Allowed: true, of: c}
+	}
+	return c.search("actions", c.actions, func(p string) bool { return policy.Grants(p, action) })
+}
+
+// LacksFullName reports whether the credential may not use an action only because its list of actions
+// matches it by a partial pattern.
+func (c *Credential) LacksFullName(action string) bool {
+	return !c.AllowsAction(action) && slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
+}
+
+// Allows reports whether the credential's lists allow an action, such as
+// kinesis:PutRecord. If the credential has a list of streams, it may call an operation on
+// the whole account only if it also has a list of actions that contains the operation.
+func (c *Credential) Allows(action string, r Resource) bool { return c.Why(action, r).Allowed }
+
+// Why is Allows with its reason.
+func (c *Credential) Why(action string, r Resource) Ground {
+	g := c.WhyAction(action)
+	switch {
+	case !g.Allowed || c.streams == nil:
+		return g
+	case r.Account && c.actions == nil:
+		return Ground{Member: c.streamsMember(), of: &c.rights, says: "is limited to streams, and has no list of actions with this one"}
+	case r.Account && c.Tenant != "" && action == "kinesis:UpdateAccountSettings":
+		return Ground{Member: "tenant", of: &c.rights, says: "has a tenant, and the account's settings apply to all tenants"}
+	case r.Account:
+		return g
+	}
+	return c.search(c.streamsMember(), c.streams, r.matches)
+}
+
+func (r Resource) matches(pattern string) bool {
+	if !strings.HasPrefix(pattern, "arn:") {
+		return policy.Match(pattern, r.Name)
+	}
+	return policy.MatchARN(pattern, r.ARN) || policy.MatchARN(pattern, r.Stream)
+}
+
+func (c *rights) streamsMember() string {
+	if c.ofTenant {
+		return "tenant"
+	}
+	return "streams"
+}
+
+// HasLeases reports whether the credential may use an application's lease table and metrics. Without
+// a list of leases, only a key that may use all streams of the cluster's account has any.
+func (c *Credential) HasLeases(application, account string) bool {
+	return c.WhyLeases(application, account).Allowed
+}
+
+// WhyLeases is HasLeases with its reason.
+func (c *Credential) WhyLeases(application, account string) Ground {
+	if c.leases == nil {
+		return c.withoutList(account, "is limited to streams, and has no list of leases")
+	}
+	return c.search("leases", c.leases, func(p string) bool { return policy.Match(p, application) })
+}
+
+// withoutList decides on leases or roles if the entry does not list them.
+func (c *Credential) withoutList(account, ifLimited string) Ground {
+	if c.streams != nil {
+		return Ground{Member: c.streamsMember(), of: &c.rights, says: ifLimited}
+	}
+	if _, of := c.Principal(account); of != account {
+		return Ground{Member: "user", of: &c.rights, says: "belongs to another account, and has no list that allows this"}
+	}
+	return Ground{Allowed: true, of: &c.rights}
+}
+
+// passRole is the action that lets a caller give a role to a channel.
+const passRole = "iam:PassRole"
+
+// MayPassRole reports whether the credential may give a role to a channel. A role can write to buckets.
+// So without a list of roles, only a key that may use all streams of the cluster's account has any.
+func (c *Credential) MayPassRole(arn, account string) bool {
+	return c.WhyPassRole(arn, account).Allowed
+}
+
+// WhyPassRole is MayPassRole with its reason.
+func (c *Credential) WhyPassRole(arn, account string) Ground {
+	if g := c.WhyAction(passRole); !g.Allowed {
+		return g
+	}
+	if c.roles == nil {
+		return c.withoutList(account, "is limited to streams, and has no list of roles")
+	}
+	return c.search("roles", c.roles, func(p string) bool {
+		if !strings.HasPrefix(p, "arn:") {
+			p = "arn:aws:iam::" + account + ":role/" + p
+		}
+		return policy.Match(p, arn)
+	})
+}

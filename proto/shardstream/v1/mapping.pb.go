@@ -442,8 +442,9 @@ type MappingCheckpoint struct {
 	HandledMs     int64          `protobuf:"varint,9,opt,name=handled_ms,json=handledMs,proto3" json:"handled_ms,omitempty"`
 	FilteredMs    int64          `protobuf:"varint,10,opt,name=filtered_ms,json=filteredMs,proto3" json:"filtered_ms,omitempty"`
 	ExpiredMs     int64          `protobuf:"varint,11,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
-	WrittenMs     int64          `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"` // set when the checkpoint is loaded, from the store's time of the write
-	Replay        *MappingReplay `protobuf:"bytes,16,opt,name=replay,proto3" json:"replay,omitempty"`                         // absent if a successor needs only the cursor
+	WrittenMs     int64          `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"`       // set when the checkpoint is loaded, from the store's time of the write
+	Replay        *MappingReplay `protobuf:"bytes,16,opt,name=replay,proto3" json:"replay,omitempty"`                               // absent if a successor needs only the cursor
+	ThrottledMs   int64          `protobuf:"varint,17,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when the shard last waited for the read rate of its stream's tenant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -567,6 +568,13 @@ func (x *MappingCheckpoint) GetReplay() *MappingReplay {
 		return x.Replay
 	}
 	return nil
+}
+
+func (x *MappingCheckpoint) GetThrottledMs() int64 {
+	if x != nil {
+		return x.ThrottledMs
+	}
+	return 0
 }
 
 // MappingReplay says what has happened at and after a checkpoint's cursor. It has nothing of a record or of a window's state.
@@ -792,7 +800,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\x97\x04\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xba\x04\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -811,7 +819,8 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"expired_ms\x18\v \x01(\x03R\texpiredMs\x12\x1d\n" +
 	"\n" +
 	"written_ms\x18\f \x01(\x03R\twrittenMs\x125\n" +
-	"\x06replay\x18\x10 \x01(\v2\x1d.shardstream.v1.MappingReplayR\x06replay\"\x99\x01\n" +
+	"\x06replay\x18\x10 \x01(\v2\x1d.shardstream.v1.MappingReplayR\x06replay\x12!\n" +
+	"\fthrottled_ms\x18\x11 \x01(\x03R\vthrottledMs\"\x99\x01\n" +
 	"\rMappingReplay\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\rR\x04part\x12\x12\n" +

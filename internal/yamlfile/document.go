@@ -8,6 +8,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -135,9 +136,20 @@ func syntaxError(err error, text []byte) error {
 	case m[1] == "" && !strings.Contains(problem, "expected") && !strings.Contains(problem, "not allowed in this context"):
 		return errors.New("this is not YAML: " + withoutKeys(problem))
 	default:
+		// The parser names the start of the enclosing block. The mistake ends the shortest text with the same error.
+		line += sort.Search(len(lines)-line, func(i int) bool { return failsWith(err, lines[:line+i]) })
 		problem = "the YAML here or below is not valid: " + withoutKeys(problem)
 	}
 	return fmt.Errorf("line %d: %s", line, problem)
+}
+
+func failsWith(want error, lines []string) bool {
+	d := yaml.NewDecoder(strings.NewReader(strings.Join(lines, "\n") + "\n"))
+	for {
+		if err := d.Decode(new(yaml.Node)); err != nil {
+			return err.Error() == want.Error()
+		}
+	}
 }
 
 func hasOddSpace(line string) bool {

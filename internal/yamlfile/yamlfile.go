@@ -10,6 +10,7 @@ package yamlfile
 import (
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -122,6 +123,19 @@ func (p Place) LineOf(member, item string) int {
 	return p.Line
 }
 
+var namesLine = regexp.MustCompile(`\bline \d+: `)
+
+// Wrap puts the entry's line before an error that names no line.
+func (p Place) Wrap(err error) error { return p.WrapAt("", "", err) }
+
+// WrapAt is like Wrap, with the line that LineOf returns.
+func (p Place) WrapAt(member, item string, err error) error {
+	if err == nil || namesLine.MatchString(err.Error()) {
+		return err
+	}
+	return fmt.Errorf("line %d: %w", p.LineOf(member, item), err)
+}
+
 // decodeStruct treats the fields of an embedded struct like the struct's own.
 func decodeStruct(line int, members []Member, into reflect.Value) error {
 	fields := reflect.VisibleFields(into.Type())
@@ -136,6 +150,9 @@ func decodeStruct(line int, members []Member, into reflect.Value) error {
 		i := slices.Index(names, m.Name)
 		if i < 0 || m.Name == "" {
 			known := slices.DeleteFunc(names, func(name string) bool { return name == "" })
+			if end := strings.IndexAny(m.Name, ":= \u00a0"); end > 0 && slices.Contains(known, m.Name[:end]) { // the rest may be a secret
+				return m.Errorf("%s needs a colon and a plain space before its value", m.Name[:end])
+			}
 			return m.Errorf("%s is not a known member here: want one of %s", m.Name, strings.Join(known, ", "))
 		}
 		if err := decode(m, into.FieldByIndex(fields[i].Index)); err != nil {

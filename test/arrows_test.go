@@ -175,6 +175,7 @@ var arrows = map[string][]string{
 	"test/harness/mutants":             {},
 	"test/harness/plainbody":           {},
 	"test/harness/proctest":            {"test/harness/plainbody"},
+	"test/harness/slips":               {},
 	"test/harness/verdict":             {"internal/wait"},
 	"test/kubernetes":                  {},
 	"test/model":                       {},

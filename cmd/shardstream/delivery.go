@@ -77,7 +77,12 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 			return nil, usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}
 		e.background(func(ctx context.Context) {
-			file.Watch(ctx, e.log, func(s *destination.Set) { logGaps(e, f.DeliveryRoles, s.Gaps) })
+			file.Watch(ctx, e.log, func(s *destination.Set) {
+				logGaps(e, f.DeliveryRoles, s.Gaps)
+				for role, gains := range s.Gains {
+					logGains(e, f.DeliveryRoles, role, gains)
+				}
+			})
 		})
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":

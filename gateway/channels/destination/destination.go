@@ -11,7 +11,6 @@ import (
 	"os"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -28,6 +27,8 @@ var ErrRole = errors.New("the gateway does not know the role")
 type Set struct {
 	// Gaps lists what the roles file lacks. A role or a function that lacks a value is not in the set.
 	Gaps []error
+	// Gains lists what each role may do that it could not do with the previous file.
+	Gains map[string][]string
 
 	roles   map[string]*Role // by ARN
 	anyRole *Role            // serves all ARNs; nil with a roles file
@@ -96,11 +97,7 @@ func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
 var plainName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,254}$`)
 
 func (r *Role) allows(name string) error {
-	matches := func(pattern string) bool {
-		ok, _ := path.Match(pattern, name)
-		return ok
-	}
-	if !plainName.MatchString(name) || !slices.ContainsFunc(r.buckets, matches) {
+	if !plainName.MatchString(name) || !r.covers(name) {
 		return fmt.Errorf("the role may not use the bucket %q", name)
 	}
 	return nil

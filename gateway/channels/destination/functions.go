@@ -89,6 +89,7 @@ type functionEntry struct {
 	Concurrency yaml.Node `yaml:"concurrency"`
 	Stream      string    `yaml:"stream"`
 	Ordered     yaml.Node `yaml:"ordered"`
+	Place       yamlfile.Place
 }
 
 // addFunctions adds the functions of a valid role, and lists those that lack a value in s.Gaps.
@@ -107,7 +108,7 @@ func (s *Set) addFunctions(ctx context.Context, e entry, role string) (err error
 		if err == nil {
 			continue
 		}
-		if err = fmt.Errorf("%s: function %d: %w", role, i+1, err); !errors.As(err, new(gap)) {
+		if err = item.Place.Wrap(fmt.Errorf("%s: function %d: %w", role, i+1, err)); !errors.As(err, new(gap)) {
 			return err
 		}
 		s.Gaps = append(s.Gaps, err)

@@ -50,6 +50,7 @@ type entry struct {
 	CheckOwner     yaml.Node       `yaml:"check-owner"`
 	Catalog        catalogEntry    `yaml:"catalog"`
 	Functions      []functionEntry `yaml:"functions"`
+	Place          yamlfile.Place
 
 	flags string // see bucket.S3Config.Flags
 }
@@ -86,6 +87,7 @@ func Parse(ctx context.Context, text []byte, schemas string) (*Set, error) {
 
 // Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
 // fails because something was removed. It omits the roles that lack a value, and lists them in Gaps.
+// A file with gaps gives no role a new right.
 func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 	var f file
 	if err := yamlfile.Decode(text, "roles", &f); err != nil {
@@ -114,10 +116,13 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 			}
 			continue
 		}
-		if err = fmt.Errorf("role %d: %w", i+1, err); !errors.As(err, new(gap)) {
+		if err = e.Place.Wrap(fmt.Errorf("role %d: %w", i+1, err)); !errors.As(err, new(gap)) {
 			return nil, err
 		}
 		next.Gaps = append(next.Gaps, err)
+	}
+	if s.roles != nil {
+		next.follow(s)
 	}
 	return next, nil
 }

@@ -1,0 +1,91 @@
+package destination
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+)
+
+// follow compares s with the set that it replaces. A file with gaps can only remove roles, buckets, catalogs
+// and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
+func (s *Set) follow(old *Set) {
+	gains := s.gainsOver(old)
+	if len(s.Gaps) == 0 {
+		s.Gains = gains
+		return
+	}
+	for _, arn := range slices.Sorted(maps.Keys(gains)) {
+		s.Gaps = append(s.Gaps, fmt.Errorf("until the file is correct, %s does not get: %s", arn, strings.Join(gains[arn], "; ")))
+	}
+	for arn, r := range s.roles {
+		if old.roles[arn] == nil {
+			delete(s.roles, arn)
+			continue
+		}
+		kept := *old.roles[arn]
+		both := slices.Concat(kept.buckets, r.buckets)
+		slices.Sort(both)
+		kept.buckets = slices.DeleteFunc(slices.Compact(both), func(p string) bool { return !r.covers(p) || !kept.covers(p) })
+		if r.catalog.URL == "" {
+			kept.catalog = Catalog{}
+		}
+		s.roles[arn] = &kept
+	}
+	for name, f := range s.functions {
+		if was := old.functions[name]; was != nil && was.Role == f.Role {
+			s.functions[name] = was
+		} else {
+			delete(s.functions, name)
+		}
+	}
+}
+
+// covers reports whether the role may use a bucket, or all buckets of a pattern.
+func (r *Role) covers(name string) bool {
+	return slices.ContainsFunc(r.buckets, func(pattern string) bool {
+		ok, _ := path.Match(pattern, name)
+		return ok
+	})
+}
+
+func (s *Set) gainsOver(old *Set) map[string][]string {
+	gains := make(map[string][]string)
+	for arn, r := range s.roles {
+		was := cmp.Or(old.roles[arn], &Role{})
+		for _, pattern := range r.buckets {
+			if !was.covers(pattern) {
+				gains[arn] = append(gains[arn], "the bucket "+pattern)
+			}
+		}
+		if was.checkOwner && !r.checkOwner {
+			gains[arn] = append(gains[arn], "buckets of any owner")
+		}
+		if c := r.catalog; c.URL != "" && (c.URL != was.catalog.URL || c.reach() != was.catalog.reach() && was.catalog.reach() != anyWarehouse) {
+			gains[arn] = append(gains[arn], c.reach()+" of "+c.URL)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
+		switch f, was := s.functions[name], old.functions[name]; {
+		case was == nil || was.Role != f.Role:
+			gains[f.Role] = append(gains[f.Role], "the function "+name)
+		case f.Concurrency > was.Concurrency:
+			gains[f.Role] = append(gains[f.Role], fmt.Sprintf("%d calls of %s at a time", f.Concurrency, name))
+		}
+	}
+	return gains
+}
+
+const anyWarehouse = "any warehouse"
+
+func (c Catalog) reach() string {
+	switch {
+	case c.DefaultWarehouse:
+		return "the default warehouse"
+	case c.Warehouse != "":
+		return "the warehouse " + c.Warehouse
+	}
+	return anyWarehouse
+}

@@ -1,0 +1,72 @@
+package destination
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/slips"
+)
+
+const limitedRole = `roles:
+  - arn: ` + lake + `
+    endpoint: file:///lake
+    buckets:
+      - lake-test
+      - logs
+    check-owner: true
+    catalog:
+      url: http://127.0.0.1:1
+      warehouse: lake
+    functions:
+      - name: charge
+        url: http://127.0.0.1:1
+        concurrency: 2
+`
+
+// probe returns what the role lake can do.
+func probe(s *Set) (can []string) {
+	r, err := s.Role(&pb.ChannelSettings{RoleArn: lake})
+	if err != nil {
+		return nil
+	}
+	catalog, f := r.Catalog(&pb.ChannelTable{BucketArn: "arn:aws:s3tables:us-east-1:000000000000:bucket/other"}), s.Function("charge")
+	for right, has := range map[string]bool{
+		"lake": r.allows("lake") == nil, "lake-test": r.allows("lake-test") == nil, "logs": r.allows("logs") == nil,
+		"owner": !r.checkOwner, "warehouse": catalog.URL != "" && catalog.Warehouse != "lake",
+		"charge": f != nil, "calls": f != nil && f.Slots() > 2,
+	} {
+		if has {
+			can = append(can, right)
+		}
+	}
+	return can
+}
+
+func TestSlipsInTheRolesFile(t *testing.T) {
+	old, err := Parse(t.Context(), []byte(limitedRole), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for kind, text := range slips.All(limitedRole) {
+		next, err := old.Next(t.Context(), []byte(text))
+		if err != nil {
+			continue
+		}
+		_, refusal := Parse(t.Context(), []byte(text), "")
+		if refusal != nil && !strings.Contains(refusal.Error(), "line ") {
+			t.Errorf("%s: an error without a line: %v", kind, refusal)
+		}
+		for _, right := range probe(next) {
+			named := slices.ContainsFunc(next.Gains[lake], func(gain string) bool { return strings.Contains(gain, right) })
+			if !slices.Contains(probe(old), right) && (refusal != nil || !named) {
+				t.Errorf("%s gives the right %q; gains: %q; a start says: %v\n%s", kind, right, next.Gains, refusal, text)
+			}
+		}
+	}
+	next, err := old.Next(t.Context(), []byte(strings.NewReplacer("- logs", "- lake", "  functions", "- functions").Replace(limitedRole)))
+	if err != nil || !slices.Equal(probe(next), []string{"lake-test"}) {
+		t.Errorf("a faulty file must remove rights, and add none: %+v, %v", next, err)
+	}
+}

@@ -64,8 +64,9 @@ type rights struct {
 	leases  []string // patterns of applications' names; see HasLeases
 	roles   []string // patterns of roles' names or ARNs; see MayPassRole
 
-	ofTenant bool // streams is the tenant's list
-	place    yamlfile.Place
+	actionsOn map[string][]string // by pattern of streams; nil if streams is a plain list
+	ofTenant  bool                // streams is the tenant's list
+	place     yamlfile.Place
 }
 
 // Resource is the target of a call: a stream, a consumer, a queue, a channel, or the whole account.

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,11 +59,19 @@ func (c *rights) search(member string, list []string, matches func(pattern strin
 	return Ground{Member: member, of: c}
 }
 
-// AllowsAction reports whether the credential's lists allow an action, whatever its resource is.
+// AllowsAction reports whether the credential's lists allow an action. It does not ask for which resource.
 func (c *rights) AllowsAction(action string) bool { return c.WhyAction(action).Allowed }
 
 // WhyAction is AllowsAction with its reason.
 func (c *rights) WhyAction(action string) Ground {
+	g := c.inActions(action)
+	if !g.Allowed || c.actionsOn == nil || slices.Contains(otherActions, action) {
+		return g
+	}
+	return c.search("streams", c.streams, func(p string) bool { return c.streamHas(p, action) })
+}
+
+func (c *rights) inActions(action string) Ground {
 	if c.actions == nil {
 		return Ground{Allowed: true, of: c}
 	}
@@ -72,7 +81,12 @@ func (c *rights) WhyAction(action string) Ground {
 // LacksFullName reports whether the credential may not use an action only because its list of actions
 // matches it by a partial pattern.
 func (c *Credential) LacksFullName(action string) bool {
-	return !c.AllowsAction(action) && slices.ContainsFunc(c.actions, func(p string) bool { return policy.MatchAction(p, action) })
+	matches := func(p string) bool { return policy.MatchAction(p, action) }
+	if !c.inActions(action).Allowed {
+		return slices.ContainsFunc(c.actions, matches)
+	}
+	ofStream := func(p string) bool { return slices.ContainsFunc(c.actionsOn[p], matches) }
+	return !c.AllowsAction(action) && slices.ContainsFunc(c.streams, ofStream)
 }
 
 // Allows reports whether the credential's lists allow an action, such as
@@ -82,7 +96,7 @@ func (c *Credential) Allows(action string, r Resource) bool { return c.Why(actio
 
 // Why is Allows with its reason.
 func (c *Credential) Why(action string, r Resource) Ground {
-	g := c.WhyAction(action)
+	g := c.inActions(action)
 	switch {
 	case !g.Allowed || c.streams == nil:
 		return g
@@ -93,7 +107,18 @@ func (c *Credential) Why(action string, r Resource) Ground {
 	case r.Account:
 		return g
 	}
-	return c.search(c.streamsMember(), c.streams, r.matches)
+	g = Ground{Member: c.streamsMember(), of: &c.rights}
+	for _, p := range c.streams {
+		if !r.matches(p) {
+			continue
+		}
+		if c.streamHas(p, action) {
+			g.Allowed, g.Pattern = true, p
+			break
+		}
+		g.Pattern = cmp.Or(g.Pattern, p)
+	}
+	return g
 }
 
 func (r Resource) matches(pattern string) bool {
@@ -152,10 +177,13 @@ func (c *Credential) WhyPassRole(arn, account string) Ground {
 	if c.roles == nil {
 		return c.withoutList(account, "is limited to streams, and has no list of roles")
 	}
-	return c.search("roles", c.roles, func(p string) bool {
-		if !strings.HasPrefix(p, "arn:") {
-			p = "arn:aws:iam::" + account + ":role/" + p
-		}
-		return policy.Match(p, arn)
-	})
+	return c.search("roles", c.roles, func(p string) bool { return policy.Match(roleARN(p, account), arn) })
+}
+
+// roleARN returns an item of the list of roles as a pattern of ARNs.
+func roleARN(item, account string) string {
+	if strings.HasPrefix(item, "arn:") {
+		return item
+	}
+	return "arn:aws:iam::" + account + ":role/" + item
 }

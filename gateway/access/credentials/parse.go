@@ -39,6 +39,7 @@ import (
 //	    max-session: 1h
 //	    streams: [orders]                # and the other rights of a key
 //
+// streams can also give each pattern its actions: {orders: [Get*], invoices: [PutRecord*]}.
 // A member without a value never gets its default. A list is then empty, and any other member is a gap.
 type file struct {
 	Keys       []entry         `yaml:"keys"`
@@ -66,6 +67,7 @@ type tenantEntry struct {
 	Name    string    `yaml:"name"`
 	Streams yaml.Node `yaml:"streams"`
 	Quotas  yaml.Node `yaml:"quotas"`
+	Place   yamlfile.Place
 }
 
 // gap is a mistake that an operator can make by removing something from a valid file.
@@ -108,16 +110,17 @@ func (f *file) set(settings Settings) (*Set, error) {
 	seen := make(map[string]bool)
 	for i, e := range f.Keys {
 		if seen[e.AccessKey] && e.AccessKey != "" {
-			return nil, fmt.Errorf("key %d: access-key %s occurs twice", i+1, e.AccessKey)
+			return nil, e.Place.Wrap(fmt.Errorf("key %d: access-key %s occurs twice", i+1, e.AccessKey))
 		}
 		seen[e.AccessKey] = true
 		c, err := e.credential(&s.Tenants)
 		if err == nil {
 			s.byKey[c.AccessKey] = c
+			s.Warnings = append(s.Warnings, c.idleActions()...)
 			err = c.checkUnused()
 		}
 		if err != nil {
-			if err := s.noteGap(fmt.Errorf("key %d: %w", i+1, err)); err != nil {
+			if err := s.noteGap(e.Place.Wrap(fmt.Errorf("key %d: %w", i+1, err))); err != nil {
 				return nil, err
 			}
 		}
@@ -138,19 +141,25 @@ func (s *Set) noteGap(err error) error {
 }
 
 func (s *Set) setTenants(entries []tenantEntry) (err error) {
-	all := make([]quota.Entry, len(entries))
+	var all []quota.Entry
 	for i, e := range entries {
-		t := &all[i]
-		t.Name = e.Name
+		if e.Name == "" {
+			return e.Place.Wrap(fmt.Errorf("tenant %d: name is missing", i+1))
+		}
+		t := quota.Entry{Name: e.Name}
 		if yamlfile.IsBlank(e.Quotas) {
-			return fmt.Errorf("tenant %q: quotas has no value; leave it out for no limit", e.Name)
+			return e.Place.WrapAt("quotas", "", fmt.Errorf("tenant %q: quotas has no value; leave it out for no limit", e.Name))
 		}
 		if err := cmp.Or(yamlfile.List("streams", e.Streams, &t.Streams), yamlfile.Value("quotas", e.Quotas, &t.Quotas)); err != nil {
 			return err
 		}
 		if err := t.CheckStreams(); err != nil {
-			s.Gaps, t.Streams = append(s.Gaps, fmt.Errorf("tenant %q: %w", e.Name, err)), []string{}
+			s.Gaps, t.Streams = append(s.Gaps, e.Place.Wrap(fmt.Errorf("tenant %q: %w", e.Name, err))), []string{}
 		}
+		if _, err := quota.Parse([]quota.Entry{t}); err != nil {
+			return e.Place.Wrap(err)
+		}
+		all = append(all, t)
 	}
 	s.Tenants, err = quota.Parse(all)
 	return err
@@ -167,7 +176,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	}
 	for _, name := range []string{"session-token", "expires", "user"} {
 		if yamlfile.IsBlank(*e.limits()[name]) {
-			return nil, gapf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey)
+			return nil, e.Place.WrapAt(name, "", gapf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey))
 		}
 	}
 	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey, rights: rights{Owner: e.AccessKey}}
@@ -179,7 +188,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	); err != nil {
 		return nil, err
 	}
-	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), c.checkUser(), c.set(&e.rightsEntry, tenants))
+	return c, cmp.Or(c.setExpires(expires, e.Expires.Line), e.Place.WrapAt("user", "", c.checkUser()), c.set(&e.rightsEntry, tenants))
 }
 
 func (c *Credential) setExpires(text string, line int) (err error) {
@@ -190,7 +199,7 @@ func (c *Credential) setExpires(text string, line int) (err error) {
 		return fmt.Errorf("line %d: expires of %s: %w", line, c.AccessKey, err)
 	}
 	if c.Secret.Expires.IsZero() { // templates write this for an unset time, and sigv4 reads it as "never"
-		return gapf("expires of %s is the zero time: give it a value, or remove the member", c.AccessKey)
+		return gapf("line %d: expires of %s is the zero time: give it a value, or remove the member", line, c.AccessKey)
 	}
 	return nil
 }

@@ -42,42 +42,49 @@ var (
 func (c *rights) set(e *rightsEntry, tenants *quota.Tenants) error {
 	c.place = e.Place
 	if yamlfile.IsBlank(e.Tenant) {
-		return gapf("tenant of %s has no value: give it one, or remove the member", c.Owner)
+		return c.place.WrapAt("tenant", "", gapf(
+			"tenant of %s has no value: give it one, or remove the member", c.Owner))
 	}
 	if err := cmp.Or(
 		yamlfile.Value("tenant", e.Tenant, &c.Tenant),
-		yamlfile.List("actions", e.Actions, &c.actions), yamlfile.List("streams", e.Streams, &c.streams),
+		yamlfile.List("actions", e.Actions, &c.actions), c.setStreams(e.Streams),
 		yamlfile.List("leases", e.Leases, &c.leases), yamlfile.List("roles", e.Roles, &c.roles),
 	); err != nil {
 		return err
 	}
 	for i, a := range c.actions {
-		if !strings.Contains(a, ":") && a != "*" {
-			c.actions[i] = actionPrefix + a
+		if c.actions[i] = withService(a); !matchesAny(c.actions[i], allActions) {
+			return c.place.WrapAt("actions", a, fmt.Errorf(
+				"action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", c.actions[i], c.Owner))
 		}
 	}
-	return cmp.Or(c.checkLists(), c.joinTenant(tenants))
+	return cmp.Or(c.checkLists(), c.place.WrapAt("tenant", "", c.joinTenant(tenants)))
+}
+
+func withService(action string) string {
+	if strings.Contains(action, ":") || action == "*" {
+		return action
+	}
+	return actionPrefix + action
 }
 
 func (c *rights) checkLists() error {
-	for _, a := range c.actions {
-		if !isAction(a) {
-			return fmt.Errorf("action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", a, c.Owner)
-		}
-	}
 	for _, p := range c.streams {
 		if !streamForm.MatchString(p) && !streamARNForm.MatchString(p) {
-			return fmt.Errorf("stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, c.Owner)
+			return c.place.WrapAt("streams", p, fmt.Errorf(
+				"stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, c.Owner))
 		}
 	}
 	for _, p := range c.leases {
 		if !leaseForm.MatchString(p) {
-			return fmt.Errorf("leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, c.Owner)
+			return c.place.WrapAt("leases", p, fmt.Errorf(
+				"leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, c.Owner))
 		}
 	}
 	for _, p := range c.roles {
 		if !roleForm.MatchString(p) {
-			return fmt.Errorf("role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, c.Owner)
+			return c.place.WrapAt("roles", p, fmt.Errorf(
+				"role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, c.Owner))
 		}
 	}
 	return nil
@@ -102,9 +109,11 @@ func (c *rights) checkUnused() error {
 	switch {
 	case len(c.actions) == 0:
 	case len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction):
-		return gapf("%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases", c.Owner)
+		return c.place.WrapAt("leases", "", gapf(
+			"%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases", c.Owner))
 	case len(c.roles) > 0 && !c.AllowsAction(passRole):
-		return gapf("%s has roles but no action for them; add %s to its actions, or remove its roles", c.Owner, passRole)
+		return c.place.WrapAt("roles", "", gapf(
+			"%s has roles but no action for them; add %s to its actions, or remove its roles", c.Owner, passRole))
 	}
 	return nil
 }
@@ -125,12 +134,28 @@ var mappingActions = []string{
 	"lambda:ListTags", "lambda:TagResource", "lambda:UntagResource", "lambda:UpdateEventSourceMapping",
 }
 
-// isAction reports whether a pattern matches at least one action. Any other pattern is a typo.
-func isAction(pattern string) bool {
-	if slices.ContainsFunc(slices.Concat(leaseActions, mappingActions, []string{passRole}), func(action string) bool { return policy.MatchAction(pattern, action) }) {
-		return true
+// accountActions lists the actions that concern no single stream.
+var accountActions = []string{
+	"kinesis:DescribeAccountSettings", "kinesis:DescribeLimits", "kinesis:ListStreams", "kinesis:UpdateAccountSettings",
+}
+
+// streamActions lists the actions to which a list of streams applies.
+var streamActions = func() (all []string) {
+	for _, op := range kinesis.Actions() {
+		if action := actionPrefix + string(op); !slices.Contains(accountActions, action) {
+			all = append(all, action)
+		}
 	}
-	return slices.ContainsFunc(kinesis.Actions(), func(op kinesis.Op) bool {
-		return policy.MatchAction(pattern, actionPrefix+string(op))
-	})
+	slices.Sort(all)
+	return append(all, mappingActions...)
+}()
+
+var (
+	otherActions = slices.Concat(accountActions, leaseActions, []string{passRole})
+	allActions   = slices.Concat(streamActions, otherActions)
+)
+
+// matchesAny reports whether a pattern matches at least one action. Any other pattern is a typo.
+func matchesAny(pattern string, actions []string) bool {
+	return slices.ContainsFunc(actions, func(action string) bool { return policy.MatchAction(pattern, action) })
 }

@@ -21,6 +21,6 @@ func ofMappings() []Saboteur {
 		one("verdict-mapping-loss", "mapping-pause", "a mapping's discards are a finding",
 			mutants.Edit{account, "if isRecent(p.DiscardedMs, n.nowMs) {", "if false {"}),
 		one("verdict-mapping-standstill", "mapping-standstill", "a mapping that stands still is a finding",
-			mutants.Edit{account, "n.stalls(); shards > 0 {", "n.stalls(); false {"}),
+			mutants.Edit{account, ":= n.stalls()", ":= 0, time.Duration(0)"}),
 	}
 }

@@ -84,6 +84,7 @@ func New(cfg Config, destinations func() *destination.Set) (*Gateway, error) {
 		Serve: calls.Serve, Unready: g.Unready, AppendDate: calls.AppendDate, Log: cfg.Logger, Metrics: g.metrics, Memory: g.memory,
 		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
+		OwnHosts: cfg.ConsoleHosts,
 	})
 	return g, nil
 }

@@ -2,9 +2,7 @@ package console
 
 import (
 	"net/http"
-	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 
 	"shardstream/gateway/kinesis"
@@ -88,16 +86,9 @@ func (s *Console) refuseOtherSites(r *transport.Request) *kinesis.Error {
 	}
 	// An attacker can point a domain at this address (DNS rebinding), but gets no session that way.
 	host := strings.ToLower((&url.URL{Host: r.Host()}).Hostname())
-	if s.service.Config.Credentials == nil && !s.isOwnHost(host) {
+	if s.service.Config.Credentials == nil && !transport.IsOwnHost(host, s.service.Config.ConsoleHosts) {
 		return refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
 			"Without authentication, the console does not answer at this domain name. Use the IP address, or start the gateway with --console-host %.253s.", host)
 	}
 	return nil
-}
-
-// isOwnHost reports whether the operator has listed a host, or nobody can register it as a domain.
-func (s *Console) isOwnHost(host string) bool {
-	_, err := netip.ParseAddr(host)
-	return err == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") ||
-		slices.ContainsFunc(s.service.Config.ConsoleHosts, func(listed string) bool { return strings.EqualFold(listed, host) })
 }

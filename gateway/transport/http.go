@@ -94,6 +94,11 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	h["Date"] = []string{string(s.cfg.AppendDate(nil))}
 	allowed := !forSite && s.setCORS(h, r)
 
+	if s.cfg.Screen == nil && !forSite && !allowed && s.isFromForeignPage(r) {
+		s.finish(w, r, foreignPageRefusal(r))
+		s.cfg.Metrics.Observe("none", "ForeignOrigin", started)
+		return nil
+	}
 	if r.Method == http.MethodOptions && allowed {
 		servePreflight(h, r)
 		s.finish(w, r, Reply{Status: http.StatusOK})
@@ -274,8 +279,10 @@ func FormatOf(contentType string) kinesis.Format {
 }
 
 // refusal returns the Busy error in the request's format.
-func refusal(contentType string) Reply {
-	e, format := Busy(), FormatOf(MediaType(contentType))
+func refusal(contentType string) Reply { return errorReply(Busy(), contentType) }
+
+func errorReply(e *kinesis.Error, contentType string) Reply {
+	format := FormatOf(MediaType(contentType))
 	a := Reply{Status: e.Status, ContentType: format.ContentType(), Body: e.AppendBody(nil, format)}
 	if MediaType(contentType) == DynamoDBType {
 		return a.WithChecksum()

@@ -37,6 +37,8 @@ type Config struct {
 	Screen func(*Request) string
 
 	Site Site // may be nil
+	// OwnHosts lists the domain names whose web pages are the operator's.
+	OwnHosts []string
 
 	CORSOrigins                                           []string
 	MaxBody, MaxConnections, BodyRate                     int

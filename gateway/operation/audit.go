@@ -43,6 +43,11 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	}
 }
 
+// AuditSearch adds a line about an authorized search. The line lacks the query, which can quote a record.
+func (c *Call) AuditSearch() {
+	c.Audit.Add(audit.Search, c.Owner, func() audit.Line { return c.auditLine(c.Op, "ok") })
+}
+
 // AuditResources names the call's resources in the audit log, each as KIND/NAME.
 func (c *Call) AuditResources(kind string, names []string) { c.resourceKind, c.resources = kind, names }
 

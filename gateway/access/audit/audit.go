@@ -23,12 +23,14 @@ const (
 	Control         Event = "control"         // any other control operation
 	Refused         Event = "refused"         // a put or read that failed
 	Unauthenticated Event = "unauthenticated" // a request without a valid signature, or a replay
+	Search          Event = "search"          // a search has begun or goes on
 	KeyUsed         Event = "key-used"
 )
 
 // rates limits the lines of each proven access key. All other callers share one rate.
 var rates = map[Event]throttle.Rate{
 	Control:         {PerSecond: 50, Burst: 2000},
+	Search:          {PerSecond: 50, Burst: 2000},
 	Refused:         {PerSecond: 2, Burst: 200},
 	Unauthenticated: {PerSecond: 2, Burst: 200},
 }

@@ -28,6 +28,8 @@ type Budget struct {
 	// rests is set if there is only one processor. Each turn then ends with a pause of the same length.
 	rests bool
 
+	searchers searchers
+
 	mu    sync.Mutex
 	steps int
 	byKey map[string]int // running steps by access key

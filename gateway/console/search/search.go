@@ -103,6 +103,7 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *
 	if failure := s.open(name); failure != nil {
 		return nil, failure
 	}
+	budget.searchers.audit(c, s.stream.Name, len(r.Cursor) == 0)
 	s.run()
 	s.finish()
 	return &s.answer, nil

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -165,7 +164,7 @@ func TestDeletionEndsNoConditionalDeny(t *testing.T) {
 }
 
 func TestUnknownConditionIsReported(t *testing.T) {
-	var log bytes.Buffer
+	var log logText
 	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	logged := func(resource string, want int) {
 		t.Helper()

@@ -47,6 +47,7 @@ func (g *Gateway) startCore() *core {
 		c.tasks.Go(func() { c.console.SampleTraffic(draining) })
 	}
 	c.tasks.Go(func() { c.service.FollowTenants(draining) })
+	c.tasks.Go(func() { c.service.FollowPolicies(draining) })
 	if c.service.Issuers != nil {
 		c.tasks.Go(func() { c.service.Issuers.Run(draining) })
 	}

@@ -10,5 +10,5 @@ func listPolicyWarnings(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	return map[string]any{"warnings": c.PolicyWarnings(m)}, nil
+	return map[string]any{"warnings": c.PolicyWarnings(m), "credentials": c.CredentialsWarnings()}, nil
 }

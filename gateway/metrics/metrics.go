@@ -48,6 +48,7 @@ type Metrics struct {
 	registerer prometheus.Registerer
 	all        []prometheus.Collector
 	quotas     quotaCollector
+	warnings   warningCollector
 	skew       atomic.Pointer[func() time.Duration] // nil before ExportSkew
 
 	requests    *prometheus.CounterVec
@@ -145,7 +146,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
 	}
 	m.all = append(m.all, m.fanout.all()...)
-	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas)
+	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas, &m.warnings)
 	if r == nil {
 		return m, nil
 	}

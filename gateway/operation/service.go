@@ -228,6 +228,7 @@ type Service struct {
 	calls    *calls // nil without Config.AccountLimits
 	sealer   sealer
 	policies policyCache
+	reviews  reviews
 	Inflight inflight
 
 	signatures *signatures
@@ -264,6 +265,7 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
 	})
 	s.Clock = &s.Mirror.Clock
+	m.ExportAccessWarnings(s.countWarnings)
 	m.ExportSkew(s.Clock.Skew)
 	if cfg.Credentials != nil {
 		s.Issuers = &issuer.Verifier{Trusted: func() []issuer.Config { return cfg.Credentials().Issuers }, Now: s.Clock.Now, Log: s.Log}

@@ -132,7 +132,7 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
 	if failure = setPolicy(c, r, *in.Policy); failure == nil {
-		c.LogPolicyWarnings(r.arn, *in.Policy)
+		c.LogPolicyWarnings()
 	}
 	return nil, failure
 }

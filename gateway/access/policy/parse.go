@@ -64,6 +64,10 @@ func warningsOf(statements []statement) (all []string) {
 			all = append(all, fmt.Sprintf("statement %d: %s, so the statement %s", i+1, cause, effect))
 		}
 	}
+	return limitWarnings(all)
+}
+
+func limitWarnings(all []string) []string {
 	if more := len(all) - maxWarnings; more > 0 {
 		return append(slices.Clone(all[:maxWarnings]), fmt.Sprintf("and %d more", more))
 	}

@@ -1,0 +1,22 @@
+package credentials
+
+import (
+	"slices"
+
+	"shardstream/gateway/access/policy"
+)
+
+// Callers returns all who can call a cluster of the given account.
+func (s *Set) Callers(account string) policy.Callers {
+	all := make(policy.Callers)
+	for _, c := range s.byKey {
+		all.Add(c.Principal(account))
+	}
+	for name := range s.roles {
+		all.Add((&Credential{Session: &Session{Role: name, Name: "*"}}).Principal(account))
+	}
+	return all
+}
+
+// MappingActions returns the actions for event source mappings.
+func MappingActions() []string { return slices.Clone(mappingActions) }

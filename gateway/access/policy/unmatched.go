@@ -1,0 +1,94 @@
+package policy
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"shardstream/stream"
+)
+
+// Scope has the requests that can reach the policy of one resource.
+type Scope struct {
+	Actions []string
+	// ARNs names the resource and its present parts. If it is nil, they are unknown.
+	ARNs []string
+	// Parts has the beginning of the ARNs for each kind of part that the resource can get, such as STREAM_ARN/consumer/.
+	Parts   []string
+	Callers Callers // nil if they are unknown
+}
+
+// Callers has each name by which a Principal matches some caller.
+type Callers map[string]bool
+
+// Add adds a caller. The session name * stands for all sessions of a role.
+func (c Callers) Add(arn, account string) {
+	c[stream.PlainARN(arn)], c[account] = true, true
+	if _, session, ok := strings.Cut(arn, ":assumed-role/"); ok {
+		role, _, _ := strings.Cut(session, "/")
+		c[account+"/"+role] = true
+	}
+}
+
+func (c Callers) has(name string) bool {
+	owner, path, isRole := strings.Cut(name, ":role/")
+	return c[name] || c[strings.TrimSuffix(name, lastPart(name, '/'))+"*"] || isRole && c[lastPart(owner, ':')+"/"+lastPart(path, '/')]
+}
+
+var callerForm = regexp.MustCompile(`^(\d{12}|arn:aws:(iam::\d{12}:(user|role)|sts::\d{12}:(assumed-role/[^/]+|federated-user))/.+)$`)
+
+// Unmatched returns one line for each name that matches nothing in a scope, if the policy then permits more than it
+// seems to. Those are the names in a Deny, and the exceptions of an Allow. Other mistakes show as denied calls.
+func (d *Document) Unmatched(in Scope) (all []string) {
+	for i, s := range d.statements {
+		not, effect := "Not", "excludes nothing"
+		if s.deny {
+			not, effect = "", "denies nothing"
+		}
+		warn := func(member, name, cause string) {
+			all = append(all, fmt.Sprintf("statement %d: the %s%s %.300q %s, so it %s", i+1, not, member, name, cause, effect))
+		}
+		for _, pattern := range s.actions {
+			if s.deny != s.notAction && !slices.ContainsFunc(in.Actions, func(a string) bool { return MatchAction(pattern, a) }) {
+				warn("Action", pattern, "matches no operation on this resource")
+			}
+		}
+		for _, pattern := range s.resources {
+			if s.deny != s.notResource && in.ARNs != nil && !in.hasResource(pattern) {
+				warn("Resource", pattern, fmt.Sprintf("matches neither %s nor a part of that", in.ARNs[0]))
+			}
+		}
+		if !s.deny || s.notPrincip || s.principals.everyone {
+			continue
+		}
+		names := slices.Concat(s.principals.accounts, s.principals.arns)
+		if len(names) == 0 {
+			all = append(all, fmt.Sprintf("statement %d: only a Principal of the kind AWS matches callers, so the statement %s", i+1, effect))
+		}
+		for _, name := range names {
+			switch {
+			case in.Callers.has(name):
+			case !callerForm.MatchString(name):
+				warn("Principal", name, "is not the ARN of a user, a role or a session")
+			case in.Callers != nil:
+				warn("Principal", name, "matches no key and no role of the credentials file")
+			}
+		}
+	}
+	return limitWarnings(all)
+}
+
+// hasResource reports whether a pattern matches the resource, or a present or future part. The ARN of a future part
+// has an id or a time that nobody knows yet, so only a wildcard can match it.
+func (in Scope) hasResource(pattern string) bool {
+	arns := slices.Clone(in.ARNs)
+	for _, prefix := range in.Parts {
+		arns = append(arns, prefix+"*")
+		kind := prefix[strings.LastIndexAny(prefix[:len(prefix)-1], ":/"):]
+		if _, rest, _ := strings.Cut(pattern, kind); strings.ContainsAny(rest, "*?") {
+			arns = append(arns, prefix+rest) // a wildcard matches itself
+		}
+	}
+	return slices.ContainsFunc(arns, func(arn string) bool { return MatchARN(pattern, arn) })
+}

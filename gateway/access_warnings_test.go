@@ -1,0 +1,121 @@
+package gateway
+
+import (
+	"encoding/json"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/gateway/operation"
+)
+
+// policyWarnings returns the causes that the console shows.
+func (e *env) policyWarnings() string {
+	e.t.Helper()
+	var list struct{ Warnings []operation.PolicyWarning }
+	if err := json.Unmarshal(e.expectStatus(200, "GET policy-warnings", "").raw, &list); err != nil {
+		e.t.Fatal(err)
+	}
+	var causes []string
+	for _, w := range list.Warnings {
+		causes = append(causes, w.Causes...)
+	}
+	return strings.Join(causes, "\n")
+}
+
+func expectAccessWarnings(t *testing.T, registry *prometheus.Registry, source string, want float64) {
+	t.Helper()
+	families, _ := registry.Gather()
+	got := -1.0
+	for _, f := range families {
+		for _, s := range f.Metric {
+			if f.GetName() == "shardstream_gateway_access_warnings" && s.Label[0].GetValue() == source {
+				got = s.Gauge.GetValue()
+			}
+		}
+	}
+	if got != want {
+		t.Fatalf("the metric of %s is %v, want %v", source, got, want)
+	}
+}
+
+func TestDenyThatNeverMatchesIsReported(t *testing.T) {
+	d := newDenyEnv(t)
+	dan := func(rest string) string { return statement("Deny", "DAN", rest) }
+	who := func(principal string) string {
+		return `{"Effect":"Deny","Action":"*","Resource":"*","Principal":` + principal + `}`
+	}
+	for _, c := range []struct{ holder, statement, want string }{
+		{"orders", dan(on("getrecords", ordersARN)), ""},
+		{"orders", dan(on("Get*", "arn:aws-cn:kinesis:cn-north-1:123456789012:stream/ord*")), ""},
+		{"orders", dan(on("*", consumerOne)), ""},
+		{"orders", dan(on("*", ordersARN+"/consumer/later:*")), ""},
+		{"orders", dan(on("*", ordersARN+"/*")), ""},
+		{"orders", dan(on("*", arnPrefix+d.ledger)), ""},
+		{"orders", dan(on("*", arnPrefix+"channel/c")), ""},
+		{"orders", dan(`"Action":"lambda:*","Resource":"arn:aws:lambda:*:*:event-source-mapping:*"`), ""},
+		{"orders", who(`"*"`), ""},
+		{"orders", who(`{"AWS":"123456789012"}`), ""},
+		{"orders", statement("Allow", "EVE", on("GetRecord", ordersARN+"2")), ""},
+		{"one", dan(on("GetRecords", consumerOne)), ""},
+		{d.ledger, dan(on("DescribeQueue", arnPrefix+d.ledger)), ""},
+
+		{"orders", dan(on("GetRecord", "*")), `Action "kinesis:GetRecord"`},
+		{"orders", dan(`"Action":["kinesis:PutRecord","kinesys:*"],"Resource":"*"`), `Action "kinesys:*"`},
+		{"orders", dan(on("ListStreams", "*")), "Action"},
+		{"orders", dan(on("*", arnPrefix+"stream/order")), "Resource"},
+		{"orders", dan(on("*", arnPrefix+"stream/order/consumer/*")), "Resource"},
+		{"orders", dan(on("*", "arn:aws:kinesis:eu-west-1:000000000000:stream/orders")), "Resource"},
+		{"orders", dan(on("*", ordersARN+"/consumer/one:1")), "Resource"},
+		{"orders", dan(on("*", arnPrefix+"queue/other")), "Resource"},
+		{"orders", statement("Deny", "DNA", on("*", "*")), "user/DNA"},
+		{"orders", who(`{"AWS":"arn:aws:iam::123456789012:users/DAN"}`), "users/DAN"},
+		{"orders", who(`{"AWS":"arn:aws:iam::123456789012:role/DAN"}`), "role/DAN"},
+		{"orders", who(`{"AWS":"123456789021"}`), "123456789021"},
+		{"orders", who(`{"Service":"lambda.amazonaws.com"}`), "Principal"},
+		{"orders", statement("Allow", "DAN", `"NotAction":"kinesis:DeleteStrem","Resource":"*"`), "NotAction"},
+		{"orders", statement("Allow", "DAN", `"Action":"*","NotResource":"`+ordersARN+`2"`), "NotResource"},
+		{"one", dan(on("PutRecord", "*")), "Action"},
+		{"one", dan(on("*", ordersARN)), "Resource"},
+		{d.ledger, dan(on("DescribeQueue", ordersARN)), "Resource"},
+	} {
+		d.setPolicy(c.holder, c.statement)
+		if got := d.policyWarnings(); !strings.Contains(got, c.want) || c.want == "" && got != "" || strings.Contains(got, "\n") {
+			t.Errorf("%s has %s: got %q, want %q", c.holder, c.statement, got, c.want)
+		}
+		d.setPolicy(c.holder)
+	}
+}
+
+func TestPolicyWarningsFollowReloadsAndRestarts(t *testing.T) {
+	log, registry := &logText{}, prometheus.NewRegistry()
+	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) {
+		c.Logger, c.Registerer = slog.New(slog.NewTextHandler(log, nil)), registry
+	})
+	d.ok("PutResourcePolicy", m{"ResourceARN": ordersARN, "Policy": `{"Statement":` + statement("Deny", "DAN", on("Get*", "*")) + `}`})
+	expectAccessWarnings(t, registry, "policies", 0)
+
+	d.giveDan("user: daniel, streams: [orders]")
+	expectAccessWarnings(t, registry, "policies", 1)
+	if got := d.as("DAN").policyWarnings(); got != "" {
+		t.Errorf("a restricted key learns which users exist: %s", got)
+	}
+	if !strings.Contains(d.policyWarnings(), "user/DAN") || strings.Count(log.String(), "user/DAN") != 1 {
+		t.Errorf("the console has %q, and the log:\n%s", d.policyWarnings(), log)
+	}
+
+	cfg, restarted := d.g.cfg, prometheus.NewRegistry()
+	cfg.Registerer = restarted
+	g, err := New(cfg, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.Shutdown(t.Context())
+	eventually(t, "a new gateway warns without a request", func() bool { return strings.Count(log.String(), "user/DAN") == 2 })
+	expectAccessWarnings(t, restarted, "policies", 1)
+
+	d.giveDan("")
+	expectAccessWarnings(t, registry, "policies", 0)
+}

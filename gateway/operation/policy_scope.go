@@ -1,0 +1,59 @@
+package operation
+
+import (
+	"strings"
+
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// ofConsumer lists the operations whose Deny has an effect in a consumer's policy.
+var ofConsumer = map[kinesis.Op]bool{
+	kinesis.SubscribeToShard: true, kinesis.GetRecords: true, kinesis.GetShardIterator: true,
+	kinesis.DescribeStreamConsumer: true, kinesis.DeregisterStreamConsumer: true,
+	kinesis.GetResourcePolicy: true, kinesis.PutResourcePolicy: true, kinesis.DeleteResourcePolicy: true,
+	kinesis.TagResource: true, kinesis.UntagResource: true, kinesis.ListTagsForResource: true,
+}
+
+const mappingPart = "event-source-mapping:"
+
+// PolicyScope returns what the policy of a stream, a consumer or a queue can be about, as far as its ARN shows that.
+func PolicyScope(arn, account string) policy.Scope {
+	s := policy.Scope{Actions: credentials.MappingActions(), ARNs: []string{arn}}
+	isConsumer := strings.Contains(arn, "/consumer/")
+	for _, op := range kinesis.Actions() {
+		if !ofAccount[op] && (!isConsumer || ofConsumer[op]) {
+			s.Actions = append(s.Actions, "kinesis:"+string(op))
+		}
+	}
+	if _, isQueue := ParseQueueARN(arn); !isQueue && !isConsumer {
+		s.Parts = []string{
+			arn + "/consumer/", QueueAddress{Account: account}.ARN(defaultRegion), ChannelARN(defaultRegion, account, ""),
+			stream.ARN("lambda", defaultRegion, account, mappingPart),
+		}
+	}
+	return s
+}
+
+// policyScope is like PolicyScope for a resource that exists. It also has the present parts of a stream.
+func (n mention) policyScope(m *metadata.View, region string) policy.Scope {
+	ours := m.Cluster.AccountId
+	s := PolicyScope(n.resource(region, ours).ARN, ours)
+	if s.Parts == nil {
+		return s
+	}
+	for _, part := range n.withParts(m)[1:] {
+		s.ARNs = append(s.ARNs, part.resource(region, ours).ARN)
+	}
+	v := n.stream(m)
+	for _, channel := range v.Channels {
+		s.ARNs = append(s.ARNs, ChannelARN(region, ours, channel.Id))
+	}
+	for _, mapping := range v.Mappings {
+		s.ARNs = append(s.ARNs, stream.ARN("lambda", region, ours, mappingPart+mapping.Id))
+	}
+	return s
+}

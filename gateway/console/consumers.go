@@ -17,10 +17,11 @@ import (
 	"shardstream/gateway/transport"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // The actions that a key needs on a stream to see its mappings, and to rewind them.
-const seeMapping, rewindMapping = "lambda:GetEventSourceMapping", "lambda:UpdateEventSourceMapping"
+const seeMapping, rewindMapping = operation.GetMapping, operation.UpdateMapping
 
 // shownConsumer is a consumer as one caller may see it.
 type shownConsumer struct {
@@ -140,10 +141,15 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	denied := refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
 		"To rewind an application, your key needs dynamodb:Scan and dynamodb:UpdateItem on its table, and ListShards on its stream. "+
 			"To rewind a mapping, it needs %s and %s on its stream.", seeMapping, rewindMapping)
-	allowed := c.MayWriteLeases(resource) && maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream})
+	allowed := c.MayOnApplication(operation.WriteLeases, resource) && maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream})
 	source, mapping := m.Mapping(in.Name)
 	if mapping != nil && (in.Stream == "" || in.Stream == source.Name) {
-		kind, allowed = "event-source-mapping", c.MayOnMappings(seeMapping, source.Name) && c.MayOnMappings(rewindMapping, source.Name)
+		kind = "event-source-mapping"
+		allowed = c.MayOnMapping(seeMapping, m, source, mapping) && c.MayOnMapping(rewindMapping, m, source, mapping)
+		if allowed && !c.MayReadThrough(source, mapping) {
+			allowed, denied = false, refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
+				"To rewind a mapping, your key needs GetRecords on its stream, or SubscribeToShard if its source is a consumer.")
+		}
 		c.AuditResources(kind, []string{resource})
 	}
 	if !allowed {
@@ -198,13 +204,17 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 	case lag.FanOut:
 		return n.Stream != "" && c.May(kinesis.ListStreamConsumers, n.Stream)
 	case lag.Mapping:
-		return n.Stream != "" && c.MayOnMappings(seeMapping, n.Stream)
+		m := c.Mirror.Load()
+		source := m.StreamByName(n.Stream)
+		return source != nil && slices.ContainsFunc(source.Mappings, func(mapping *pb.Mapping) bool {
+			return mapping.Id == n.Name && c.MayOnMapping(seeMapping, m, source, mapping)
+		})
 	case lag.Queue:
 		arn := queueARNOf(c, n)
 		return arn != "" && c.MayARN(kinesis.DescribeQueue, arn)
 	}
 	table, _, _ := strings.Cut(n.Name, "/")
-	return c.MayReadLeases(table) && (n.Stream == "" || c.May(kinesis.ListShards, n.Stream))
+	return c.MayOnApplication(operation.ReadLeases, table) && (n.Stream == "" || c.May(kinesis.ListShards, n.Stream))
 }
 
 func showConsumer(c *operation.Call, n *lag.Consumer) shownConsumer {

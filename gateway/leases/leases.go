@@ -146,7 +146,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
 	own := &pb.LeaseResponse{}
 	for _, t := range all {
-		if !strings.HasPrefix(t.Name, checkpoints.Prefix) && c.HasLeases(t.Name) {
+		if !strings.HasPrefix(t.Name, checkpoints.Prefix) && c.MayOnApplication(c.Op, t.Name) {
 			own.Tables = append(own.Tables, t)
 		}
 	}

@@ -48,7 +48,7 @@ func create(c call) (any, *kinesis.Error) {
 	}
 	account, source := m.Cluster.AccountId, sourceARN.FindStringSubmatch(in.EventSourceArn)
 	address := operation.Address{Name: source[3], Account: source[2]}
-	if failure := cmp.Or(c.AuthorizeSource(m, address, s.Consumer), in.apply(s, account), c.checkTargets(m, address.Name, s)); failure != nil {
+	if failure := cmp.Or(c.AuthorizeSource(m, address, s.Consumer, ""), in.apply(s, account), c.checkTargets(m, address.Name, s)); failure != nil {
 		return nil, failure
 	}
 	v, _ := address.Find(m)
@@ -199,7 +199,8 @@ func update(c call) (any, *kinesis.Error) {
 		}
 	}
 	if f.Enabled || !proto.Equal(f.Settings, old.Settings) {
-		if failure := cmp.Or(c.AuthorizeSource(f.view, operation.Address{Name: f.source.Name}, f.Settings.Consumer), c.checkTargets(f.view, f.source.Name, f.Settings)); failure != nil {
+		denied := c.AuthorizeSource(f.view, operation.Address{Name: f.source.Name}, f.Settings.Consumer, f.Id)
+		if failure := cmp.Or(denied, c.checkTargets(f.view, f.source.Name, f.Settings)); failure != nil {
 			return nil, failure
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/pump"
+	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // found is a mapping as one view of the metadata shows it.
@@ -34,8 +34,9 @@ func (c call) find(id string) (found, *kinesis.Error) {
 	if mapping == nil {
 		return found{}, errNoMapping
 	}
-	if c.AuditResources("event-source-mapping", []string{id}); !c.MayUseMappingsOf(m, v.Name) {
-		return found{}, errNoMapping
+	c.AuditResources("event-source-mapping", []string{id})
+	if denied := c.AuthorizeMapping(m, v, mapping, errNoMapping); denied != nil {
+		return found{}, denied
 	}
 	return found{m, v, mapping}, nil
 }
@@ -67,7 +68,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 		state = "Enabled"
 	}
 	d := &description{
-		UUID: f.Id, EventSourceMappingArn: stream.ARN("lambda", s.Region, account, arnPrefix+f.Id),
+		UUID: f.Id, EventSourceMappingArn: operation.MappingARN(s.Region, account, f.Id),
 		EventSourceArn: pump.SourceARN(f.source, s, account), FunctionArn: pump.FunctionARN(s, account),
 		State: cmp.Or(transitionNames[t], state), StateTransitionReason: "User action", LastModified: float64(f.ModifiedMs) / 1000,
 		StartingPosition: s.StartingPosition, changes: changesOf(s), of: f,
@@ -114,6 +115,7 @@ func get(c call) (any, *kinesis.Error) {
 
 // Behaviour: ListEventSourceMappings returns up to 100 mappings, sorted by UUID. A FunctionName without a
 // qualifier matches all qualifiers. An access key with a list of streams sees only their mappings.
+// A Deny of the action in a stream's policy hides that stream's mappings.
 
 const maxListed = 100
 
@@ -138,7 +140,7 @@ func list(c call) (any, *kinesis.Error) {
 		s := mapping.Settings
 		ofSource := query.Get("EventSourceArn") == "" || source != nil && source[2] == m.Cluster.AccountId && source[3] == v.Name && source[4] == s.Consumer
 		ofFunction := query.Get("FunctionName") == "" || function != nil && function[2] == s.Function && (function[3] == "" || function[3] == s.Qualifier)
-		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.MayUseMappingsOf(m, v.Name) {
+		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.MayOnMapping(c.Op, m, v, mapping) {
 			all = append(all, found{m, v, mapping})
 		}
 	}

@@ -1,7 +1,9 @@
 package operation
 
 import (
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -124,13 +126,12 @@ func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
 		user, _ := c.who.Principal(account)
 		return kinesis.AccessDenied(user, c.Op, c.ARN(kind, name))
 	}
-	allowed := c.who.AllowsAction(string(c.Op))
 	for _, name := range names {
-		if !allowed || !c.who.HasLeases(name, account) {
+		if !c.MayOnApplication(c.Op, name) {
 			return deny(name)
 		}
 	}
-	if !allowed {
+	if len(names) == 0 && !c.decide(c.Op, m, mention{anywhere: true}).allows() {
 		return deny("*")
 	}
 	return nil
@@ -142,7 +143,18 @@ func (c *Call) ARN(kind, name string) string {
 	return "arn:" + stream.Partition(region) + ":" + c.api.Prefix + region + ":" + c.Mirror.Load().Cluster.GetAccountId() + ":" + kind + "/" + name
 }
 
-// HasLeases reports whether the caller's list of leases covers an application.
-func (c *Call) HasLeases(name string) bool {
-	return c.who == nil || c.who.HasLeases(name, c.Mirror.Load().Cluster.GetAccountId())
+// MayOnApplication reports whether the caller may use an action on an application's lease table or metrics.
+func (c *Call) MayOnApplication(op kinesis.Op, name string) bool {
+	return c.decide(op, c.Mirror.Load(), mention{other: name}).allows()
+}
+
+// Served returns the actions of all operations of Kinesis and of the other APIs.
+func (s *Service) Served() []kinesis.Op {
+	all := slices.Collect(maps.Keys(s.served))
+	for _, api := range s.apis {
+		for name := range api.Operations {
+			all = append(all, kinesis.Op(api.Prefix+name))
+		}
+	}
+	return all
 }

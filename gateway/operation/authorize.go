@@ -1,7 +1,6 @@
 package operation
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 
@@ -10,26 +9,9 @@ import (
 	"shardstream/metadata"
 )
 
-// A caller's rights come from its access key's lists, and from the policies of
-// the streams, consumers and queues that the request names.
-//   - A Deny in a resource's policy wins. But a key without lists can always
-//     delete the policy, so that nobody can lock the operator out.
-//   - A key of the cluster's account needs permission from its lists or from
-//     the policy.
-//   - A key of another account needs permission from both.
-//   - A list of streams covers their queues and channels. So does a Deny in
-//     a stream's policy, which also covers its consumers. An Allow does not.
-//   - Only a key's own actions can let it change a policy.
-//
 // The gateway checks every resource that a request names, even if the operation
 // ignores it: by name, by ARN, in an iterator or in a page token. A request
 // that omits a required resource needs rights to all resources.
-
-// ofAccount lists the operations that apply to the account instead of a stream.
-var ofAccount = map[kinesis.Op]bool{
-	kinesis.ListStreams: true, kinesis.DescribeLimits: true,
-	kinesis.DescribeAccountSettings: true, kinesis.UpdateAccountSettings: true,
-}
 
 // AuthorizeStream refuses the call unless the caller has rights to the named
 // stream.
@@ -100,70 +82,13 @@ func (c *Call) authorizeAll(m *metadata.View, all []mention) *kinesis.Error {
 	return failure
 }
 
-// authorizeOp is like authorize for another operation of the same caller.
-func (c *Call) authorizeOp(op kinesis.Op, m *metadata.View, n mention) *kinesis.Error {
-	other := *c
-	other.Op = op
-	return other.authorize(m, n)
-}
-
 func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
-	ours, text, inherited := m.Cluster.AccountId, n.policy(m), n.inheritedPolicy(m)
-	if (text == "" && inherited == "" || c.Op == kinesis.DeleteResourcePolicy) && c.who.IsFree(ours) {
-		return nil
-	}
-	about := n.resource(c.Region(), ours)
-	about.Account = ofAccount[c.Op]
-	user, account := c.who.Principal(ours)
-	action := "kinesis:" + string(cmp.Or(n.association, c.Op))
-	request := policy.Request{Principal: user, Account: account, Action: action, Resource: about.ARN, Reads: handsOutRecords[c.Op]}
-	decision := policy.None
-	if text != "" || inherited != "" {
-		request.TLS, request.Source, request.ResourceAccount, request.Now = c.IsTLS(), c.From.Addr(), ours, c.Clock.Now()
-		if c.who.Session != nil {
-			request.TokenIssued = c.who.Session.Issued
-		}
-	}
-	if text != "" {
-		decision = c.policies.use(c.Log, n.holder(), text).Evaluate(request)
-	}
-	if request.Stream = about.Stream; inherited != "" && c.policies.use(c.Log, holder{stream: n.Name}, inherited).Evaluate(request) == policy.Deny {
-		decision = policy.Deny
-	}
-	own, same := c.who.Allows(action, about), account == ours
-	if c.Op == kinesis.ListQueues || c.Op == kinesis.ListChannels || n.isUnknown() {
-		// These lists filter their answers by mayList. A deleted queue or channel has no stream, and its
-		// clients must learn that it is gone. Nobody can guess a future id.
-		own = c.who.AllowsAction(action)
-	}
-	switch {
-	case n.association == kinesis.AssociateStreamsWithQueue && (!own || decision == policy.Deny):
-		return kinesis.AssociationDenied(user, about.ARN)
-	case decision == policy.Deny:
-		return kinesis.AccessForbidden(user, cmp.Or(n.association, c.Op), about.ARN)
-	case n.association != "" && !own:
-		return kinesis.AccessDenied(user, n.association, about.ARN)
-	case policy.IsPolicyChange(action) && c.who.LacksFullName(action):
-		return kinesis.FullNameNeeded(user, c.Op, about.ARN)
-	case policy.IsPolicyChange(action) && !c.who.AllowsAction(action):
-		return kinesis.AccessDenied(user, c.Op, about.ARN)
-	case same && (own || decision == policy.Allow):
-		return nil
-	case same || !own:
-		return kinesis.AccessDenied(user, c.Op, about.ARN)
-	case decision == policy.None:
-		return kinesis.AccessNotShared(user, c.Op, about.ARN)
-	}
-	return nil
+	return c.authorizeOp(c.Op, m, n)
 }
 
 // MayList reports whether the caller's list of streams covers a queue.
 func (c *Call) MayList(q Queue) bool {
-	return c.mayList(mention{Address: Address{Name: q.Source.Name}, queue: q.ID}, q.Account)
-}
-
-func (c *Call) mayList(n mention, account string) bool {
-	return c.who == nil || c.who.Allows("kinesis:"+string(c.Op), n.resource(c.Region(), account))
+	return c.decide(c.Op, q.Metadata, mention{Address: Address{Name: q.Source.Name}, queue: q.ID, inList: true}).allows()
 }
 
 // policyCache caches parsed policies by their text. It empties itself at
@@ -171,10 +96,8 @@ func (c *Call) mayList(n mention, account string) bool {
 type policyCache struct {
 	damaged func(text string, err error)
 
-	mu   sync.Mutex // protects docs and warned
+	mu   sync.Mutex // protects docs
 	docs map[string]*policy.Document
-	// warned has the latest policy of each resource about which use has logged a warning.
-	warned map[holder]string
 }
 
 const maxPolicies = 10_000

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 	"shardstream/internal/tracing"
@@ -51,7 +52,8 @@ type Call struct {
 	class  Class
 	// inSession means that a session of the console has authenticated the call. It has no signature.
 	inSession bool
-	unsigned  bool // the operation is API.Unsigned
+	unsigned  bool        // the operation is API.Unsigned
+	supposed  policy.Case // only Explain sets it
 	// reauthorized is the metadata by which a long call has last found that who still has its rights.
 	reauthorized *metadata.View
 

@@ -65,12 +65,12 @@ func (c *Call) ChannelRefused(ch Channel, r *pb.CommandResult) *kinesis.Error {
 
 // MayListChannel reports whether the caller's list of streams covers a channel.
 func (c *Call) MayListChannel(ch Channel) bool {
-	return c.mayList(mention{Address: Address{Name: ch.Source.Name}, channel: ch.Id}, ch.Metadata.Cluster.AccountId)
+	return c.decide(c.Op, ch.Metadata, mention{Address: Address{Name: ch.Source.Name}, channel: ch.Id, inList: true}).allows()
 }
 
 // PassRole refuses the call unless the caller may give a role to a channel.
 func (c *Call) PassRole(role, account string) *kinesis.Error {
-	if c.who == nil || c.who.MayPassRole(role, account) {
+	if c.decide(passRole, c.Mirror.Load(), mention{other: role}).allows() {
 		return nil
 	}
 	user, _ := c.who.Principal(account)

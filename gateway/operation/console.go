@@ -69,11 +69,6 @@ func (c *Call) MayARN(op kinesis.Op, arn string) bool {
 	return c.denial(op, resourceMention(c.Mirror.Load(), arn)) == nil
 }
 
-// MayReadLeases reports whether the caller may scan an application's lease table.
-func (c *Call) MayReadLeases(name string) bool {
-	return c.who == nil || c.who.AllowsAction("dynamodb:Scan") && c.HasLeases(name)
-}
-
 func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
 	if c.who == nil {
 		return nil
@@ -88,5 +83,5 @@ func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
 // IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists
 // and no tenant. Without authentication, every caller is unrestricted.
 func (c *Call) IsUnrestricted() bool {
-	return c.who == nil || c.who.IsUnrestricted(c.Mirror.Load().Cluster.GetAccountId())
+	return c.decide(Operate, c.Mirror.Load(), mention{}).allows()
 }

@@ -56,7 +56,9 @@ func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
 		}
 		// A condition that stops the creation now may let it pass later, or from another address.
 		parent := mention{Address: n.Address}
-		recreates := c.authorizeOp(creators[c.Op], m, parent) == nil || c.Op != kinesis.DeleteStream && c.hasConditions(m, parent)
+		creator := *c
+		creator.supposed = -c.supposed // here a right counts against the caller
+		recreates := creator.authorizeOp(creators[c.Op], m, parent) == nil || c.Op != kinesis.DeleteStream && c.hasConditions(m, parent)
 		if d.HasDenyFor(user, account) || recreates && slices.ContainsFunc(kinesis.Actions(), opens) {
 			return kinesis.DenyWouldEnd(user, c.Op, deleted.resource(c.Region(), ours).ARN, n.resource(c.Region(), ours).ARN)
 		}

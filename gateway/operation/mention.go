@@ -13,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-// mention is a stream, a consumer, a queue or a channel that a request names.
+// mention is a resource that a request names.
 type mention struct {
 	Address
 	id       uint64          // the stream id from an iterator or page token, otherwise 0
@@ -24,6 +24,11 @@ type mention struct {
 	channel string // a channel's id; Address is as for a queue
 	// association is set if the request gives the stream a queue or a channel. It is the action that this needs.
 	association kinesis.Op
+
+	mapping  string // a mapping's id; Address and consumer are then those of its source
+	other    string // an application's name or a role's ARN; there is no Address then
+	anywhere bool   // any resource will do, because the operation checks each resource later
+	inList   bool   // the queue or the channel is an entry of a list, to which no policy applies
 }
 
 // anyQueue stands for the id of the queue in a CreateQueue.
@@ -107,12 +112,12 @@ func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 	if in, ok := in.(*kinesis.CreateQueueInput); ok && len(in.StreamConfigurationList) > 0 {
 		// The operation refuses more than one stream.
 		if a, ok := ParseARN(Deref(in.StreamConfigurationList[0].StreamARN)); ok {
-			all = append(all, mention{Address: a, queue: anyQueue}, mention{Address: a, association: kinesis.AssociateStreamsWithQueue})
+			all = append(all, newQueueMentions(a)...)
 		}
 	}
 	if in, ok := in.(*kinesis.CreateChannelInput); ok && len(in.StreamConfigurationList) > 0 {
 		if a, ok := ParseARN(Deref(in.StreamConfigurationList[0].StreamARN)); ok {
-			all = append(all, mention{Address: a}, mention{Address: a, association: kinesis.AssociateStreamsWithChannel})
+			all = append(all, newChannelMentions(a)...)
 		}
 	}
 	if arn := member(v, "ConsumerARN"); arn != "" {
@@ -148,6 +153,14 @@ func (c *Call) mentions(m *metadata.View, in any) (all []mention) {
 		all = append(all, n)
 	}
 	return all
+}
+
+func newQueueMentions(a Address) []mention {
+	return []mention{{Address: a, queue: anyQueue}, {Address: a, association: kinesis.AssociateStreamsWithQueue}}
+}
+
+func newChannelMentions(a Address) []mention {
+	return []mention{{Address: a}, {Address: a, association: kinesis.AssociateStreamsWithChannel}}
 }
 
 // member returns a string member of an input, "" if there is none.

@@ -19,12 +19,13 @@ type condition struct {
 	unknown []string
 }
 
-type clause func(Request) bool
+// clause reports whether it holds for a request, in a Deny or in an Allow.
+type clause func(r Request, deny bool) bool
 
 // lets reports whether a statement applies to a request. A part that cannot be evaluated holds for
 // a Deny, and fails for an Allow.
 func (c *condition) lets(r Request, deny bool) bool {
-	return (deny || len(c.unknown) == 0) && !slices.ContainsFunc(c.clauses, func(holds clause) bool { return !holds(r) })
+	return (deny || len(c.unknown) == 0) && !slices.ContainsFunc(c.clauses, func(holds clause) bool { return !holds(r, deny) })
 }
 
 // parseCondition fails only if raw is not an object of objects. All other mistakes go into unknown,
@@ -99,8 +100,11 @@ func parseClause(operatorName string, test entry) (clause, error) {
 	}
 	// Each key has at most one value, so ForAllValues and ForAnyValue differ only for a missing key.
 	ifMissing := ifExists || forAll || op.negated && !forAny
-	return func(r Request) bool {
+	return func(r Request, deny bool) bool {
 		f := k.of(r)
+		if r.Case != Actual && varies(test.name, f) {
+			return deny == (r.Case == WorstCase)
+		}
 		if f.isMissing() && name != "Null" {
 			return ifMissing
 		}

@@ -52,6 +52,12 @@ var keys = map[string]key{
 	"aws:viaawsservice":         {kindBool, func(Request) fact { return fact{text: "false"} }},
 }
 
+// varies reports whether a key can have another value than f in another request of the same key or role.
+func varies(name string, f fact) bool {
+	name = strings.ToLower(name)
+	return name == "aws:securetransport" || name == "aws:sourceip" || !f.date.IsZero()
+}
+
 func inSeconds(t time.Time) fact { return fact{date: t.Truncate(time.Second)} }
 
 // splitARN returns the six parts of an ARN. The last part may contain colons.

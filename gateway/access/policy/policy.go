@@ -26,6 +26,8 @@ type Request struct {
 	// Stream is set if the policy is a stream's, and Resource is a consumer, a queue or a channel of
 	// that stream. A statement that names this ARN then names Resource too.
 	Stream string
+	// Mapping is the ARN of a mapping whose source is Resource, if the call is about one. A statement may name either.
+	Mapping string
 	// Reads means that the call hands out records. A Deny of GetRecords or GetShardIterator then applies too.
 	Reads bool
 
@@ -35,7 +37,18 @@ type Request struct {
 	ResourceAccount string     // the account that owns Resource
 	Now             time.Time  // the cluster's time
 	TokenIssued     time.Time  // when STS issued the caller's temporary credentials; zero for an access key
+	Case            Case
 }
+
+// Case selects how conditions on the connection and the time count. If the best and the worst case have the
+// same decision, all requests of the caller have it.
+type Case int8
+
+const (
+	WorstCase Case = -1 // they hold for each Deny, and fail for each Allow
+	Actual    Case = 0  // they test the request
+	BestCase  Case = 1  // they hold for each Allow, and fail for each Deny
+)
 
 type Decision int
 
@@ -75,9 +88,14 @@ type principals struct {
 
 // Evaluate returns the policy's decision for a request. A nil document returns None.
 func (d *Document) Evaluate(r Request) Decision {
-	decision := None
+	decision, _ := d.Decide(r)
+	return decision
+}
+
+// Decide is like Evaluate. It also returns the number of the deciding statement, from 1, or 0 for None.
+func (d *Document) Decide(r Request) (decision Decision, number int) {
 	if d == nil {
-		return decision
+		return None, 0
 	}
 	for i := range d.statements {
 		s := &d.statements[i]
@@ -86,11 +104,25 @@ func (d *Document) Evaluate(r Request) Decision {
 			continue
 		}
 		if s.deny {
-			return Deny
+			return Deny, i + 1
 		}
-		decision = max(decision, who)
+		if who > decision {
+			decision, number = who, i+1
+		}
 	}
-	return decision
+	return decision, number
+}
+
+// SessionsOf returns the names of a role's sessions that the policy's statements name one by one.
+func (d *Document) SessionsOf(role string) (names []string) {
+	for _, s := range d.statements {
+		for _, arn := range s.principals.arns {
+			if _, name, ok := strings.Cut(arn, ":assumed-role/"+role+"/"); ok {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
 }
 
 // Warnings returns one line for each part of a condition that cannot be evaluated, with the cause and
@@ -174,7 +206,7 @@ func lastPart(s string, separator byte) string { return s[strings.LastIndexByte(
 
 func (s *statement) isAbout(r Request) bool {
 	resource := slices.ContainsFunc(s.resources, func(p string) bool {
-		return MatchARN(p, r.Resource) || r.Stream != "" && MatchARN(p, r.Stream)
+		return MatchARN(p, r.Resource) || r.Stream != "" && MatchARN(p, r.Stream) || r.Mapping != "" && MatchARN(p, r.Mapping)
 	})
 	return resource != s.notResource && s.coversAction(r)
 }

@@ -53,12 +53,13 @@ func (c *Call) Assume(a Assumption) (session *credentials.Credential, id issuer.
 	}
 	var denial string
 	if a.Token != "" {
-		id, failure = c.Issuers.Verify(c.Context(), a.Token, set.IssuerOf(a.Role))
+		id, failure = c.Issuers.Verify(c.Context(), a.Token, set.IssuersOf(a.Role)...)
 		if c.subject = id.Subject; failure != nil {
 			return nil, id, failure
 		}
-		n.Issuer, n.Subject = id.Issuer.URL, id.Subject
+		n.Issuer, n.Subject, n.Audience, n.Claims = id.Issuer.URL, id.Subject, id.Audience, id.Claims
 		denial = fmt.Sprintf("Not authorized to perform sts:AssumeRoleWithWebIdentity: account %s has no role %s for the subject %q of this issuer.", a.Account, a.Role, id.Subject)
+		denial += " A role can also require claims, and email counts only with email_verified."
 	} else {
 		user, _ := c.who.Principal(m.Cluster.AccountId)
 		n.Subject = c.who.AccessKey // no role lists the key of a session

@@ -41,7 +41,7 @@ func assume(c *operation.Call, action string) *kinesis.Error {
 		text("SessionToken", session.Secret.Token) + text("Expiration", session.Session.Expires.UTC().Format(time.RFC3339)) + "</Credentials>" +
 		"<AssumedRoleUser>" + text("AssumedRoleId", userID(session.Session)) + text("Arn", arn) + "</AssumedRoleUser>"
 	if id.Subject != "" {
-		members += text("SubjectFromWebIdentityToken", id.Subject) + text("Provider", id.Name) + text("Audience", id.Issuer.Audience)
+		members += text("SubjectFromWebIdentityToken", id.Subject) + text("Provider", id.Name) + text("Audience", id.Audience)
 	}
 	c.Out = fmt.Appendf(c.Out, "<%sResult>%s</%[1]sResult>", action, members)
 	return nil

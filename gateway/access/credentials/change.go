@@ -117,6 +117,10 @@ func endsWithinLine(text, previous []byte) bool {
 // keepLimits restores the limits that an entry has lost since the previous file, and returns their names.
 // It changes nothing if the entry has a new member, because a cut adds none.
 func keepLimits(now, before members) (kept []string) {
+	if !before.has("claims") { // then a role that lacks subjects admits no token
+		now = maps.Clone(now)
+		delete(now, "subjects")
+	}
 	for name := range now {
 		if now.has(name) && !before.has(name) {
 			return nil
@@ -126,6 +130,9 @@ func keepLimits(now, before members) (kept []string) {
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		isGrant := name == "leases" || name == "roles"
 		switch {
+		case name == "claims" && now.has(name) && lacksClaims(now[name], before[name]):
+			now[name].Kind, now[name].Tag = yaml.MappingNode, ""
+			now[name].Content = slices.Concat(now[name].Content, before[name].Content[len(now[name].Content):])
 		case now.has(name) || !before.has(name):
 			continue
 		case name == "streams" && hasTenant, isGrant && hasStreams:

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -17,32 +18,35 @@ import (
 
 type issuerEntry struct {
 	URL      string    `yaml:"url"`
-	Audience string    `yaml:"audience"`
+	Audience yaml.Node `yaml:"audience"`
 	CAFile   yaml.Node `yaml:"ca-file"`
 	JWKSFile yaml.Node `yaml:"jwks-file"`
 }
 
 type identityEntry struct {
-	Role       string    `yaml:"role"`
-	Issuer     string    `yaml:"issuer"`
-	Subjects   yaml.Node `yaml:"subjects"`
-	Keys       yaml.Node `yaml:"keys"`
-	MaxSession yaml.Node `yaml:"max-session"`
+	Role        string    `yaml:"role"`
+	Issuer      yaml.Node `yaml:"issuer"`
+	Subjects    yaml.Node `yaml:"subjects"`
+	Claims      yaml.Node `yaml:"claims"`
+	ConfirmWide bool      `yaml:"confirm-wide"`
+	Keys        yaml.Node `yaml:"keys"`
+	MaxSession  yaml.Node `yaml:"max-session"`
 	rightsEntry
 }
 
 func (e *identityEntry) limits() members {
 	all := e.rightsEntry.limits()
-	all["max-session"] = &e.MaxSession
+	all["max-session"], all["claims"], all["subjects"] = &e.MaxSession, &e.Claims, &e.Subjects
 	return all
 }
 
 // role is an entry of the list "identities".
 type role struct {
 	rights
-	issuer     issuer.Config // zero if the role trusts no issuer
-	subjects   []string      // patterns
-	keys       []string      // access keys
+	issuers    []issuer.Config
+	subjects   []string   // see subjectPatterns
+	claims     claimLists // patterns
+	keys       []string   // access keys
 	maxSession time.Duration
 }
 
@@ -51,23 +55,37 @@ const rolePrefix = "role/"
 
 var roleNameForm = regexp.MustCompile(`^[A-Za-z0-9_+=,.@-]{1,64}$`)
 
-// IssuerOf returns the URL of the issuer that a role trusts, or "".
-func (s *Set) IssuerOf(roleName string) string {
+// IssuersOf returns the URLs of the issuers that a role trusts.
+func (s *Set) IssuersOf(roleName string) (urls []string) {
 	if r := s.roles[roleName]; r != nil {
-		return r.issuer.URL
+		for _, c := range r.issuers {
+			urls = append(urls, c.URL)
+		}
 	}
-	return ""
+	return urls
 }
 
-func (s *Set) findIssuer(url string) int {
-	return slices.IndexFunc(s.Issuers, func(c issuer.Config) bool { return c.URL == url })
+func findIssuer(all []issuer.Config, url string) int {
+	return slices.IndexFunc(all, func(c issuer.Config) bool { return c.URL == url })
+}
+
+// oneOrMore decodes a member that has a single value or a list.
+func oneOrMore(name string, n yaml.Node, into *[]string) error {
+	if n.Kind != yaml.ScalarNode {
+		return yamlfile.List(name, n, into)
+	}
+	text, err := yamlfile.Member{Name: name, Line: n.Line, Value: &n}.Text()
+	if text != "" {
+		*into = []string{text}
+	}
+	return err
 }
 
 func (s *Set) setIssuers(entries []issuerEntry) error {
 	for i, e := range entries {
 		c, err := e.config(s.settings.Dir)
-		if err == nil && s.findIssuer(c.URL) >= 0 {
-			err = fmt.Errorf("url %s occurs twice", c.URL)
+		if err == nil && findIssuer(s.Issuers, c.URL) >= 0 {
+			err = fmt.Errorf("url %s occurs twice; for several audiences, give one entry a list", c.URL)
 		}
 		if err == nil {
 			s.Issuers = append(s.Issuers, c)
@@ -78,17 +96,21 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 	// A disabled entry counts too, because its jwks-file may have stood for another cluster.
 	listed := slices.ContainsFunc(entries, func(e issuerEntry) bool { return e.URL == issuer.OwnCluster })
 	if audience := s.settings.KubernetesAudience; audience != "" && !listed {
-		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audience: audience})
+		// The whole text counts too, because an audience may contain a comma.
+		all := append([]string{audience}, strings.FieldsFunc(audience, func(r rune) bool { return r == ',' })...)
+		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audiences: slices.Compact(all)})
 	}
 	return nil
 }
 
 func (e *issuerEntry) config(dir string) (issuer.Config, error) {
-	c := issuer.Config{URL: e.URL, Audience: e.Audience}
-	switch {
+	c := issuer.Config{URL: e.URL}
+	switch err := oneOrMore("audience", e.Audience, &c.Audiences); {
+	case err != nil:
+		return c, err
 	case e.URL == "":
 		return c, gapf("url is missing")
-	case e.Audience == "":
+	case len(c.Audiences) == 0:
 		return c, gapf("audience is missing: give the value that tokens for this cluster have in their claim aud")
 	case yamlfile.IsBlank(e.CAFile) || yamlfile.IsBlank(e.JWKSFile):
 		return c, gapf("ca-file or jwks-file has no value: give it one, or remove the member")
@@ -119,6 +141,9 @@ func (s *Set) setRoles(entries []identityEntry) error {
 		if err == nil {
 			s.roles[e.Role] = r
 			err = cmp.Or(r.trust(&e, s), r.checkUnused())
+			if !e.ConfirmWide {
+				s.Warnings = append(s.Warnings, r.wideWarnings()...)
+			}
 		}
 		if err != nil {
 			if err := s.noteGap(fmt.Errorf("identity %d: %w", i+1, err)); err != nil {
@@ -141,7 +166,7 @@ func (e *identityEntry) role(s *Set) (*role, error) {
 	}
 	if err := cmp.Or(
 		yamlfile.List("subjects", e.Subjects, &r.subjects), yamlfile.List("keys", e.Keys, &r.keys),
-		yamlfile.Value("max-session", e.MaxSession, &r.maxSession),
+		yamlfile.Value("max-session", e.MaxSession, &r.maxSession), r.setClaims(e.Claims),
 	); err != nil {
 		return nil, err
 	}
@@ -151,20 +176,30 @@ func (e *identityEntry) role(s *Set) (*role, error) {
 	return r, r.set(&e.rightsEntry, &s.Tenants)
 }
 
-// trust sets the role's issuer, and returns what keeps callers from assuming the role. The role
+// trust sets the role's issuers, and returns what keeps callers from assuming the role. The role
 // still works for its other callers.
 func (r *role) trust(e *identityEntry, s *Set) error {
-	i := s.findIssuer(e.Issuer)
-	if i >= 0 {
-		r.issuer = s.Issuers[i]
+	var urls, unlisted []string
+	if err := oneOrMore("issuer", e.Issuer, &urls); err != nil {
+		return err
 	}
+	for _, url := range urls {
+		if i := findIssuer(s.Issuers, url); i >= 0 {
+			r.issuers = append(r.issuers, s.Issuers[i])
+		} else {
+			unlisted = append(unlisted, url)
+		}
+	}
+	hasRule := r.subjects != nil || r.claims != nil
 	switch unknown := slices.IndexFunc(r.keys, func(key string) bool { return s.byKey[key] == nil }); {
-	case e.Issuer == "" && (r.subjects != nil || r.keys == nil):
-		return gapf("%s needs an issuer with subjects, or keys", r.Owner)
-	case e.Issuer != "" && i < 0:
-		return gapf("issuer %q of %s is not in the list \"issuers\"", e.Issuer, r.Owner)
-	case e.Issuer != "" && r.subjects == nil:
-		return gapf("%s needs subjects; for everyone who has a token of its issuer, write subjects: [\"*\"]", r.Owner)
+	case len(urls) == 0 && (hasRule || r.keys == nil):
+		return gapf("%s needs an issuer with subjects or claims, or keys", r.Owner)
+	case unlisted != nil:
+		return gapf("issuer %q of %s is not in the list \"issuers\"", unlisted[0], r.Owner)
+	case len(urls) > 0 && !hasRule:
+		return gapf("%s needs subjects or claims, which say whose tokens may assume it", r.Owner)
+	case r.claims != nil && len(r.claims) == 0:
+		return gapf("claims of %s has no value: give it one, such as {groups: [support]}", r.Owner)
 	case unknown >= 0: // the entry may be a secret, so don't quote it
 		return gapf("entry %d in keys of %s is no access key of the list \"keys\"", unknown+1, r.Owner)
 	}

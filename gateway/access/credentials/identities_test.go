@@ -42,7 +42,7 @@ func TestMistakesInIdentities(t *testing.T) {
 		{"role: r", "role: r\n    max-session: 13h", "from 1s to 12h", false},
 		{"role: r", "role: r\n    max-session: 3600", "add a unit", false},
 		{"role: r", "role: r\n    actions: [PutRecrod]", "matches no operation", false},
-		{"role: r", "role: r\n    secret-key: s", "secret-key is not a known member here: want one of role, issuer, subjects, keys, max-session, tenant,", false},
+		{"role: r", "role: r\n    secret-key: s", "secret-key is not a known member here: want one of role, issuer, subjects, claims,", false},
 		{"[shop-app]", "shop-app", "subjects must be a list", false},
 		{"identities:\n", "identities:\n  - {role: r, keys: []}\n", "role r occurs twice", false},
 		{"issuers:\n", "issuers:\n  - {url: https://idp, audience: b}\n", "occurs twice", false},
@@ -86,7 +86,7 @@ func TestAnIssuerKeepsItsKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]string{cut: "[{" + issuer.OwnCluster + " a  /remote.json}]", cut + "    jwks-file:\n": "[]"} {
+	for text, want := range map[string]string{cut: "[{" + issuer.OwnCluster + " [a]  /remote.json}]", cut + "    jwks-file:\n": "[]"} {
 		if s, err := whole.Next([]byte(text), true); err != nil || fmt.Sprint(s.Issuers) != want || len(s.Gaps) == 0 {
 			t.Errorf("%s: %+v, %v", text, s, err)
 		}
@@ -97,14 +97,16 @@ func TestSettings(t *testing.T) {
 	settings := Settings{Dir: "/etc/shardstream", KubernetesAudience: "flag"}
 	const role = "identities: [{role: r, issuer: '" + issuer.OwnCluster + "', subjects: []}]\n"
 	for text, want := range map[string]issuer.Config{
-		role: {URL: issuer.OwnCluster, Audience: "flag"},
-		role + "issuers: [{url: '" + issuer.OwnCluster + "', audience: file, ca-file: ca.crt}]": {URL: issuer.OwnCluster, Audience: "file", CAFile: "/etc/shardstream/ca.crt"},
+		role: {URL: issuer.OwnCluster, Audiences: []string{"flag"}},
+		role + "issuers: [{url: '" + issuer.OwnCluster + "', audience: file, ca-file: ca.crt}]": {
+			URL: issuer.OwnCluster, Audiences: []string{"file"}, CAFile: "/etc/shardstream/ca.crt",
+		},
 	} {
 		s, err := settings.Parse([]byte("keys: []"))
 		if err == nil {
 			s, err = s.Next([]byte(text), false)
 		}
-		if err != nil || len(s.Gaps) > 0 || len(s.Issuers) != 1 || s.Issuers[0] != want {
+		if err != nil || len(s.Gaps) > 0 || len(s.Issuers) != 1 || fmt.Sprint(s.Issuers[0]) != fmt.Sprint(want) {
 			t.Errorf("%s: %+v, %v", text, s, err)
 		}
 	}

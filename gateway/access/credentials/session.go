@@ -7,19 +7,24 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
-	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/issuer"
 )
 
 // Gateways store no sessions. A session's token describes the session in plain text. Its access key and
-// its secret are MACs of the token and of what the role trusts: the issuer and its audience, or the secret
+// its secret are MACs of the token and of what the role trusts: one issuer and one audience, or the secret
 // of the access key that has assumed the role. So a gateway computes them again, from the current file.
 // The brokers provide the keys of the MACs.
+//
+// If the role tests claims, the token begins with a line of JSON that has the matching values. Gateways of
+// 1.0.0 can't test claims, and refuse that form. They accept all other tokens.
 
 const (
 	defaultSession = time.Hour
@@ -43,6 +48,9 @@ type Session struct {
 	Issuer  string // the issuer's URL; "" if an access key has assumed the role
 	Subject string // the token's subject, or that access key
 
+	Audience string        // of the issuer's token; for Assume, "" means the issuer's first audience
+	Claims   issuer.Claims // of the issuer's token; only for Assume
+
 	Issued, Expires time.Time
 
 	key []byte // of the MACs
@@ -57,15 +65,22 @@ var (
 // Assume returns the credentials of a new session, which lasts for life. 0 means the default.
 func (s *Set) Assume(n Session, life time.Duration, key []byte) (*Credential, error) {
 	r := s.roles[n.Role]
-	if r == nil || n.Issuer != "" && n.Issuer != r.issuer.URL {
+	if r == nil {
 		return nil, ErrNotTrusted
 	}
 	n.Expires = n.Issued.Add(min(cmp.Or(life, defaultSession), r.maxSession))
+	var plain []byte
+	if n.Issuer != "" && r.claims != nil {
+		plain, _ = json.Marshal(r.matching(n.Claims)) // strings always encode
+		plain = append(plain, '\n')
+	}
 	token := base64.RawURLEncoding.EncodeToString(
-		fmt.Appendf(nil, tokenFormat, n.Role, n.Name, n.Issued.UnixMilli(), n.Expires.UnixMilli(), n.Issuer != "", n.Subject))
-	c := s.derive(token, key)
+		fmt.Appendf(plain, tokenFormat, n.Role, n.Name, n.Issued.UnixMilli(), n.Expires.UnixMilli(), n.Issuer != "", n.Subject))
+	c := s.derive(token, key, func(c *Credential) bool {
+		return c.Session.Issuer == n.Issuer && (n.Audience == "" || c.Session.Audience == n.Audience)
+	})
 	switch {
-	case c == nil:
+	case c == nil || len(token) > maxToken:
 		return nil, ErrNotTrusted
 	case life > max(r.maxSession, defaultSession): // every role of AWS allows an hour, so SDKs ask for it
 		return nil, ErrTooLong
@@ -73,16 +88,24 @@ func (s *Set) Assume(n Session, life time.Duration, key []byte) (*Credential, er
 	return c, nil
 }
 
-// derive returns the credentials that belong to a token, or nil if its role does not trust its subject.
-func (s *Set) derive(token string, key []byte) *Credential {
+// derive returns the credentials that belong to a token, or nil if its role does not trust its caller.
+// A token names neither its issuer nor its audience, so derive tries each pair until wanted accepts the result.
+func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *Credential {
 	plain, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil {
 		return nil
 	}
+	text := string(plain)
+	var claims claimLists
+	if first, rest, ok := strings.Cut(text, "\n"); ok {
+		if text = rest; json.Unmarshal([]byte(first), &claims) != nil {
+			return nil
+		}
+	}
 	n := &Session{key: key}
 	var issued, expires int64
 	var byIssuer bool
-	_, err = fmt.Sscanf(string(plain), tokenFormat, &n.Role, &n.Name, &issued, &expires, &byIssuer, &n.Subject)
+	_, err = fmt.Sscanf(text, tokenFormat, &n.Role, &n.Name, &issued, &expires, &byIssuer, &n.Subject)
 	r := s.roles[n.Role]
 	if err != nil || r == nil {
 		return nil
@@ -91,26 +114,36 @@ func (s *Set) derive(token string, key []byte) *Credential {
 	c := &Credential{Session: n, rights: r.rights}
 	c.Secret.Token, c.Secret.Expires = token, n.Expires.Add(grace)
 
-	var trust [2]string
 	switch source := s.byKey[n.Subject]; {
-	case byIssuer && r.issuer.URL != "" && slices.ContainsFunc(r.subjects, func(p string) bool { return policy.Match(p, n.Subject) }):
-		n.Issuer, trust = r.issuer.URL, [2]string{r.issuer.URL, r.issuer.Audience}
+	case byIssuer && r.admits(n.Subject, claims):
+		for _, from := range r.issuers {
+			for _, audience := range from.Audiences {
+				n.Issuer, n.Audience = from.URL, audience
+				if c.setKeys(from.URL, audience); wanted(c) {
+					return c
+				}
+			}
+		}
 	case !byIssuer && source != nil && slices.Contains(r.keys, n.Subject):
-		trust = [2]string{source.Secret.Key, source.Secret.Token}
 		if end := source.Secret.Expires; !end.IsZero() && end.Before(c.Secret.Expires) {
 			n.Expires, c.Secret.Expires = end.Add(-grace), end
 		}
-	default:
-		return nil
+		if c.setKeys(source.Secret.Key, source.Secret.Token); wanted(c) {
+			return c
+		}
 	}
+	return nil
+}
+
+// setKeys sets a session's access key and secret.
+func (c *Credential) setKeys(trust ...string) {
 	mac := func(purpose string) []byte {
-		h := hmac.New(sha256.New, key)
-		fmt.Fprintf(h, "%s %q %q", purpose, trust, token)
+		h := hmac.New(sha256.New, c.Session.key)
+		fmt.Fprintf(h, "%s %q %q", purpose, trust, c.Secret.Token)
 		return h.Sum(nil)
 	}
 	c.AccessKey = (sessionPrefix + base32.StdEncoding.EncodeToString(mac("access key")))[:sessionKeyLen]
 	c.Secret.Key = base64.StdEncoding.EncodeToString(mac("secret key")[:30])
-	return c
 }
 
 // sessionCache keeps sessions by their access keys, so that their signing keys stay cached too.
@@ -140,7 +173,7 @@ func (s *Set) FindSession(accessKey, token []byte, keys [][]byte) *Credential {
 		}
 	}
 	for _, key := range keys {
-		if c = s.derive(string(token), key); c != nil && hmac.Equal([]byte(c.AccessKey), accessKey) {
+		if c = s.derive(string(token), key, func(c *Credential) bool { return hmac.Equal([]byte(c.AccessKey), accessKey) }); c != nil {
 			cache.mu.Lock()
 			defer cache.mu.Unlock()
 			if cache.byKey == nil || len(cache.byKey) >= maxSessions {

@@ -17,10 +17,10 @@ const OwnCluster = "https://kubernetes.default.svc"
 
 // Config describes an issuer that the operator trusts.
 type Config struct {
-	URL      string // equals the claim iss, unless it is OwnCluster
-	Audience string
-	CAFile   string // replaces the system's authorities
-	JWKSFile string // replaces discovery
+	URL       string   // equals the claim iss, unless it is OwnCluster
+	Audiences []string // a token needs one of them
+	CAFile    string   // replaces the system's authorities
+	JWKSFile  string   // replaces discovery
 }
 
 // Check returns an error unless the gateway can get the issuer's keys safely.

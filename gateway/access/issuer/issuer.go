@@ -44,21 +44,23 @@ type Verifier struct {
 	Log     *slog.Logger
 
 	mu      sync.Mutex
-	sources map[Config]*source
+	sources map[origin]*source
 }
 
 // Identity is what a token proves.
 type Identity struct {
-	Issuer  Config
-	Name    string // the claim iss
-	Subject string
+	Issuer   Config
+	Name     string // the claim iss
+	Subject  string
+	Audience string // the first of the issuer's audiences that the token has
+	Claims   Claims
 }
 
 // Verify returns the identity in a token. OwnCluster can have the same name as another issuer. Verify
 // then uses the issuer whose URL is preferred.
 //
 // If the signature is valid but a claim is not, Verify returns the subject with the error.
-func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Identity, failure *kinesis.Error) {
+func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string) (id Identity, failure *kinesis.Error) {
 	arrived := time.Now()
 	signed, err := jose.ParseSignedCompact(token, algorithms)
 	if wrong, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
@@ -89,7 +91,7 @@ func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Iden
 			return id, refuse(CodeInvalid, "The web identity token provided could not be validated: no key of its issuer has made its signature.")
 		}
 	}
-	id = Identity{trusted[i], claims.Iss, claims.Sub}
+	id = Identity{Issuer: trusted[i], Name: claims.Iss, Subject: claims.Sub}
 	config := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: []string{header.Algorithm}, Now: v.Now}
 	proven, err := oidc.NewVerifier(known.name, &oidc.StaticKeySet{PublicKeys: known.keysFor(header)}, config).Verify(ctx, token)
 	switch expired, is := errors.AsType[*oidc.TokenExpiredError](err); {
@@ -99,12 +101,16 @@ func (v *Verifier) Verify(ctx context.Context, token, preferred string) (id Iden
 		return id, refuse(CodeExpired, "Token expired: current date/time %d must be before the expiration date/time %d", v.Now().Unix(), expired.Expiry.Unix())
 	case err != nil:
 		return id, refuse(CodeInvalid, "The web identity token provided could not be validated: %.200s", err)
-	case !slices.Contains(proven.Audience, id.Issuer.Audience):
-		return id, refuse(CodeInvalid, "Incorrect token audience: it must include %q.", id.Issuer.Audience)
 	case id.Subject == "" || len(id.Subject) > maxSubject:
 		return id, refuse(CodeInvalid, "The claim sub must have 1 to %d characters.", maxSubject)
 	}
-	return id, nil
+	for _, audience := range id.Issuer.Audiences {
+		if slices.Contains(proven.Audience, audience) {
+			id.Audience, id.Claims = audience, parseClaims(signed.UnsafePayloadWithoutVerification())
+			return id, nil
+		}
+	}
+	return id, refuse(CodeInvalid, `Incorrect token audience: it must include "%s".`, strings.Join(id.Issuer.Audiences, `" or "`))
 }
 
 // lookalike returns a claim such as Sub, or "". Go's JSON ignores case, so a claim that a user of the
@@ -123,11 +129,11 @@ func lookalike(payload []byte) string {
 }
 
 // choose returns the index of the source with this name, else of a source whose name is still unknown, else -1.
-func choose(sources []*source, name, preferred string) int {
+func choose(sources []*source, name string, preferred []string) int {
 	best, rank := -1, 0
 	for i, s := range sources {
 		r := map[string]int{"": 1, name: 2}[s.last.Load().name]
-		if r == 2 && s.config.URL == preferred {
+		if r == 2 && slices.Contains(preferred, s.config.URL) {
 			return i
 		}
 		if r > rank {

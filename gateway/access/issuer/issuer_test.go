@@ -28,7 +28,7 @@ import (
 
 func trusting(configs ...Config) *Verifier {
 	for i := range configs {
-		configs[i].Audience = idp.Audience
+		configs[i].Audiences = []string{idp.Audience}
 	}
 	return &Verifier{Trusted: func() []Config { return configs }, Now: time.Now, Log: slog.New(slog.DiscardHandler)}
 }

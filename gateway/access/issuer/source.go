@@ -20,6 +20,9 @@ const (
 	minPause = time.Second
 )
 
+// origin is the part of a Config on which the keys depend.
+type origin struct{ url, caFile, jwksFile string }
+
 // source has the keys of one issuer.
 type source struct {
 	config Config
@@ -34,6 +37,8 @@ type fetched struct {
 	keys  []jose.JSONWebKey
 	began time.Time
 	err   error
+
+	succeeded time.Time // when the last fetch without an error began
 }
 
 // Run fetches each issuer's keys when it becomes trusted, and then every minute, until ctx ends.
@@ -53,10 +58,10 @@ func (v *Verifier) Run(ctx context.Context) {
 func (v *Verifier) sourcesOf(trusted []Config) []*source {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	all, kept := make([]*source, len(trusted)), make(map[Config]*source)
+	all, kept := make([]*source, len(trusted)), make(map[origin]*source)
 	for i, c := range trusted {
-		c.Audience = "" // the keys do not depend on it
-		if all[i] = v.sources[c]; all[i] == nil {
+		from := origin{c.URL, c.CAFile, c.JWKSFile}
+		if all[i] = v.sources[from]; all[i] == nil {
 			all[i] = &source{config: c, log: v.Log, turn: make(chan struct{}, 1)}
 			first := &fetched{name: c.URL}
 			if c.URL == OwnCluster && c.JWKSFile == "" {
@@ -64,7 +69,7 @@ func (v *Verifier) sourcesOf(trusted []Config) []*source {
 			}
 			all[i].last.Store(first)
 		}
-		kept[c] = all[i]
+		kept[from] = all[i]
 	}
 	v.sources = kept
 	return all
@@ -85,7 +90,9 @@ func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fe
 	}
 	next := &fetched{began: time.Now()}
 	if next.name, next.keys, next.err = fetch(fetching, s.config); next.err != nil {
-		next.name, next.keys = last.name, last.keys
+		next.name, next.keys, next.succeeded = last.name, last.keys, last.succeeded
+	} else {
+		next.succeeded = next.began
 	}
 	switch {
 	case fetching.Err() != nil:

@@ -1,0 +1,92 @@
+package credentials
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"shardstream/gateway/access/issuer"
+)
+
+func TestWideRolesGetAWarning(t *testing.T) {
+	const github, google, own = "https://token.actions.githubusercontent.com", "https://accounts.google.com", "https://idp"
+	for _, c := range [][3]string{
+		{github, `subjects: ["*"]`, "strangers"},
+		{github, `subjects: ["repo:shop/*", "repo:*"]`, `by the subject "repo:*"`},
+		{github, `subjects: ["repo:shop*"]`, "strangers"},
+		{github, `subjects: ["repo:sho?/app:*"]`, "strangers"},
+		{github, `subjects: ["*:shop/app:*"]`, "strangers"},
+		{github, `subjects: ["repo:shop/*"]`, ""},
+		{github, `claims: {ref: refs/heads/main}`, "strangers"},
+		{github, `claims: {repository_owner: [shop, shop*]}`, "strangers"},
+		{github, `claims: {repository_owner: shop}`, ""},
+		{"https://gitlab.com", `subjects: ["project_path:shop*"]`, "strangers"},
+		{"https://gitlab.com", `subjects: ["project_path:shop/*"]`, ""},
+		{google, `subjects: ["1*"]`, "strangers"},
+		{google, `claims: {email: "*@example.org"}`, ""},
+		{own, `claims: {email: "*example.org"}`, "other domains"},
+		{own, `claims: {email: "*@example.*"}`, "other domains"},
+		{own, `subjects: ["*"]`, "line 2: role/r admits everyone"},
+		{own, `subjects: ["*"], confirm-wide: true`, ""},
+		{own, `claims: {groups: "*", aud: a}`, "everyone"},
+		{own, `subjects: ["*"], claims: {groups: ops}`, ""},
+		{own, `subjects: ["system:*"]`, "other namespaces"},
+		{own, `subjects: ["system:serviceaccount:*"]`, "other namespaces"},
+		{own, `subjects: ["system:serviceaccount:*:app"]`, "other namespaces"},
+		{own, `subjects: ["system:serviceaccount:shop*"]`, "other namespaces"},
+		{own, `subjects: ["system:serviceaccount:shop:*", "system:serviceaccount:team-*", "staff-*"]`, ""},
+	} {
+		s := mustParse(t, fmt.Sprintf("issuers: [{url: %q, audience: a}]\nidentities: [{role: r, issuer: %[1]q, %s}]", c[0], c[1]))
+		if got := strings.Join(s.Warnings, "\n"); !strings.Contains(got, c[2]) || c[2] == "" && got != "" {
+			t.Errorf("%q: %q", c, got)
+		}
+	}
+}
+
+const twoClaims = anIssuer + "identities:\n  - role: r\n    issuer: https://idp\n" +
+	"    claims:\n      groups:\n        - ops-?\n      site: north\n    subjects: [shop-*]\n"
+
+func TestNewCallersOfARole(t *testing.T) {
+	for _, c := range [][3]string{
+		{"shop-*", "shop-a*", "[]"},
+		{"ops-?", "ops-a", "[]"},
+		{"site: north", "other: []", "[]"},
+		{"ops-?", "ops-*", `"ops-*" in the claim "groups"`},
+		{"site:", "sight:", `without the claim "site"`},
+		{"subjects: [shop-*]", "", `the subject "*"`},
+		{"audience: a", "audience: [a, b]", `the audience "b"`},
+		{"audience: a", "audience: a\n    jwks-file: x", "another source"},
+		{"idp", "new", `tokens of https://new with a subject in ["shop-*"] and the claim "groups"`},
+	} {
+		changed := mustParse(t, strings.ReplaceAll(twoClaims, c[0], c[1]))
+		if got := fmt.Sprint(changed.roles["r"].admitsBeyond(mustParse(t, twoClaims).roles["r"])); !strings.Contains(got, c[2]) {
+			t.Errorf("%q: %s", c, got)
+		}
+	}
+}
+
+func TestCutOffClaimsAdmitNobodyNew(t *testing.T) {
+	rest, subjects, _ := strings.Cut(twoClaims, "    subjects:")
+	for _, text := range []string{twoClaims, strings.Replace(rest, "    claims:", "    subjects:"+subjects+"    claims:", 1)} {
+		whole := mustParse(t, text)
+		slow := whole // has seen each earlier cut
+		for end := range len(text) {
+			for _, previous := range []*Set{whole, slow} {
+				s, err := previous.Next([]byte(text[:end]), true)
+				if err != nil || s.roles["r"] == nil {
+					continue
+				}
+				if slow = s; s.roles["r"].admitsBeyond(whole.roles["r"]) != nil {
+					t.Errorf("%q admits %s", text[:end], s.roles["r"].admitsBeyond(whole.roles["r"]))
+				}
+			}
+		}
+	}
+}
+
+func TestSeveralKubernetesAudiences(t *testing.T) {
+	s, err := Settings{KubernetesAudience: "old,new,"}.Parse([]byte("keys: []"))
+	if err != nil || fmt.Sprint(s.Issuers) != "[{"+issuer.OwnCluster+" [old,new, old new]  }]" {
+		t.Errorf("%v, %v", s, err)
+	}
+}

@@ -1,0 +1,82 @@
+package credentials
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// These expressions match patterns of the file, not values of tokens.
+var (
+	exact       = regexp.MustCompile(`^[^*?]+$`)
+	belowOwner  = regexp.MustCompile(`^[^*?/]+(/|$)`)
+	inDomain    = regexp.MustCompile(`^[^*?]+$|@[^*?]+$|\.[^*?.]+\.[^*?]+$`)
+	inOrg       = regexp.MustCompile(`^organization:[^*?:]+:`)
+	anyValue    = regexp.MustCompile(`^[*?:/]*\*[*?:/]*$`)
+	ofPods      = regexp.MustCompile(`^(system|\*):serviceaccount|^system:?[a-z]*\*`)
+	inNamespace = regexp.MustCompile(`:serviceaccount:[^*?:]+[:-]`) // team-a-* is deliberate
+)
+
+// publicIssuers lists issuers at which anyone can get a token. For each, it has the claims that name an
+// owner, and the form of a pattern that admits only one owner.
+var publicIssuers = map[string]map[string]*regexp.Regexp{
+	"https://token.actions.githubusercontent.com": {
+		"sub":        regexp.MustCompile(`^(repo|job_workflow_ref|repository(_owner)?(_id)?):[^*?:/@]+[:/@]`),
+		"repository": belowOwner, "repository_id": exact, "repository_owner": exact, "repository_owner_id": exact,
+	},
+	"https://gitlab.com": {
+		"sub":          regexp.MustCompile(`^project_(path|id):[^*?:/]+[:/]`),
+		"project_path": belowOwner, "project_id": exact, "namespace_path": belowOwner, "namespace_id": exact,
+	},
+	"https://app.terraform.io":    {"sub": inOrg, "terraform_organization_name": exact, "terraform_organization_id": exact},
+	"https://agent.buildkite.com": {"sub": inOrg, "organization_slug": exact, "organization_id": exact},
+	"https://accounts.google.com": {"sub": exact, "hd": exact, "email": inDomain},
+}
+
+// wideWarnings returns a warning for each pattern that admits more callers than its author may think.
+func (r *role) wideWarnings() (warnings []string) {
+	warn := func(member, pattern, whom string) {
+		warnings = append(warnings, fmt.Sprintf("line %d: %s admits %s; narrow its subjects or claims, or add confirm-wide: true",
+			r.place.LineOf(member, pattern), r.Owner, whom))
+	}
+	for _, c := range r.issuers {
+		for _, p := range r.subjectPatterns() {
+			if whom := r.strangersOf(c.URL, p); whom != "" {
+				warn("subjects", p, fmt.Sprintf("%s %s by the subject %q", whom, c.URL, p))
+			}
+		}
+	}
+	for _, p := range r.claims["email"] {
+		if !inDomain.MatchString(p) {
+			warn("claims", p, fmt.Sprintf("addresses of other domains by the email %q", p))
+		}
+	}
+	return warnings
+}
+
+// strangersOf returns whom a pattern for subjects admits at an issuer, or "" if the pattern or a claim is narrow.
+func (r *role) strangersOf(url, subject string) string {
+	owners := publicIssuers[strings.TrimSuffix(url, "/")]
+	for name, patterns := range r.claims {
+		isWide := func(p string) bool {
+			if owners != nil {
+				return owners[name] == nil || !owners[name].MatchString(p)
+			}
+			return anyValue.MatchString(p) || name == "aud" || name == "iss" || name == "email_verified"
+		}
+		if !slices.ContainsFunc(patterns, isWide) {
+			return ""
+		}
+	}
+	switch {
+	case exact.MatchString(subject):
+	case owners != nil && !owners["sub"].MatchString(subject):
+		return "strangers' accounts at the public issuer"
+	case anyValue.MatchString(subject):
+		return "everyone who has a token of"
+	case ofPods.MatchString(subject) && !inNamespace.MatchString(subject):
+		return "pods of other namespaces of"
+	}
+	return ""
+}

@@ -18,6 +18,12 @@ import (
 // stallTime is how long records may wait without a write of their shard's checkpoint, beyond the mapping's windows.
 const stallTime = time.Minute
 
+const (
+	// throttledLag is how far a shard must be behind before its waits for a quota are a trouble.
+	throttledLag = 10 * time.Second
+	readQuota    = "its tenant's quota read-bytes-per-second"
+)
+
 // evidence is what the lease store has of a mapping.
 type evidence struct {
 	refusal string // of the lease store
@@ -38,6 +44,7 @@ func (n *mapping) account() {
 		n.findStandstill(p)
 	}
 	n.findLosses(p, missed)
+	n.blameQuota()
 }
 
 // missed returns the number of records that are gone, and that no checkpoint has passed yet.
@@ -64,6 +71,10 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 		n.trouble(Failing, "mend the cause before the records expire; "+n.command("describe")+" shows the error",
 			"fails in %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
 	}
+	if shards := n.throttledShards(); shards > 0 {
+		n.trouble(Throttled, "raise that quota in the credentials file, or let the tenant read less, before the records are too old",
+			"waits for %s in %s", readQuota, words.Plural(shards, "shard"))
+	}
 	shards, longest := n.stalls()
 	if p.StalledSeconds = longest.Seconds(); n.refusal != "" {
 		n.trouble(Stalled, "delete mappings that you don't need; while a broker runs 1.0.0, deleting lease tables also makes room",
@@ -72,6 +83,29 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do; "+
 			"otherwise the gateway's log shows why it stores no checkpoint",
 			"stands still in %s, for up to %v", words.Plural(shards, "shard"), longest.Round(time.Second))
+	}
+}
+
+func (n *mapping) throttledShards() (shards int) {
+	for _, row := range n.Shards {
+		atMs := n.saved[row.Number].GetThrottledMs()
+		if atMs > 0 && n.nowMs-atMs < stallTime.Milliseconds() && row.Lag != nil && row.Lag.Seconds > throttledLag.Seconds() {
+			shards++
+		}
+	}
+	return shards
+}
+
+// blameQuota adds to each loss that a quota may have caused it.
+func (n *mapping) blameQuota() {
+	var atMs int64
+	for _, c := range n.saved {
+		atMs = max(atMs, c.ThrottledMs)
+	}
+	for i, t := range n.Troubles {
+		if isRecent(atMs, n.nowMs) && (t.Reason == Discarded || t.Reason == Expired) {
+			n.Troubles[i].What += "; it last waited for " + readQuota + " at " + words.Time(atMs)
+		}
 	}
 }
 
@@ -152,6 +186,8 @@ func (n *Consumer) LastResult() string {
 		return "PROBLEM: Records wait, and no call has finished"
 	case has(Expired):
 		return "PROBLEM: Records expired before delivery"
+	case has(Throttled):
+		return "PROBLEM: A quota of the tenant slows the mapping"
 	case p.Handled > 0 || p.HandledMs > 0:
 		return "OK"
 	}

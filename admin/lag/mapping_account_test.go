@@ -79,6 +79,11 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			s.saved[0], s.Meta.StreamByName("orders").Shard(0).State = at(0, 4), pb.ShardState_SHARD_STATE_EXPIRED
 		}, "expired", "lost 6 records", expired},
 		{"too slow", func(s *scene) { s.last.Totals, s.last.ExpiredMs = &pb.MappingTotals{Expired: 2}, 1 }, "expired", "lost 2", expired},
+		{"throttled", func(s *scene) { s.last.ThrottledMs = 95_000 }, "throttled", "read-bytes-per-second", "PROBLEM: A quota"},
+		{"throttled earlier", func(s *scene) { s.last.ThrottledMs = 10_000 }, "", "", "OK"},
+		{"caught up", func(s *scene) { s.saved[3] = at(3, 10); s.saved[3].ThrottledMs = 95_000 }, "", "", "OK"},
+		{"discard after a wait", func(s *scene) { discard(s, 95_000); s.last.ThrottledMs = 10_000 }, "discarded", "quota", "OK"},
+		{"expiry after a wait", func(s *scene) { s.trim(5); s.last.ThrottledMs = 10_000 }, "expired", "quota", expired},
 		{"nothing passes", filter, "filters-all", "32, 4 of them not JSON", "No records processed"},
 		{"nothing passes after a change", func(s *scene) {
 			filter(s)

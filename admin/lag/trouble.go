@@ -12,6 +12,7 @@ const (
 	Unattended Reason = "unattended" // nobody works on the consumer
 	Failing    Reason = "failing"    // its attempts fail, and it repeats them
 	Stalled    Reason = "stalled"    // records wait, and it reports neither progress nor a failure
+	Throttled  Reason = "throttled"  // it is behind, and waits for a tenant's quota
 	Discarded  Reason = "discarded"  // it has given up records within LossShown
 	Expired    Reason = "expired"    // records have expired before it got to them, within LossShown
 	FiltersAll Reason = "filters-all"

@@ -15,8 +15,9 @@ import (
 func Run(ctx context.Context, s *operation.Service, functions func() *destination.Set) {
 	pump.Run(ctx, pump.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Mirror, Pages: s.Pages(), Store: leases.Checkpoints(s),
-		Function:  func(name string) *function.Function { return functions().Function(name) },
-		PutRecord: s.PutOwn,
+		Function:   func(name string) *function.Function { return functions().Function(name) },
+		ChargeRead: s.ChargeMapping,
+		PutRecord:  s.PutFailureRecord,
 		PutObject: func(ctx context.Context, function, name, key string, data []byte) error {
 			bucket, err := functions().FunctionBucket(function, name)
 			if err != nil {

@@ -20,14 +20,6 @@ func (s *Service) OwnCall(ctx context.Context, op kinesis.Op) *Call {
 	}
 }
 
-// PutOwn puts a record as an OwnCall.
-func (s *Service) PutOwn(ctx context.Context, stream, key string, data []byte) error {
-	if _, failure := s.runOwn(ctx, kinesis.PutRecord, map[string]any{"StreamName": stream, "PartitionKey": key, "Data": data}, nil); failure != nil {
-		return failure
-	}
-	return nil
-}
-
 // runOwn runs an operation as an OwnCall, and returns its answer.
 func (s *Service) runOwn(ctx context.Context, op kinesis.Op, in map[string]any, header ownHeader) ([]byte, *kinesis.Error) {
 	c := s.OwnCall(ctx, op)

@@ -49,6 +49,11 @@ func (c *Call) charge(k quota.Kind, n int) *kinesis.Error {
 	if t != nil && c.ForSite && (c.api != nil || c.class == Control) {
 		return c.chargePoll(t, k, n)
 	}
+	return c.chargeTo(t, k, n)
+}
+
+// chargeTo is like charge for a given tenant, which may be nil.
+func (c *Call) chargeTo(t *quota.Tenant, k quota.Kind, n int) *kinesis.Error {
 	if t == nil || c.take(t, k, n) == 0 {
 		return nil
 	}
@@ -111,18 +116,23 @@ func (c *Call) ChargePut(stream string, bytes int) *kinesis.Error {
 	if c.who == nil || c.charged {
 		return nil
 	}
+	if failure := c.checkStored(stream, bytes); failure != nil || c.DryRun {
+		return failure
+	}
+	failure := c.charge(quota.WriteBytes, bytes)
+	c.charged = failure == nil
+	return failure
+}
+
+// checkStored refuses a put if the stream's owner has used up its stored bytes.
+func (c *Call) checkStored(stream string, bytes int) *kinesis.Error {
 	if t := c.tenants().Owner(stream); t != nil {
 		limit, used := t.Limits[quota.StoredBytes], c.meters.Of(t.Name).Used[quota.StoredBytes].Load()
 		if limit > 0 && used >= limit {
 			return c.overQuota(t.Name, quota.StoredBytes, limit, used+int64(bytes))
 		}
 	}
-	if c.DryRun {
-		return nil
-	}
-	failure := c.charge(quota.WriteBytes, bytes)
-	c.charged = failure == nil
-	return failure
+	return nil
 }
 
 // ReadLimit returns bytes, or one second of the tenant's read rate if that is less. After a larger

@@ -120,6 +120,7 @@ func (s *Service) measureTenants(ctx context.Context, stored *storedBytes) (shar
 		var used [quota.WriteBytes]int64
 		for _, v := range owned[t] {
 			used[quota.Streams]++
+			used[quota.Mappings] += int64(len(v.Mappings))
 			used[quota.Shards] += int64(v.OpenShards() + len(v.Ledgers))
 			used[quota.RetentionHours] = max(used[quota.RetentionHours], int64(v.RetentionHours))
 			for _, answer := range *stored {

@@ -25,6 +25,7 @@ type Kind int
 const (
 	Streams Kind = iota
 	Shards
+	Mappings
 	RetentionHours
 	StoredBytes
 	WriteBytes
@@ -34,7 +35,8 @@ const (
 )
 
 var names = [Kinds]string{
-	"streams", "shards", "retention-hours", "stored-bytes", "write-bytes-per-second", "read-bytes-per-second", "requests-per-second",
+	"streams", "shards", "mappings", "retention-hours", "stored-bytes",
+	"write-bytes-per-second", "read-bytes-per-second", "requests-per-second",
 }
 
 // String returns the quota's name in the credentials file, in errors and in metrics.

@@ -77,7 +77,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	if b.final {
 		limits = s.settings
 	}
-	if n := tooOld(limits, b.entries, beganMs); n > 0 {
+	if n := tooOld(limits, b.entries, s.agedUntil(b, beganMs)); n > 0 {
 		if n < len(b.entries) {
 			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
@@ -34,6 +35,8 @@ type Config struct {
 	Pages    operation.PageReader
 	Store    checkpoints.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
+	// ChargeRead is operation.Service.ChargeMapping. If it is nil, there are no quotas.
+	ChargeRead func(stream string, bytes int) (charged int, delay time.Duration)
 	// PutRecord and PutObject store failure records. The bucket is one of the function's role.
 	PutRecord func(ctx context.Context, stream, key string, data []byte) error
 	PutObject func(ctx context.Context, function, bucket, key string, data []byte) error

@@ -43,6 +43,8 @@ type step struct {
 	endsWindow, endsShard bool
 	bytes                 int
 	windowMs              int64 // the start of the tumbling window; 0 if there is none yet
+	unpaid                int   // bytes that the tenant's quota has not counted yet
+	heldMs                int64 // when the step began to wait for that quota, or 0
 }
 
 // passed counts stored records without an entry.
@@ -92,6 +94,9 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 				return err
 			})
 		})
+		if err == nil {
+			err = s.pay(ctx, &st, nowMs)
+		}
 		if err != nil || full || st.endsShard {
 			return st, err
 		}
@@ -154,6 +159,7 @@ func (s *shard) add(ctx context.Context, st *step, p operation.Page) (full bool,
 
 func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch *[]byte) (full bool, err error) {
 	arrivalMs := b.Arrival()
+	free := s.isFree(arrivalMs)
 	for o, record := range b.Records() {
 		if uint64(o) < st.end.offset {
 			continue
@@ -162,6 +168,9 @@ func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch 
 			return true, nil
 		}
 		st.skipTo(uint64(o))
+		if st.end.part == 0 && !free {
+			st.unpaid += len(record.PartitionKey) + len(record.Data)
+		}
 		if err := s.addRecord(ctx, st, record, arrivalMs, scratch); err != nil || s.isFull(st) {
 			return true, err
 		}

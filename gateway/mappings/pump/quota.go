@@ -1,0 +1,53 @@
+package pump
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"time"
+
+	"shardstream/internal/wait"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file keeps a mapping to the read rate of its stream's tenant. A step pays for a record when it scans the record, so
+// reading ahead and retries cost nothing. It waits without a slot, so other tenants' mappings go on.
+
+// throttledEvery is how often a long wait stores its time, so that users see the quota and no standstill.
+const throttledEvery = 10 * time.Second
+
+// pay waits until the tenant's rate has room for the bytes that a step has scanned since scannedMs.
+func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
+	for savedMs := scannedMs; s.ChargeRead != nil && st.unpaid > 0; {
+		charged, delay := s.ChargeRead(path.Base(s.streamARN), st.unpaid)
+		if st.unpaid -= charged; delay == 0 {
+			continue
+		}
+		st.heldMs = cmp.Or(st.heldMs, scannedMs)
+		s.change(func(c *pb.MappingCheckpoint) { c.ThrottledMs = s.NowMs() })
+		if s.NowMs()-savedMs >= throttledEvery.Milliseconds() {
+			if err := s.save(); err != nil {
+				return err
+			}
+			savedMs = s.NowMs()
+		}
+		if wait.For(ctx, min(delay, throttledEvery)) != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// isFree reports whether a record costs nothing, because it has exceeded the age limit.
+func (s *shard) isFree(arrivalMs int64) bool {
+	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrivalMs: arrivalMs}}, s.NowMs()) > 0
+}
+
+// agedUntil returns the time at which a batch's age counts. Records that have waited for the quota get one call.
+// Otherwise a mapping that is behind would spend its whole rate on records that it then discards.
+func (s *shard) agedUntil(b batch, nowMs int64) int64 {
+	if b.attempts+b.misses > 0 {
+		return nowMs
+	}
+	return cmp.Or(s.ledger.step.heldMs, nowMs)
+}

@@ -444,6 +444,14 @@ groups:
   # Only the raft leader exports these series. The range bridges a change of the leader.
   - name: shardstream-mappings
     rules:
+      - alert: ShardstreamMappingThrottled
+        expr: max by (job, stream, consumer) (max_over_time(shardstream_consumer_trouble{reason="throttled"}[2m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A tenant's quota keeps mapping {{ $labels.consumer }} of stream {{ $labels.stream }} behind."
+          runbook_url: docs/alerts.md#shardstreammappingthrottled
+
       - alert: ShardstreamMappingStuck
         expr: >-
           max by (job, stream, mapping, function) (avg_over_time(shardstream_mapping_failing_shards[2m])) > 0
@@ -504,6 +512,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't use all of its credentials file. Removed keys and roles may still work."
           runbook_url: docs/alerts.md#shardstreamcredentialsfilefaulty
+
+      - alert: ShardstreamAccessWarnings
+        # The window bridges a restart.
+        expr: max by (job, source) (max_over_time(shardstream_gateway_access_warnings[3m])) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The {{ $labels.source }} have warnings. Somebody may have more access than you meant."
+          runbook_url: docs/alerts.md#shardstreamaccesswarnings
 
       - alert: ShardstreamPeersRefused
         expr: increase(shardstream_refused_peers_total[10m]) > 0

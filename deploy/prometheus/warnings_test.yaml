@@ -1,0 +1,38 @@
+# Run with: promtool test rules deploy/prometheus/warnings_test.yaml
+rule_files: [rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: a warning about access outlasts a restart, and ends with its cause
+    interval: 1m
+    input_series:
+      - series: shardstream_gateway_access_warnings{job="g", instance="1", source="policies"}
+        values: 1x9 stale
+      - series: shardstream_gateway_access_warnings{job="g", instance="2", source="policies"}
+        values: _x11 1x9 0x10
+      - series: shardstream_gateway_access_warnings{job="g", instance="2", source="credentials"}
+        values: _x11 0x20
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: ShardstreamAccessWarnings
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: g, source: policies}
+            exp_annotations:
+              summary: "The policies have warnings. Somebody may have more access than you meant."
+              runbook_url: docs/alerts.md#shardstreamaccesswarnings
+      - {eval_time: 25m, alertname: ShardstreamAccessWarnings, exp_alerts: []}
+
+  - name: a quota that keeps a mapping behind alerts, but a burst does not
+    interval: 1m
+    input_series:
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="m", kind="mapping", reason="throttled"}
+        values: 1x15
+      - series: shardstream_consumer_trouble{job="b", stream="orders", consumer="burst", kind="mapping", reason="throttled"}
+        values: 1x5 stale
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: ShardstreamMappingThrottled
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: b, stream: orders, consumer: m}
+            exp_annotations:
+              summary: "A tenant's quota keeps mapping m of stream orders behind."
+              runbook_url: docs/alerts.md#shardstreammappingthrottled

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 )
 
 // This file tests a document against a pattern. Each node reads each byte a fixed number of times at most.
@@ -27,7 +28,10 @@ func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
 func (p *Pattern) Compare(ctx context.Context, object []byte) (why Mismatch, ok bool, err error) {
 	c := comparer{meter: meter{ctx: ctx}}
 	ok = c.holdWithin(p.root, []piece{{value: object}})
-	return c.why, ok && c.err == nil, c.err
+	if why = c.why; !ok && p.literal != nil {
+		ok = c.holdWithin(p.literal, []piece{{value: object}})
+	}
+	return why, ok && c.err == nil, c.err
 }
 
 // A piece is a part of a member's value. Keys with dots can spread a value: in {"a":{"b":1},"a.c":2}, the member a has
@@ -93,6 +97,8 @@ func (c *comparer) holds(n *node, object []piece) bool {
 	switch {
 	case c.stops(0):
 		return true
+	case n.literal && len(value) == 0 && strings.Contains(n.name, "."): // the document may have the nested form
+		return false
 	case n.children != nil:
 		return c.holdWithin(n.children, value)
 	}
@@ -146,7 +152,7 @@ func (m *meter) appendMember(found []piece, n *node, object []piece) []piece {
 // begins reports whether a key has the node's name before its first dot.
 func (n *node) begins(key []byte) bool {
 	end := len(n.name)
-	return (len(key) == end || len(key) > end && key[end] == '.') && string(key[:end]) == n.name
+	return (len(key) == end || !n.literal && len(key) > end && key[end] == '.') && string(key[:end]) == n.name
 }
 
 // asksAbout reports whether a key leads to n, or to a node below n.

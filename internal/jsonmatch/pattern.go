@@ -11,6 +11,8 @@ import (
 // A Pattern is a Matcher in the syntax of Lambda's filter criteria and of EventBridge.
 type Pattern struct {
 	root []*node
+	// literal is a second way to match, if the pattern spells a path in two ways. See spelling.go.
+	literal []*node
 	// Fields describes each list of values, in the pattern's order.
 	Fields []Field
 }
@@ -25,7 +27,8 @@ type Field struct {
 
 // A node is a demand on an object. It has exactly one of values, children and alternatives.
 type node struct {
-	name, path   string // name has no dot
+	name, path   string // name has no dot, unless the node is literal
+	literal      bool   // only a key that equals name leads to the node
 	values       *values
 	children     []*node   // all must hold for the member
 	alternatives [][]*node // of "$or", for the object itself
@@ -41,11 +44,20 @@ func ParsePattern(s string) (*Pattern, error) {
 	if name, _ := firstMember(pattern); name == nil {
 		return nil, errors.New("the pattern is not an object with fields: " + example)
 	}
-	p := &Pattern{}
+	p := &parser{Pattern: &Pattern{}}
 	if err := p.addObject(&p.root, pattern, Field{}); err != nil {
 		return nil, fmt.Errorf("invalid pattern: %w", err)
 	}
-	return p, nil
+	if spellsTwice(pattern, "", "", map[string]string{}) {
+		second := &parser{Pattern: &Pattern{}, keepsDots: true}
+		return p.Pattern, second.addObject(&p.literal, pattern, Field{})
+	}
+	return p.Pattern, nil
+}
+
+type parser struct {
+	*Pattern
+	keepsDots bool // it builds literal nodes
 }
 
 func firstMember(object []byte) (name, value []byte) {
@@ -56,7 +68,7 @@ func firstMember(object []byte) (name, value []byte) {
 }
 
 // addObject adds the demands of an object of the pattern to nodes. The path of within is empty, or ends with a dot.
-func (p *Pattern) addObject(nodes *[]*node, object []byte, within Field) error {
+func (p *parser) addObject(nodes *[]*node, object []byte, within Field) error {
 	var keys []string
 	last := map[string][]byte{}
 	for raw, value := range members(object) {
@@ -81,7 +93,7 @@ func (p *Pattern) addObject(nodes *[]*node, object []byte, within Field) error {
 	return nil
 }
 
-func (p *Pattern) addAlternatives(nodes *[]*node, key string, list []byte, within Field) error {
+func (p *parser) addAlternatives(nodes *[]*node, key string, list []byte, within Field) error {
 	if !isArray(list) {
 		return errors.New(`needs a list of patterns, such as [{"a":[1]},{"b":[2]}]`)
 	}
@@ -94,21 +106,24 @@ func (p *Pattern) addAlternatives(nodes *[]*node, key string, list []byte, withi
 }
 
 // addMember builds the same nodes for a key with dots as for its nested form.
-func (p *Pattern) addMember(nodes *[]*node, key string, value []byte, f Field) error {
+func (p *parser) addMember(nodes *[]*node, key string, value []byte, f Field) error {
 	if f.Path == "" {
 		f.Key = key
 	}
 	f.Path += key
 	names := strings.Split(key, ".")
+	if p.keepsDots {
+		names = []string{key}
+	}
 	switch last := len(names) - 1; {
 	case isObject(value):
 		f.Path += "."
-		return p.addObject(childrenAt(nodes, names), value, f)
+		return p.addObject(p.childrenAt(nodes, names), value, f)
 	case isArray(value):
 		v := &values{}
 		err := forEach(value, v.add)
-		nodes = childrenAt(nodes, names[:last])
-		*nodes = append(*nodes, &node{name: names[last], path: f.Path, values: v})
+		nodes = p.childrenAt(nodes, names[:last])
+		*nodes = append(*nodes, &node{name: names[last], path: f.Path, values: v, literal: p.keepsDots})
 		f.TakesText, f.Operators = v.takesText, v.operators
 		p.Fields = append(p.Fields, f)
 		return err
@@ -117,11 +132,11 @@ func (p *Pattern) addMember(nodes *[]*node, key string, value []byte, f Field) e
 }
 
 // childrenAt returns the children of the node that names lead to. It adds the nodes that are missing.
-func childrenAt(nodes *[]*node, names []string) *[]*node {
+func (p *parser) childrenAt(nodes *[]*node, names []string) *[]*node {
 	for _, name := range names {
 		i := slices.IndexFunc(*nodes, func(n *node) bool { return n.name == name && n.children != nil })
 		if i < 0 {
-			i, *nodes = len(*nodes), append(*nodes, &node{name: name})
+			i, *nodes = len(*nodes), append(*nodes, &node{name: name, literal: p.keepsDots})
 		}
 		nodes = &(*nodes)[i].children
 	}

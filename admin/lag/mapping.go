@@ -25,6 +25,7 @@ const (
 type MappingState struct {
 	Function string `json:"function"`
 	Enabled  bool   `json:"enabled"`
+	Unpacks  bool   `json:"unpacks,omitempty"` // the function gets the parts of KPL aggregates
 	// Progress is nil if the lease store did not answer, and after NameFunctions.
 	Progress *MappingProgress `json:"progress,omitempty"`
 }
@@ -39,6 +40,7 @@ type MappingProgress struct {
 	Discarded uint64 `json:"discarded"`
 	Expired   uint64 `json:"expired"` // also those that no checkpoint has passed yet
 	NotJSON   uint64 `json:"notJson"` // a part of Filtered
+	Skipped   uint64 `json:"skipped"` // by rewinds
 
 	// These are the times at which a gateway last added to each total.
 	HandledMs   int64 `json:"handledMs,omitempty"`
@@ -79,7 +81,7 @@ func (c Cluster) Checkpoints() checkpoints.Store {
 }
 
 func stateOf(m *pb.Mapping) *MappingState {
-	return &MappingState{Function: m.Settings.GetFunction(), Enabled: m.Enabled}
+	return &MappingState{Function: m.Settings.GetFunction(), Enabled: m.Enabled, Unpacks: m.Settings.GetUnpacks()}
 }
 
 type mapping struct {
@@ -158,6 +160,7 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 	}
 	for _, c := range saved {
 		p.NotJSON += c.Totals.GetNotJson()
+		p.Skipped += c.Totals.GetSkipped()
 		p.HandledMs, p.FilteredMs = max(p.HandledMs, c.HandledMs), max(p.FilteredMs, c.FilteredMs)
 		p.DiscardedMs, p.ExpiredMs = max(p.DiscardedMs, c.DiscardedMs), max(p.ExpiredMs, c.ExpiredMs)
 		if c.LastFailureRecord != "" {
@@ -256,8 +259,10 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	var moved []*pb.MappingCheckpoint
 	for _, s := range steps {
 		c := cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard})
-		if from := metadata.MappingPosition(m, c, source.Shard(s.Shard)); from < s.move.start { // the rewind must not hide this loss
-			c.Totals = cmp.Or(c.Totals, &pb.MappingTotals{})
+		from, to := metadata.MappingPosition(m, c, source.Shard(s.Shard)), s.move.cursor.Offset
+		c.Totals = cmp.Or(c.Totals, &pb.MappingTotals{})
+		c.Totals.Skipped += to - min(to, max(from, s.move.start))
+		if from < s.move.start { // the rewind must not hide this loss
 			c.Totals.Expired, c.ExpiredMs = c.Totals.Expired+s.move.start-from, s.move.nowMs
 		}
 		if c.Version, c.Cursor, c.ShardCreatedMs = c.Version+1, s.move.cursor, s.move.createdMs; c.Error != nil {

@@ -50,6 +50,7 @@ var (
 	descHandled  = prometheus.NewDesc("shardstream_mapping_handled_records", "Records that the function has handled.", mappingLabels, nil)
 	descFiltered = prometheus.NewDesc("shardstream_mapping_filtered_records", "Records that no filter has let pass.", mappingLabels, nil)
 	descNotJSON  = prometheus.NewDesc("shardstream_mapping_not_json_records", "Filtered records whose data is not JSON.", mappingLabels, nil)
+	descSkipped  = prometheus.NewDesc("shardstream_mapping_skipped_records", "Records that rewinds have skipped.", mappingLabels, nil)
 	descStalled  = prometheus.NewDesc("shardstream_mapping_stalled_seconds",
 		"Longest time for which due records of a shard have had neither progress nor a failure; 0 up to a minute.", mappingLabels, nil)
 )
@@ -136,6 +137,7 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descHandled, float64(p.Handled), labels...)
 			add(descFiltered, float64(p.Filtered), labels...)
 			add(descNotJSON, float64(p.NotJSON), labels...)
+			add(descSkipped, float64(p.Skipped), labels...)
 			add(descStalled, p.StalledSeconds, labels...)
 		}
 	}
@@ -189,7 +191,7 @@ func (e *Exporter) fresh() *measurement {
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
-		descTrouble, descHandled, descFiltered, descNotJSON, descStalled,
+		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled,
 	} {
 		out <- d
 	}

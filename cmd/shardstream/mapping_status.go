@@ -27,6 +27,7 @@ type mappingRow struct {
 	Lag      *lag.Lag             `json:"lag,omitempty"`
 	Progress *lag.MappingProgress `json:"progress,omitempty"`
 	Troubles []lag.Trouble        `json:"troubles,omitempty"`
+	Unpacks  bool                 `json:"unpacks,omitempty"`
 	shards   []lag.Shard
 }
 
@@ -38,6 +39,7 @@ func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 	}
 	if n != nil && n.Mapping != nil {
 		r.Lag, r.Progress, r.shards, r.Troubles, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, n.Troubles, problemOf(n)
+		r.Unpacks = n.Mapping.Unpacks
 	}
 	if problem, ok := strings.CutPrefix(r.LastResult, "PROBLEM: "); ok && r.Progress == nil {
 		r.Problem = cmp.Or(r.Problem, problem)
@@ -175,6 +177,9 @@ func (r *mappingRow) print(w io.Writer) {
 	line("stream", r.Stream+", from "+from)
 	line("batches", fmt.Sprintf("up to %s, window %v, %d at a time for each shard",
 		text.Plural(s.BatchSize, "record"), ageOf(float64(s.MaximumBatchingWindowInSeconds)), s.ParallelizationFactor))
+	if r.Unpacks {
+		line("aggregates", "unpacked: the function gets the KPL's user records")
+	}
 	for _, f := range s.FilterCriteria.Filters {
 		line("filter", f.Pattern)
 	}
@@ -226,6 +231,9 @@ func printMappingProgress(line func(name, value string), p *lag.MappingProgress)
 	line("records", fmt.Sprintf("%s handled, %s filtered out, %s discarded", text.Count(p.Handled), text.Count(p.Filtered), text.Count(p.Discarded)))
 	if p.NotJSON > 0 {
 		line("not JSON", text.Count(p.NotJSON)+" of the records that were filtered out")
+	}
+	if p.Skipped > 0 {
+		line("skipped", text.Plural(p.Skipped, "record")+", by rewinds")
 	}
 	line("last success", text.Time(p.HandledMs))
 	if p.Expired > 0 {

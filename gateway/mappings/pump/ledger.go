@@ -75,6 +75,9 @@ func (l *ledger) advance(inWindow bool) {
 			l.sums[l.begun]++
 			l.begun = fateWaiting
 		}
+		if l.begun == fateWaiting { // no step can end before an aggregate's first entry, so no replay may
+			to.part = 0
+		}
 		if l.at = to; inWindow {
 			l.replay.note(to, f)
 		}

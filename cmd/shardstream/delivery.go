@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"time"
 
 	"shardstream/gateway/channels/destination"
 	"shardstream/internal/reload"
@@ -11,10 +12,15 @@ import (
 // functionFlag names the functions of event source mappings that need no role.
 type functionFlag struct {
 	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, and http+URL for a plain POST. Repeat the flag for more functions."`
+
+	FunctionTimeout time.Duration `placeholder:"DURATION" help:"How long a call of a --function may take, and so how long its shard waits after a restart during the call (default: 16m, or 30s for http+URL)."`
 }
 
 func (f functionFlag) checkFunctions() error {
-	if _, err := new(destination.Set).WithFunctions(f.Function); err != nil {
+	if f.FunctionTimeout != 0 && f.FunctionTimeout < time.Second {
+		return usagef("--function-timeout %v: want at least 1s", f.FunctionTimeout)
+	}
+	if _, err := new(destination.Set).WithFunctions(f.Function, f.FunctionTimeout); err != nil {
 		return usagef("--function: %w", err)
 	}
 	return nil
@@ -71,7 +77,7 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 			if err != nil {
 				return nil, err
 			}
-			return first.WithFunctions(f.Function)
+			return first.WithFunctions(f.Function, f.FunctionTimeout)
 		}, f.DeliveryRoles)
 		if err != nil {
 			return nil, usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
@@ -93,6 +99,6 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 	case ownBuckets != "":
 		set = destination.Directory(ownBuckets)
 	}
-	set, err = set.WithFunctions(f.Function)
+	set, err = set.WithFunctions(f.Function, f.FunctionTimeout)
 	return func() *destination.Set { return set }, err
 }

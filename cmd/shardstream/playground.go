@@ -53,7 +53,8 @@ func (c *playgroundCmd) Run(e *env) error {
 	}
 	cfg := &playground.Config{
 		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart, Account: c.AccountID,
-		Acknowledge: c.Acknowledge, Functions: c.Function, Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
+		Acknowledge: c.Acknowledge, Functions: c.Function, CallTimeout: c.FunctionTimeout,
+		Endpoint: "http://" + reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.stdout, Logger: e.log,
 	}
 	cfg.Console = cfg.Endpoint + console.PagePath
 	if err := cfg.CheckPorts(); err != nil {

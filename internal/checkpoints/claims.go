@@ -56,6 +56,8 @@ type Notice struct {
 	Work string `json:"work"`
 	// Left has, by shard, the time until the last call's timeout.
 	Left map[uint32]time.Duration `json:"left"`
+	// Age is the time since the notice was posted. All its calls are older.
+	Age time.Duration `json:"-"`
 }
 
 // Post stores the notice for the claim with an epoch. It deletes a notice without calls.
@@ -71,6 +73,7 @@ func (it item) notice() (n Notice, ok bool) {
 	if !strings.HasPrefix(it.get("name"), noticePrefix) || json.Unmarshal([]byte(it.get("json")), &n) != nil {
 		return n, false
 	}
+	n.Age = it.age
 	for shard := range n.Left {
 		if n.Left[shard] -= it.age; n.Left[shard] <= 0 {
 			delete(n.Left, shard)
@@ -145,13 +148,32 @@ func (s Store) Take(ctx context.Context, mapping, previous, owner string) (epoch
 
 // TakeIn is like Take, and notes the mapping's stream.
 func (s Store) TakeIn(ctx context.Context, stream uint64, mapping, previous, owner string) (epoch string, err error) {
-	epoch = rand.Text()
+	if epoch = rand.Text(); strings.HasPrefix(previous, reservedPrefix) {
+		epoch = reservedPrefix + epoch
+	}
 	was := hasEpoch(previous)
 	if previous == "" {
 		was = absent("epoch")
 	}
 	return epoch, s.write(ctx, put(claimsGroup, mapping, or(was, hasEpoch(epoch)),
-		text("epoch", epoch), text("value", owner), text("stream", strconv.FormatUint(stream, 10))))
+		epochOf(epoch), text("value", owner), text("stream", strconv.FormatUint(stream, 10))))
+}
+
+// reservedPrefix begins each epoch of a reserved claim.
+const reservedPrefix = "reserved/"
+
+// Reserve creates a free claim that release 1.0.0 can read, but never take. The mapping must not exist yet.
+func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
+	epoch = reservedPrefix + rand.Text()
+	return epoch, s.write(ctx, put(claimsGroup, mapping, or(absent("epoch"), hasEpoch(epoch)), epochOf(epoch)))
+}
+
+// epochOf stores a reserved epoch as bytes. Release 1.0.0 compares it with a string, so its condition fails.
+func epochOf(epoch string) *pb.Attribute {
+	if strings.HasPrefix(epoch, reservedPrefix) {
+		return attribute("epoch", pb.Value_TYPE_B, epoch)
+	}
+	return text("epoch", epoch)
 }
 
 // Drop deletes the claim of a deleted mapping. It fails with ErrLost unless the claim has this epoch.
@@ -162,5 +184,5 @@ func (s Store) Drop(ctx context.Context, mapping, epoch string) error {
 }
 
 func hasEpoch(epoch string) *pb.Expression {
-	return compare(pb.Expression_KIND_EQ, text("epoch", epoch))
+	return compare(pb.Expression_KIND_EQ, epochOf(epoch))
 }

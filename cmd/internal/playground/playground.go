@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"shardstream/internal/child"
 	"shardstream/internal/text"
@@ -33,6 +34,7 @@ type Config struct {
 	Account       string
 	Acknowledge   string
 	Functions     []string
+	CallTimeout   time.Duration // of the functions; 0 for the default
 
 	Endpoint string // the URL at which this machine reaches the gateway
 	Console  string // the URL of the console
@@ -125,6 +127,9 @@ func (c *Config) gateway(program string, nodes []string) *child.Process {
 			"--http-listen", "", "--insecure=" + strconv.FormatBool(c.Insecure), "--certs=", "--shutdown-timeout", "5s",
 			"--allow-faults", "--playground-nodes", strings.Join(nodes, ","), "--playground-buckets", filepath.Join(c.Dir, "buckets"),
 		},
+	}
+	if c.CallTimeout > 0 {
+		p.Args = append(p.Args, "--function-timeout", c.CallTimeout.String())
 	}
 	for _, f := range c.Functions {
 		p.Args = append(p.Args, "--function="+strings.ReplaceAll(f, ",", `\,`))

@@ -36,8 +36,8 @@ func (s *Set) FunctionBucket(function, name string) (bucket.Store, error) {
 }
 
 // WithFunctions returns a copy of s that also has functions without a role. Each is NAME=[PROTOCOL+]URL.
-// Next keeps them.
-func (s *Set) WithFunctions(list []string) (*Set, error) {
+// A timeout of 0 stands for the protocol's default. Next keeps the functions.
+func (s *Set) WithFunctions(list []string, timeout time.Duration) (*Set, error) {
 	next := *s
 	next.functions = make(map[string]*function.Function)
 	maps.Copy(next.functions, s.functions)
@@ -46,7 +46,7 @@ func (s *Set) WithFunctions(list []string) (*Set, error) {
 		if !ok {
 			return nil, errors.New("want NAME=URL, such as charge=http://127.0.0.1:9100")
 		}
-		c := function.Config{Name: name, URL: plainURL(url)}
+		c := function.Config{Name: name, URL: plainURL(url), Timeout: timeout}
 		if protocol, rest, ok := strings.Cut(url, "+"); ok && !strings.ContainsAny(protocol, ":/") {
 			c.Protocol, c.URL = values.Word(protocol), plainURL(rest)
 		}

@@ -80,12 +80,12 @@ func TestMistakesInFunctions(t *testing.T) {
 
 func TestFunctionsOfTheFlag(t *testing.T) {
 	flag := []string{"own=9100"}
-	dev, _ := Directory(t.TempDir()).WithFunctions(flag)
+	dev, _ := Directory(t.TempDir()).WithFunctions(flag, 0)
 	if _, err := dev.FunctionBucket("own", "failures"); err != nil || dev.Function("own").Role != "" {
 		t.Errorf("with default buckets: %v", err)
 	}
 	s, _ := Parse(t.Context(), []byte(functions), "")
-	s, _ = s.WithFunctions(flag)
+	s, _ = s.WithFunctions(flag, 0)
 	if _, err := s.FunctionBucket("own", "lake"); err == nil {
 		t.Error("a function without a role has the bucket of a role")
 	}
@@ -96,7 +96,7 @@ func TestFunctionsOfTheFlag(t *testing.T) {
 		t.Errorf("after a change: %v", s.functions)
 	}
 	for pair, want := range map[string]string{"own": "want NAME=URL", "=9100": "the name must", "a=": "the URL must", "a=aws": "needs a role with keys", "own=9101": "twice"} {
-		if _, err := s.WithFunctions([]string{pair}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := s.WithFunctions([]string{pair}, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", pair, err, want)
 		}
 	}
@@ -140,12 +140,12 @@ func TestForwardingIsOrderedByDefault(t *testing.T) {
 func TestFlagChoosesAProtocol(t *testing.T) {
 	valid := map[string]int{"rie+http://a:1": 1, "RIE+9000": 1, "http+https://a/b+c": 16, "http://a/rie+b": 16, "rie:9000": 16}
 	for url, slots := range valid {
-		if s, err := new(Set).WithFunctions([]string{"f=" + url}); err != nil || s.Function("f").Slots() != slots {
+		if s, err := new(Set).WithFunctions([]string{"f=" + url}, 0); err != nil || s.Function("f").Slots() != slots {
 			t.Errorf("%s: want %d slots; error %v", url, slots, err)
 		}
 	}
 	for url, want := range map[string]string{"rei+9000": "the protocol must", "rie+": "the URL must", "kinesis+9000": "--delivery-roles"} {
-		if _, err := new(Set).WithFunctions([]string{"f=" + url}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := new(Set).WithFunctions([]string{"f=" + url}, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", url, err, want)
 		}
 	}

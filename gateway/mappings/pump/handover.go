@@ -137,7 +137,7 @@ func (w *worker) release(epoch string) {
 // awaitNotices waits until no previous holder's call can run in the shard. It reports a long wait.
 func (s *shard) awaitNotices(ctx context.Context) error {
 	for began, reported := time.Now(), false; ; {
-		left := s.noticed(began)
+		left := s.noticed()
 		if left <= 0 && reported {
 			s.change(mend)
 			return s.save()
@@ -146,7 +146,8 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 		}
 		if !reported && time.Since(began) >= patience {
 			until := time.UnixMilli(s.NowMs()).Add(left).UTC().Format(time.RFC3339)
-			problem := fmt.Sprintf("a call of the previous gateway may still run, so the shard waits for the function's timeout, until %s", until)
+			problem := fmt.Sprintf("a call of the previous gateway may still run, so the shard waits for the function's timeout, until %s; "+
+				"if that call has ended, restart with --function-timeout 30s, or lower the timeout in the roles file", until)
 			if err := s.report(problem, problem); err != nil {
 				return err
 			}
@@ -158,8 +159,8 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 	}
 }
 
-// noticed returns how much longer a shard must wait that has waited since a time.
-func (s *shard) noticed(since time.Time) (left time.Duration) {
+// noticed returns how much longer the shard must wait.
+func (s *shard) noticed() (left time.Duration) {
 	r, work, f := s.roster.Load(), workOf(s.streamID, s.settings), s.Function(s.settings.Function)
 	for _, n := range r.Notices {
 		sameFunction := n.Work == work
@@ -172,11 +173,10 @@ func (s *shard) noticed(since time.Time) (left time.Duration) {
 				d = max(d, other)
 			}
 		}
-		d -= time.Since(r.at)
 		if _, alive := r.Gateways[n.Gateway]; sameFunction && f != nil && !alive { // an operator can lower the timeout to end the wait
-			d = min(d, f.Timeout-time.Since(since))
+			d = min(d, f.Timeout-n.Age)
 		}
-		left = max(left, d)
+		left = max(left, d-time.Since(r.at))
 	}
 	return left
 }

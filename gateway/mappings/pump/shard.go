@@ -123,6 +123,10 @@ func (s *shard) advance(ctx context.Context) error {
 		}
 		next, ended = st.end, st.endsShard
 	}
+	if s.checkpoint.Error.GetFailures() > 0 { // a finished shard has no step that would end the problem of a wait
+		s.change(mend)
+		return s.save()
+	}
 	return nil
 }
 

@@ -70,11 +70,20 @@ func create(c call) (any, *kinesis.Error) {
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure
 	}
-	if err := leases.Checkpoints(c.Service).Create(c.Context()); err != nil {
+	store, reserved := leases.Checkpoints(c.Service), ""
+	err := store.Create(c.Context())
+	if err == nil && s.Unpacks { // a gateway of 1.0.0 would filter out the aggregates, or pass them on whole
+		reserved, err = store.Reserve(c.Context(), made.Id)
+	}
+	if err != nil {
 		return nil, &kinesis.Error{Status: http.StatusServiceUnavailable, Message: "The table for checkpoints can't be created: " + err.Error()}
 	}
 	c.AuditResources("event-source-mapping", []string{made.Id})
-	return c.transit(made, pb.MappingTransition_MAPPING_TRANSITION_CREATING)
+	answer, failure := c.transit(made, pb.MappingTransition_MAPPING_TRANSITION_CREATING)
+	if reserved != "" && failure != nil && failure.Status < http.StatusInternalServerError {
+		_ = store.Drop(c.Context(), made.Id, reserved) // otherwise a sweep does
+	}
+	return answer, failure
 }
 
 // settings checks the input without the metadata, and returns the settings that Update can't change, and the defaults.

@@ -115,7 +115,7 @@ test("the console warns of a condition that gateways can't evaluate", async (t) 
   const server = await startWithKey(t, {}, "--stream=orders");
   const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400, 401, 403] });
   await signIn(page);
-  const warning = page.locator(".notice", { hasText: "can't evaluate" });
+  const warning = page.locator(".notice", { hasText: "may not do what it should" });
   const policy = (Effect, Condition) => ({
     Policy: JSON.stringify({ Statement: { Effect, Principal: "*", Action: "*", Resource: "*", Condition } }),
   });

@@ -68,6 +68,7 @@ const badges: Record<string, string> = {
   unattended: "No gateway",
   failing: "Failing",
   stalled: "Stalled",
+  throttled: "Waits for a quota",
   discarded: "Discarded records",
   expired: "Lost records",
   "filters-all": "Nothing passes",

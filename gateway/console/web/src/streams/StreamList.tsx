@@ -16,7 +16,7 @@ import { usePoll, type Poll } from "../lib/hooks";
 import { streamHref } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
-import { PolicyWarnings, usePolicyWarnings } from "../manage/PolicyWarnings";
+import { CredentialsWarnings, PolicyWarnings, usePolicyWarnings } from "../manage/PolicyWarnings";
 import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 import { useSizes, type Size } from "./sizes";
@@ -60,6 +60,7 @@ export function StreamList() {
           onDone={({ name }) => location.assign(streamHref(name))}
         />
       </PageHeader>
+      <CredentialsWarnings poll={warnings} />
       <PolicyWarnings poll={warnings} />
       <Loaded poll={list}>
         {({ streams }) =>

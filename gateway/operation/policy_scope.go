@@ -25,7 +25,7 @@ func PolicyScope(arn, account string) policy.Scope {
 	s := policy.Scope{Actions: credentials.MappingActions(), ARNs: []string{arn}}
 	isConsumer := strings.Contains(arn, "/consumer/")
 	for _, op := range kinesis.Actions() {
-		if !ofAccount[op] && (!isConsumer || ofConsumer[op]) {
+		if scopes[op] != OnAccount && (!isConsumer || ofConsumer[op]) {
 			s.Actions = append(s.Actions, "kinesis:"+string(op))
 		}
 	}

@@ -60,11 +60,19 @@ func (n *mapping) missed() (records uint64) {
 	return records
 }
 
+// GatewayAdvice returns what to do about a mapping that has no gateway.
+func (m *MappingState) GatewayAdvice() string {
+	do := "start one that has the function " + m.Function + ", without --no-deliver"
+	if m.Unpacks {
+		do += ", of release 1.1.0 or later"
+	}
+	return do
+}
+
 func (n *mapping) findStandstill(p *MappingProgress) {
 	function := n.Mapping.Function
 	if p.Unattended {
-		n.trouble(Unattended, "start one that has the function "+function+", without --no-deliver; if one runs, its log has the cause",
-			"has no gateway")
+		n.trouble(Unattended, n.Mapping.GatewayAdvice()+"; if one runs, its log has the cause", "has no gateway")
 		return
 	}
 	if p.FailingShards > 0 {

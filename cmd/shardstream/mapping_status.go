@@ -54,7 +54,7 @@ func problemOf(n *lag.Consumer) string {
 	switch m := n.Mapping; { // a gateway of 1.0.0 sends the progress, but no troubles
 	case m == nil || m.Progress == nil:
 	case m.Progress.Unattended:
-		said, parts = lag.Unattended, []string{"no gateway works on it: start one that has the function " + m.Function + ", without --no-deliver"}
+		said, parts = lag.Unattended, []string{"no gateway works on it: " + m.GatewayAdvice()}
 	case m.Progress.FailingShards > 0:
 		said, parts = lag.Failing, []string{"it fails in " + text.Plural(m.Progress.FailingShards, "shard") + ": " + m.Progress.Error}
 	}

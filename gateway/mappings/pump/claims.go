@@ -145,7 +145,7 @@ func (p *pump) claim(ctx context.Context, m *metadata.View) error {
 		}
 	}
 	p.spread(all, r)
-	return p.tidy(ctx, r)
+	return p.tidy(ctx, all, r)
 }
 
 // finishingStreams returns the ids of the streams in which a gateway still holds the claim of a deleted mapping.
@@ -159,8 +159,8 @@ func finishingStreams(m *metadata.View, r checkpoints.Roster) map[uint64]bool {
 	return streams
 }
 
-// tidy frees this gateway's claims that have no worker, and deletes its notices that have none.
-func (p *pump) tidy(ctx context.Context, r checkpoints.Roster) (err error) {
+// tidy frees this gateway's claims that have no worker, and deletes its notices that have none, and those that are outlived.
+func (p *pump) tidy(ctx context.Context, all map[string]enabled, r checkpoints.Roster) (err error) {
 	limited, cancel := context.WithTimeout(ctx, time.Second) // the next beat must not wait
 	defer cancel()
 	for id, c := range r.Claims {
@@ -171,11 +171,25 @@ func (p *pump) tidy(ctx context.Context, r checkpoints.Roster) (err error) {
 		}
 	}
 	for epoch, n := range r.Notices {
-		if _, kept := p.posting.Load(epoch); n.Gateway == p.Name && !kept && ctx.Err() == nil {
+		if _, kept := p.posting.Load(epoch); (n.Gateway == p.Name && !kept || p.outlived(n, all, r)) && ctx.Err() == nil {
 			err = cmp.Or(err, p.Store.Post(limited, epoch, checkpoints.Notice{}))
 		}
 	}
 	return err
+}
+
+// outlived reports whether a lower timeout has ended the wait for a notice. A later start with the old timeout must not wait again.
+func (p *pump) outlived(n checkpoints.Notice, all map[string]enabled, r checkpoints.Roster) bool {
+	if _, alive := r.Gateways[n.Gateway]; alive {
+		return false
+	}
+	for id := range p.workers {
+		if e, ok := all[id]; ok && n.Work == workOf(e.streamID, e.settings) {
+			f := p.Function(e.settings.Function)
+			return f != nil && n.Age >= f.Timeout
+		}
+	}
+	return false
 }
 
 func (p *pump) beat(ctx context.Context, all map[string]enabled) error {

@@ -38,11 +38,15 @@ func TestFinishedShardDoesNotKeepTheProblemOfAWait(t *testing.T) {
 	})
 }
 
-func TestLowerTimeoutCountsFromTheExit(t *testing.T) {
+func TestLowerTimeoutEndsTheWaitForGood(t *testing.T) {
 	scenario(t, defaults, []string{"slow"}, func(w *world) {
 		f := newFleet(w)
 		f.after(time.Second, f.join().cancel)
-		f.after(time.Minute+grace, func() { f.timeout = time.Minute; f.join() })
+		var g *member
+		f.after(time.Minute+grace, func() { f.timeout = time.Minute; g = f.join() })
 		f.after(2*time.Second, func() { f.expectCalls("slow|slow") })
+		f.after(beatEvery, g.cancel)
+		f.after(time.Second, func() { f.timeout = slowTimeout; f.join(); f.put(0, "next") })
+		f.after(2*time.Second, func() { f.expectCalls("slow|slow|next") })
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/operation"
 )
 
@@ -118,4 +119,26 @@ func TestPolicyWarningsFollowReloadsAndRestarts(t *testing.T) {
 
 	d.giveDan("")
 	expectAccessWarnings(t, registry, "policies", 0)
+}
+
+func TestCredentialsWarningsReachTheMetricAndTheConsole(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	d := newDenyEnv(t, func(c *Config, _ *fakeBroker) { c.Registerer = registry })
+	for subjects, want := range map[string]int{"*": 1, "alice": 0} {
+		set, err := credentials.Parse([]byte(`
+keys: [{access-key: ADMIN, secret-key: s}, {access-key: DAN, secret-key: s, streams: [orders]}]
+issuers: [{url: i, audience: a, jwks-file: absent}]
+identities: [{role: r, issuer: i, subjects: ["` + subjects + `"]}]`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.keys.Store(set)
+		expectAccessWarnings(t, registry, "credentials", float64(want))
+		for key, want := range map[string]int{"ADMIN": want, "DAN": 0} {
+			var list struct{ Credentials []string }
+			if err := json.Unmarshal(d.as(key).visit("GET policy-warnings", "").raw, &list); err != nil || len(list.Credentials) != want {
+				t.Errorf("with the subjects %s, %s sees %q: %v", subjects, key, list.Credentials, err)
+			}
+		}
+	}
 }

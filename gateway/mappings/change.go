@@ -55,7 +55,7 @@ func create(c call) (any, *kinesis.Error) {
 	if _, consumer, _ := operation.ParseConsumerARN(in.EventSourceArn); v == nil || metadata.IsDeleted(v.Stream) || consumer != nil && v.Consumer(consumer) == nil {
 		return nil, invalid("Stream not found: %s", in.EventSourceArn)
 	}
-	if failure := checkRoom(m, v); failure != nil {
+	if failure := cmp.Or(checkRoom(m, v), c.CheckMappingQuota(m, v.Name)); failure != nil {
 		return nil, failure
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.

@@ -12,8 +12,9 @@ import (
 // Scope has the requests that can reach the policy of one resource.
 type Scope struct {
 	Actions []string
-	// ARNs names the resource and its present parts. If it is nil, they are unknown.
-	ARNs []string
+	// ARNs names the resource, and its present parts unless those are unknown.
+	ARNs         []string
+	PartsUnknown bool
 	// Parts has the beginning of the ARNs for each kind of part that the resource can get, such as STREAM_ARN/consumer/.
 	Parts   []string
 	Callers Callers // nil if they are unknown
@@ -55,7 +56,7 @@ func (d *Document) Unmatched(in Scope) (all []string) {
 			}
 		}
 		for _, pattern := range s.resources {
-			if s.deny != s.notResource && in.ARNs != nil && !in.hasResource(pattern) {
+			if s.deny != s.notResource && !in.hasResource(pattern) {
 				warn("Resource", pattern, fmt.Sprintf("matches neither %s nor a part of that", in.ARNs[0]))
 			}
 		}
@@ -86,7 +87,7 @@ func (in Scope) hasResource(pattern string) bool {
 	for _, prefix := range in.Parts {
 		arns = append(arns, prefix+"*")
 		kind := prefix[strings.LastIndexAny(prefix[:len(prefix)-1], ":/"):]
-		if _, rest, _ := strings.Cut(pattern, kind); strings.ContainsAny(rest, "*?") {
+		if _, rest, _ := strings.Cut(pattern, kind); in.PartsUnknown || strings.ContainsAny(rest, "*?") {
 			arns = append(arns, prefix+rest) // a wildcard matches itself
 		}
 	}

@@ -1,7 +1,7 @@
 // Package console serves the web console: its page, and a JSON API for the page and for scripts.
 //
 // The handlers are thin. Their calls pass through the same limits, authentication, quotas and audit
-// as calls of the AWS API, and each handler checks the caller's rights.
+// as calls of the AWS API, and each route names the rights that it needs.
 package console
 
 import (
@@ -56,12 +56,12 @@ type handler func(c *operation.Call, r Request) (any, *kinesis.Error)
 
 // A route is one call of the API. A GET must change nothing, and is audited only if it is denied.
 type route struct {
-	pattern      string // such as "GET streams/{stream}/load"
-	name         string // follows "console:" in metrics and in the audit log
-	serve        handler
-	unrestricted bool // the caller needs an unrestricted key
-	readOnly     bool // the route is audited like a GET, although it has another method
-	waits        bool // a tenant whose rate is used up gets status 429, and not AWS's 400
+	pattern  string // such as "GET streams/{stream}/load"
+	name     string // follows "console:" in metrics and in the audit log
+	serve    handler
+	needs    need
+	readOnly bool // the route is audited like a GET, although it has another method
+	waits    bool // a tenant whose rate is used up gets status 429, and not AWS's 400
 }
 
 // Request holds the arguments of a call.
@@ -129,8 +129,8 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 		class = operation.Data
 	}
 	failure := s.service.RunConsole(r, found.name, class, func(c *operation.Call) *kinesis.Error {
-		if found.unrestricted && !c.IsUnrestricted() {
-			return refuse(http.StatusForbidden, kinesis.CodeAccessDenied, "Your access key is limited to some streams, actions or applications. Use a key with full access.")
+		if denied := found.needs.check(c, values["stream"]); denied != nil {
+			return denied
 		}
 		query, _ := url.ParseQuery(r.Query) // on error, query still has the valid parameters
 		answer, failure := found.serve(c, Request{Path: values, Query: query, body: r.Body, fields: fields})
@@ -152,7 +152,7 @@ func (s *Console) find(method, path string) (route, map[string]string) {
 			return candidate, values
 		}
 	}
-	return route{name: "none", readOnly: true, serve: func(*operation.Call, Request) (any, *kinesis.Error) {
+	return route{name: "none", needs: anyKey, readOnly: true, serve: func(*operation.Call, Request) (any, *kinesis.Error) {
 		return nil, refuse(http.StatusNotFound, "UnknownRoute", "The console's API has no such method and path. See docs/console-api.md.")
 	}}, nil
 }

@@ -4,51 +4,52 @@ package console
 func (s *Console) routes() []route {
 	return []route{
 		// Access
-		{pattern: "GET session", name: "GetSession", serve: s.getSession},
-		{pattern: "POST session", name: "SignIn", serve: signIn},
-		{pattern: "DELETE session", name: "SignOut", serve: signOut},
+		{pattern: "GET session", name: "GetSession", serve: s.getSession, needs: anyKey},
+		{pattern: "POST session", name: "SignIn", serve: signIn, needs: anyKey},
+		{pattern: "DELETE session", name: "SignOut", serve: signOut, needs: anyKey},
+		{pattern: "GET streams/{stream}/access", name: "ExplainAccess", serve: explainAccess, needs: anyKey},
 
 		// Stream map
-		{pattern: "GET streams", name: "ListStreams", serve: listStreams},
-		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap},
-		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes},
-		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, unrestricted: true},
+		{pattern: "GET streams", name: "ListStreams", serve: listStreams, needs: toSeeStreams},
+		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap, needs: toSeeShards},
+		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
+		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
 
 		// Live tail
-		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, readOnly: true},
-		{pattern: "GET streams/{stream}/keys", name: "SampleKeys", serve: s.sampleKeys},
+		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, needs: toRead, readOnly: true},
+		{pattern: "GET streams/{stream}/keys", name: "SampleKeys", serve: s.sampleKeys, needs: toRead},
 
 		// Search
-		{pattern: "POST streams/{stream}/search", name: "Search", serve: s.search, readOnly: true, waits: true},
+		{pattern: "POST streams/{stream}/search", name: "Search", serve: s.search, needs: toRead, readOnly: true, waits: true},
 
 		// Throughput and latency
-		{pattern: "GET load", name: "GetLoad", serve: s.getLoad},
-		{pattern: "GET streams/{stream}/load", name: "GetStreamLoad", serve: s.getStreamLoad},
-		{pattern: "GET traffic", name: "GetTraffic", serve: s.getTraffic, unrestricted: true},
-		{pattern: "GET streams/{stream}/traffic", name: "GetStreamTraffic", serve: s.getStreamTraffic},
+		{pattern: "GET load", name: "GetLoad", serve: s.getLoad, needs: toSeeStreams},
+		{pattern: "GET streams/{stream}/load", name: "GetStreamLoad", serve: s.getStreamLoad, needs: toSeeTraffic},
+		{pattern: "GET traffic", name: "GetTraffic", serve: s.getTraffic, needs: operator},
+		{pattern: "GET streams/{stream}/traffic", name: "GetStreamTraffic", serve: s.getStreamTraffic, needs: toSeeTraffic},
 
 		// Consumers
-		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers},
-		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards},
-		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer},
+		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers, needs: toSeeConsumers},
+		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards, needs: toSeeConsumers},
+		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer, needs: toRewind},
 
 		// Cluster
-		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, unrestricted: true},
-		{pattern: "GET cluster/shards", name: "ListPlacements", serve: s.listPlacements, unrestricted: true},
+		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, needs: operator},
+		{pattern: "GET cluster/shards", name: "ListPlacements", serve: s.listPlacements, needs: operator},
 
 		// Faults
-		{pattern: "GET faults", name: "ListFaults", serve: listFaults, unrestricted: true},
-		{pattern: "POST faults", name: "InjectFault", serve: injectFault, unrestricted: true},
-		{pattern: "DELETE faults", name: "ClearFaults", serve: clearFaults, unrestricted: true},
-		{pattern: "DELETE faults/{id}", name: "ClearFault", serve: clearFaults, unrestricted: true},
+		{pattern: "GET faults", name: "ListFaults", serve: listFaults, needs: operator},
+		{pattern: "POST faults", name: "InjectFault", serve: injectFault, needs: operator},
+		{pattern: "DELETE faults", name: "ClearFaults", serve: clearFaults, needs: operator},
+		{pattern: "DELETE faults/{id}", name: "ClearFault", serve: clearFaults, needs: operator},
 
 		// Reset
-		{pattern: "POST reset", name: "Reset", serve: s.reset, unrestricted: true},
+		{pattern: "POST reset", name: "Reset", serve: s.reset, needs: operator},
 
 		// Support bundle
-		{pattern: "POST support/{part}", name: "CollectSupport", serve: collectSupport, unrestricted: true},
+		{pattern: "POST support/{part}", name: "CollectSupport", serve: collectSupport, needs: operator},
 
 		// Create and change
-		{pattern: "GET policy-warnings", name: "ListPolicyWarnings", serve: listPolicyWarnings},
+		{pattern: "GET policy-warnings", name: "ListPolicyWarnings", serve: listPolicyWarnings, needs: toSeePolicies},
 	}
 }

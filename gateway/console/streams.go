@@ -83,11 +83,6 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 
 func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 	name := r.Path["stream"]
-	for _, op := range []kinesis.Op{kinesis.DescribeStreamSummary, kinesis.ListShards} {
-		if failure := c.Require(op, name); failure != nil {
-			return nil, failure
-		}
-	}
 	m, failure := c.Cached()
 	if failure != nil {
 		return nil, failure

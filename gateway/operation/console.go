@@ -83,5 +83,8 @@ func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
 // IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists
 // and no tenant. Without authentication, every caller is unrestricted.
 func (c *Call) IsUnrestricted() bool {
-	return c.decide(Operate, c.Mirror.Load(), mention{}).allows()
+	return c.Has(Operate)
 }
+
+// Has reports whether the caller may use an action on itself or on the cluster.
+func (c *Call) Has(op kinesis.Op) bool { return c.decide(op, c.Mirror.Load(), mention{}).allows() }

@@ -44,8 +44,9 @@ const (
 // verdict is the result of decide. It has no text, so that an allowed call builds none.
 type verdict struct {
 	reason    reason
-	statement int  // the deciding statement of a policy, from 1; 0 if there is none
-	inherited bool // the statement is in the policy of the resource's stream
+	ground    credentials.Ground // set if the caller's lists decide
+	statement int                // the deciding statement of a policy, from 1; 0 if there is none
+	inherited bool               // the statement is in the policy of the resource's stream
 }
 
 func (v verdict) allows() bool { return v.reason >= open }
@@ -57,14 +58,25 @@ func allowIf(ok bool, otherwise reason) verdict {
 	return verdict{reason: otherwise}
 }
 
+func byLists(g credentials.Ground) verdict {
+	v := allowIf(g.Allowed, notListed)
+	v.ground = g
+	return v
+}
+
 // decide returns whether the caller may use an action on a resource, and why. Every check of a right ends here.
 func (c *Call) decide(op kinesis.Op, m *metadata.View, n mention) verdict {
+	if n.session != nil { // the bearer of a token has no credential yet
+		return allowIf(n.Account == m.Cluster.GetAccountId() && c.Config.Credentials().Trusts(*n.session), untrusted)
+	}
 	if c.who == nil {
 		return verdict{reason: open}
 	}
 	switch scope, ours := scopes[op], m.Cluster.GetAccountId(); {
 	case scope == 0:
 		return verdict{reason: unknownAction}
+	case scope == OnIdentity:
+		return verdict{reason: untrusted}
 	case scope == OnCaller:
 		return verdict{reason: open}
 	case scope == OnCluster:
@@ -73,13 +85,13 @@ func (c *Call) decide(op kinesis.Op, m *metadata.View, n mention) verdict {
 		t, owner := c.tenant(), c.tenants().Owner(n.Name)
 		return allowIf(t == nil || !limitsShards(t) || owner != nil && owner.Name == t.Name, otherTenant)
 	case scope == OnDeliveryRole:
-		return allowIf(c.who.MayPassRole(n.other, ours), notListed)
-	case n.anywhere:
-		return allowIf(c.who.AllowsAction(actionName(op)), notListed)
+		return byLists(c.who.WhyPassRole(n.other, ours))
+	case n.anywhere, scope == OnApplication && !c.who.AllowsAction(string(op)):
+		return byLists(c.who.WhyAction(actionName(op)))
 	case scope == OnApplication:
-		return allowIf(c.who.AllowsAction(string(op)) && c.who.HasLeases(n.other, ours), notListed)
+		return byLists(c.who.WhyLeases(n.other, ours))
 	case n.inList:
-		return allowIf(c.who.Allows(actionName(op), n.resource(c.Region(), ours)), notListed)
+		return byLists(c.who.Why(actionName(op), n.resource(c.Region(), ours)))
 	default:
 		return c.decideWithPolicies(op, scope, m, n)
 	}
@@ -89,7 +101,7 @@ func (c *Call) decide(op kinesis.Op, m *metadata.View, n mention) verdict {
 func (c *Call) decideWithPolicies(op kinesis.Op, scope Scope, m *metadata.View, n mention) verdict {
 	ours, text, inherited := m.Cluster.GetAccountId(), n.policy(m), n.inheritedPolicy(m)
 	if (text == "" && inherited == "" || op == kinesis.DeleteResourcePolicy) && c.who.IsFree(ours) {
-		return verdict{reason: listed}
+		return byLists(c.who.WhyAction("*"))
 	}
 	about := n.resource(c.Region(), ours)
 	about.Account = scope == OnAccount
@@ -115,33 +127,33 @@ func (c *Call) decideWithPolicies(op kinesis.Op, scope Scope, m *metadata.View, 
 			}
 		}
 	}
-	own, same := c.who.Allows(action, n.forLists(about)), account == ours
+	own, same := c.who.Why(action, n.forLists(about)), account == ours
 	if op == kinesis.ListQueues || op == kinesis.ListChannels || n.isUnknown() {
 		// These lists filter their answers. A deleted queue or channel has no stream, and its
 		// clients must learn that it is gone. Nobody can guess a future id.
-		own = c.who.AllowsAction(action)
+		own = c.who.WhyAction(action)
 	}
 	switch {
-	case scope == OnMapping && !own: // before the Deny, whose error would reveal the mapping
-		return verdict{reason: notListed}
+	case scope == OnMapping && !own.Allowed: // before the Deny, whose error would reveal the mapping
+		return byLists(own)
 	case scope == OnMapping && !same:
 		return verdict{reason: otherAccount}
 	case decision == policy.Deny:
 		v.reason = policyDenies
 	case policy.IsPolicyChange(action) && c.who.LacksFullName(action):
-		return verdict{reason: notInFull}
+		return verdict{reason: notInFull, ground: own}
 	case policy.IsPolicyChange(action) && !c.who.AllowsAction(action):
-		return verdict{reason: notListed}
-	case same && own:
-		return verdict{reason: listed}
+		return verdict{reason: notListed, ground: own}
+	case same && own.Allowed:
+		return byLists(own)
 	case same && decision == policy.Allow && n.association == "":
 		v.reason = policyAllows
-	case !own:
-		return verdict{reason: notListed}
+	case !own.Allowed:
+		return byLists(own)
 	case decision == policy.None:
 		v.reason = notShared
 	default:
-		v.reason = shared
+		v.reason, v.ground = shared, own
 	}
 	return v
 }

@@ -2,6 +2,7 @@ package operation
 
 import (
 	"slices"
+	"strings"
 
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
@@ -43,6 +44,17 @@ var creators = map[kinesis.Op]kinesis.Op{
 // again, and would then have given them a right that it lacks itself. A Deny counts even if its condition
 // does not hold for this call, because the condition may hold for the next call.
 func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
+	n, ends := c.endedDeny(m, deleted)
+	if !ends {
+		return nil
+	}
+	ours := m.Cluster.AccountId
+	user, _ := c.who.Principal(ours)
+	return kinesis.DenyWouldEnd(user, c.Op, deleted.resource(c.Region(), ours).ARN, n.resource(c.Region(), ours).ARN)
+}
+
+// endedDeny returns the first resource whose policy has a Deny that counts for keepDenies.
+func (c *Call) endedDeny(m *metadata.View, deleted mention) (mention, bool) {
 	ours := m.Cluster.AccountId
 	user, account := c.who.Principal(ours)
 	for _, n := range deleted.withParts(m) {
@@ -52,7 +64,7 @@ func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
 		}
 		d := c.policies.of(text)
 		opens := func(op kinesis.Op) bool {
-			return d.HasDenyOf(policy.Request{Action: "kinesis:" + string(op)}) && c.authorizeOp(op, m, n) != nil
+			return d.HasDenyOf(policy.Request{Action: actionName(op)}) && c.authorizeOp(op, m, n) != nil
 		}
 		// A condition that stops the creation now may let it pass later, or from another address.
 		parent := mention{Address: n.Address}
@@ -60,10 +72,10 @@ func (c *Call) keepDenies(m *metadata.View, deleted mention) *kinesis.Error {
 		creator.supposed = -c.supposed // here a right counts against the caller
 		recreates := creator.authorizeOp(creators[c.Op], m, parent) == nil || c.Op != kinesis.DeleteStream && c.hasConditions(m, parent)
 		if d.HasDenyFor(user, account) || recreates && slices.ContainsFunc(kinesis.Actions(), opens) {
-			return kinesis.DenyWouldEnd(user, c.Op, deleted.resource(c.Region(), ours).ARN, n.resource(c.Region(), ours).ARN)
+			return n, true
 		}
 	}
-	return nil
+	return mention{}, false
 }
 
 // withParts returns the mention, and for a stream also its consumers and queues.
@@ -82,4 +94,41 @@ func (n mention) withParts(m *metadata.View) []mention {
 		}
 	}
 	return all
+}
+
+// deliveriesOf returns the channels and the mappings of a stream, which may be nil. They read without a caller.
+func deliveriesOf(v *metadata.Stream) (all []mention) {
+	if v == nil {
+		return nil
+	}
+	for _, ch := range v.Channels {
+		all = append(all, mention{Address: Address{Name: v.Name}, channel: ch.Id})
+	}
+	for _, mapping := range v.Mappings {
+		all = append(all, mappingMention(v.Name, mapping.Settings.GetConsumer(), mapping.Id))
+	}
+	return all
+}
+
+// WarnOfDeliveries logs the channels and mappings that keep delivering, although the new policy of their
+// source could refuse their creation. The cluster does not know who has created them.
+func (c *Call) WarnOfDeliveries(arn string, d *policy.Document) {
+	m := c.Mirror.Load()
+	source := resourceMention(m, arn)
+	denies := func(op kinesis.Op) bool { return d.HasDenyOf(policy.Request{Action: actionName(op), Reads: true}) }
+	var names []string
+	for _, n := range deliveriesOf(source.stream(m)) {
+		read, _ := n.reading()
+		needed := []kinesis.Op{CreateMapping, read}
+		if n.channel != "" {
+			needed = []kinesis.Op{kinesis.CreateChannel, kinesis.AssociateStreamsWithChannel}
+		}
+		if (source.scope() == OnStream || source.holder() == n.holder()) && slices.ContainsFunc(needed, denies) {
+			names = append(names, n.label())
+		}
+	}
+	if len(names) > 0 {
+		c.Log.Warn("a Deny does not stop earlier channels and mappings; delete those that the denied callers have created",
+			"resource", source.label(), "delivering", strings.Join(names, " "))
+	}
 }

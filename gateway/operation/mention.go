@@ -29,10 +29,38 @@ type mention struct {
 	other    string // an application's name or a role's ARN; there is no Address then
 	anywhere bool   // any resource will do, because the operation checks each resource later
 	inList   bool   // the queue or the channel is an entry of a list, to which no policy applies
+
+	session *credentials.Session // that the caller asks for; Address has only the role's account then
 }
 
 // anyQueue stands for the id of the queue in a CreateQueue.
 const anyQueue = "*"
+
+// scope returns the type of a stream's part, or OnStream.
+func (n mention) scope() Scope {
+	switch {
+	case n.mapping != "":
+		return OnMapping
+	case n.channel != "":
+		return OnChannel
+	case n.queue != "":
+		return OnQueue
+	case n.consumer != nil:
+		return OnConsumer
+	}
+	return OnStream
+}
+
+// label names a stream or its part for people.
+func (n mention) label() string {
+	switch {
+	case n.mapping != "":
+		return "event-source-mapping:" + n.mapping
+	case n.channel != "":
+		return "channel/" + n.channel
+	}
+	return n.holder().String()
+}
 
 // isUnknown reports whether the mention is of a queue or a channel that does not exist.
 func (n mention) isUnknown() bool { return n.Name == "" && (n.queue != "" || n.channel != "") }

@@ -181,11 +181,10 @@ func (c *Call) CheckRetentionQuota(stream string, hours int32) *kinesis.Error {
 // the current quotas, so that the command cannot overtake them. It returns an error for a refusal by
 // a tenant's quota, and leaves other refusals to the caller.
 func (c *Call) ProposeWithinQuota(command *pb.Command, s Subject) (*pb.CommandResult, *kinesis.Error) {
-	owner := c.tenants().Owner(s.Name)
-	if t := c.tenant(); t != nil && limitsShards(t) && (owner == nil || owner.Name != t.Name) {
-		return nil, kinesis.NotOfTenant(s.Name, t.Name)
+	if !c.decide(addShards, c.Mirror.Load(), mention{Address: Address{Name: s.Name}}).allows() {
+		return nil, kinesis.NotOfTenant(s.Name, c.who.Tenant)
 	}
-	if owner != nil && limitsShards(owner) {
+	if owner := c.tenants().Owner(s.Name); owner != nil && limitsShards(owner) {
 		if err := c.publishQuotas(c.Context()); err != nil {
 			return nil, c.Fail(err, s)
 		}

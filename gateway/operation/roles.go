@@ -66,9 +66,10 @@ func (c *Call) Assume(a Assumption) (session *credentials.Credential, id issuer.
 		denial = fmt.Sprintf("User: %s is not authorized to perform: sts:AssumeRole on resource: arn:aws:iam::%s:role/%s. "+
 			"A role must list the access key in its keys, so temporary credentials can't assume a role.", user, a.Account, a.Role)
 	}
+	trusted := c.decide(c.Op, m, mention{Address: Address{Account: a.Account}, session: &n}).allows()
 	session, err := set.Assume(n, a.Life, keys[0])
 	switch {
-	case errors.Is(err, credentials.ErrNotTrusted) || a.Account != m.Cluster.AccountId:
+	case !trusted || errors.Is(err, credentials.ErrNotTrusted): // the file may have just changed
 		return nil, id, &kinesis.Error{Status: http.StatusForbidden, Code: kinesis.CodeAccessDenied, Message: denial}
 	case err != nil:
 		return nil, id, kinesis.Validation("The requested DurationSeconds exceeds the MaxSessionDuration set for this role.")

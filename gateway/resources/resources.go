@@ -133,6 +133,7 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	}
 	if failure = setPolicy(c, r, *in.Policy); failure == nil {
 		c.LogPolicyWarnings()
+		c.WarnOfDeliveries(r.arn, d)
 	}
 	return nil, failure
 }

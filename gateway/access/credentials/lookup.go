@@ -1,0 +1,36 @@
+package credentials
+
+import (
+	"strings"
+	"time"
+)
+
+// Lookup returns the credential of an access key, of role/NAME or of role/NAME/SESSION, or nil if the file has none.
+// A role's credential is that of a session which starts now, but it has no keys.
+func (s *Set) Lookup(who string, now time.Time) *Credential {
+	path, isRole := strings.CutPrefix(who, rolePrefix)
+	if !isRole {
+		return s.byKey[who]
+	}
+	name, session, _ := strings.Cut(path, "/")
+	if r := s.roles[name]; r != nil {
+		return &Credential{Session: &Session{Role: name, Name: session, Issued: now}, rights: r.rights}
+	}
+	return nil
+}
+
+// Trusts reports whether the role of a session exists, and lists the session's caller.
+func (s *Set) Trusts(n Session) bool {
+	_, err := s.Assume(n, 0, nil)
+	return err == nil
+}
+
+// SampleRoles returns ARNs of delivery roles. The credential may pass one of them if it may pass any role, and
+// all of them only if it may pass each role of the account.
+func (c *Credential) SampleRoles(account string) []string {
+	all := []string{roleARN("", account)}
+	for _, pattern := range c.roles {
+		all = append(all, roleARN(pattern, account)) // a pattern matches itself
+	}
+	return all
+}

@@ -1,0 +1,61 @@
+package console
+
+import (
+	"net/http"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+)
+
+// need names the actions of a route, and the resource to which they apply. The zero need admits nobody.
+type need struct {
+	on      resource
+	actions []kinesis.Op
+}
+
+type resource int
+
+const (
+	theCaller  resource = iota + 1
+	theCluster          // only an unrestricted key has it
+	theStream           // that the path names
+	eachItem            // that the handler shows or changes; only the handler knows them, so it must ask
+)
+
+func needs(on resource, actions ...kinesis.Op) need { return need{on, actions} }
+
+var (
+	anyKey   = needs(theCaller, operation.Identify)
+	operator = needs(theCluster, operation.Operate)
+
+	toRead       = needs(theStream, kinesis.GetShardIterator, kinesis.GetRecords)
+	toSeeShards  = needs(theStream, kinesis.DescribeStreamSummary, kinesis.ListShards)
+	toSeeTraffic = needs(theStream, trafficRight)
+
+	toSeeStreams   = needs(eachItem, kinesis.DescribeStreamSummary)
+	toSeePolicies  = needs(eachItem, kinesis.GetResourcePolicy, kinesis.DeleteResourcePolicy)
+	toSeeConsumers = needs(eachItem, kinesis.ListStreamConsumers, kinesis.DescribeQueue, kinesis.ListShards, operation.ReadLeases, seeMapping)
+	toRewind       = needs(eachItem, operation.ReadLeases, operation.WriteLeases, kinesis.ListShards,
+		seeMapping, rewindMapping, kinesis.GetRecords)
+)
+
+// check refuses a caller who lacks one of the actions. stream is the name in the path, if any.
+func (n need) check(c *operation.Call, stream string) *kinesis.Error {
+	switch n.on {
+	case eachItem:
+		return nil
+	case theCaller, theCluster:
+		if c.Has(n.actions[0]) {
+			return nil
+		}
+	case theStream:
+		for _, op := range n.actions {
+			if denied := c.Require(op, stream); denied != nil {
+				return denied
+			}
+		}
+		return nil
+	}
+	return refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
+		"Your access key is limited to some streams, actions or applications. Use a key with full access.")
+}

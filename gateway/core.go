@@ -49,6 +49,9 @@ func (g *Gateway) startCore() *core {
 	c.tasks.Go(func() { c.service.FollowTenants(draining) })
 	c.tasks.Go(func() { c.service.FollowPolicies(draining) })
 	if c.service.Issuers != nil {
+		if cfg.Registerer != nil {
+			cfg.Registerer.MustRegister(c.service.Issuers)
+		}
 		c.tasks.Go(func() { c.service.Issuers.Run(draining) })
 	}
 	if cfg.DeliverJobs > 0 {
@@ -71,5 +74,8 @@ func (c *core) close() {
 	c.service.Keys.Close()
 	if r := c.service.Config.Registerer; r != nil {
 		r.Unregister(c.reported)
+		if c.service.Issuers != nil {
+			r.Unregister(c.service.Issuers)
+		}
 	}
 }

@@ -1,4 +1,5 @@
 // Package awsquery implements AWS's query protocol, in which a request is a form and an answer is XML.
+// The form can be in the body, in the URL's query, or in both.
 package awsquery
 
 import (
@@ -7,6 +8,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"shardstream/gateway/access/issuer"
@@ -16,18 +18,31 @@ import (
 
 // IsForm reports whether a request uses the query protocol.
 func IsForm(r *transport.Request) bool {
-	return r.Header.Get("X-Amz-Target") == "" && transport.MediaType(r.Header.Get("Content-Type")) == "application/x-www-form-urlencoded"
+	return transport.HasQueryAction(r.Query, r.Header) ||
+		r.Header.Get("X-Amz-Target") == "" && transport.MediaType(r.Header.Get("Content-Type")) == "application/x-www-form-urlencoded"
 }
 
 // IsFor reports whether a request is a form for this service. A form names only the service's
 // version. If the body has not arrived, the signature's scope decides.
 func IsFor(r *transport.Request, service, version string) bool {
-	return IsForm(r) && (strings.Contains(r.Header.Get("Authorization"), "/"+service+"/aws4_request") || Peek(r.Body, "Version") == version)
+	return IsForm(r) && (strings.Contains(r.Header.Get("Authorization"), "/"+service+"/aws4_request") || Peek(r, "Version") == version)
+}
+
+// Form returns all parameters of a request, still encoded. Those of the body come first.
+func Form(r *transport.Request) []byte {
+	if r.Query == "" {
+		return r.Body
+	}
+	return slices.Concat(r.Body, []byte("&"+r.Query))
 }
 
 // Peek returns the first 64 bytes of a parameter's value, without decoding them. It is cheap enough to
 // run before authentication.
-func Peek(form []byte, name string) string {
+func Peek(r *transport.Request, name string) string {
+	return cmp.Or(peek(r.Body, name), peek([]byte(r.Query), name))
+}
+
+func peek(form []byte, name string) string {
 	value, ok := bytes.CutPrefix(form, []byte(name+"="))
 	if !ok {
 		_, value, _ = bytes.Cut(form, []byte("&"+name+"="))

@@ -65,7 +65,7 @@ func operationOf(r *transport.Request) string {
 		// SDKs compress no other operation. The decoder checks the action after authentication.
 		return putMetricData
 	}
-	return awsquery.Peek(r.Body, "Action")
+	return awsquery.Peek(r, "Action")
 }
 
 type server struct {
@@ -82,7 +82,11 @@ func (s *server) serve(c *operation.Call) *kinesis.Error {
 		return transport.Busy()
 	}
 	defer share.Release(1)
-	in, failure := decode(protocolOf(c.Request), isCompressed(c.Request), c.Body)
+	p, compressed, body := protocolOf(c.Request), isCompressed(c.Request), c.Body
+	if p == query && !compressed {
+		body = awsquery.Form(c.Request)
+	}
+	in, failure := decode(p, compressed, body)
 	if failure != nil {
 		return failure
 	}

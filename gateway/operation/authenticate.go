@@ -13,9 +13,9 @@ import (
 	"shardstream/gateway/transport"
 )
 
-// sessionToken matches the session token in a canonical request's headers or
+// sessionToken matches a session's or an issuer's token in a canonical request's headers or
 // query, so that logs can omit it.
-var sessionToken = regexp.MustCompile(`(?im)(^x-amz-security-token:|[&\n]x-amz-security-token=)[^&\n]*`)
+var sessionToken = regexp.MustCompile(`(?im)(^x-amz-security-token:|[&\n](?:x-amz-security-token|WebIdentityToken)=)[^&\n]*`)
 
 // authenticate verifies the request's signature and sets c.who. Without
 // Config.Credentials it accepts every request.

@@ -27,7 +27,7 @@ var (
 
 // assume serves AssumeRole and AssumeRoleWithWebIdentity.
 func assume(c *operation.Call, action string) *kinesis.Error {
-	a, failure := parseAssumption(c.Body, action == assumeWithWebIdentity)
+	a, failure := parseAssumption(awsquery.Form(c.Request), action == assumeWithWebIdentity)
 	if failure != nil {
 		return failure
 	}
@@ -82,8 +82,8 @@ func parseAssumption(body []byte, withToken bool) (a operation.Assumption, failu
 			return a, invalid("DurationSeconds", "have value less than or equal to 43200")
 		}
 	}
-	for name := range form {
-		if strings.HasPrefix(name, "Policy") && form.Get(name) != "" { // ignoring it would give more rights than the caller wants
+	for name, values := range form {
+		if strings.HasPrefix(name, "Policy") && strings.Join(values, "") != "" { // ignoring it would give more rights than the caller wants
 			return a, kinesis.Validation("Shardstream does not support session policies. Use a role that has fewer rights.")
 		}
 	}

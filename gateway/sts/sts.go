@@ -36,7 +36,7 @@ func API() *operation.API {
 	}
 }
 
-func operationOf(r *transport.Request) string { return awsquery.Peek(r.Body, "Action") }
+func operationOf(r *transport.Request) string { return awsquery.Peek(r, "Action") }
 
 func serve(c *operation.Call) *kinesis.Error {
 	switch action := operationOf(c.Request); action {

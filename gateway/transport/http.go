@@ -107,6 +107,10 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	refused := r.Method != http.MethodPost
 	if IsLambda(sentPath(r), httpFields{r}) { // no header of these calls makes a browser ask before it sends them
 		refused = !allowed && r.Header.Get("Origin") != ""
+	} else if r.Method == http.MethodGet && sentPath(r) == "/" && HasQueryAction(r.URL.RawQuery, httpFields{r}) {
+		// A page's request for an image has no Origin. The answer can have a secret.
+		refused = !allowed && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "")
+		h.Set("Cache-Control", "no-store")
 	}
 	if refused && !forSite {
 		text := xmlMissingToken
@@ -290,10 +294,14 @@ func errorReply(e *kinesis.Error, contentType string) Reply {
 	return a
 }
 
-// IsLambda reports whether a request is for Lambda's API, whose paths begin with a date. It is the only API
-// with other methods than POST.
+// IsLambda reports whether a request is for Lambda's API, whose paths begin with a date.
 func IsLambda(path string, h Header) bool {
 	return len(path) > 12 && path[:3] == "/20" && path[5] == '-' && path[8] == '-' && path[11] == '/' && h.Get("X-Amz-Target") == ""
+}
+
+// HasQueryAction reports whether a request names its operation in the URL, as AWS's query protocol allows.
+func HasQueryAction(query string, h Header) bool {
+	return (strings.HasPrefix(query, "Action=") || strings.Contains(query, "&Action=")) && h.Get("X-Amz-Target") == ""
 }
 
 // isSigned reports whether a request claims to be signed.

@@ -15,6 +15,7 @@ import (
 
 // Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
 // fails because something was removed. It disables the entries that lack a value, and lists them in Gaps.
+// A file with gaps gives nobody a new right.
 //
 // inPlace means that the file was overwritten instead of replaced, so its writer may not have finished.
 func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
@@ -38,6 +39,15 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.text != nil {
+		if len(next.Gaps) > 0 || len(kept) > 0 && !s.settings.starts(text) { // a kept limit can fill a gap
+			next.withholdGains(s)
+			for id, now := range limits { // the correction may be cut off
+				now.inherit(s.limits[id])
+			}
+		}
+		next.Changes = next.ChangesSince(s)
+	}
 	next.text, next.previous, next.limits = text, previous, make(map[entryID]members)
 	if len(kept) > 0 {
 		next.Gaps = append(next.Gaps, fmt.Errorf("the file may be cut off, so its last entry does not get the default for %s; if the file is complete, end it with a comment",
@@ -50,6 +60,11 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	return next, nil
 }
 
+func (settings Settings) starts(text []byte) bool {
+	_, err := settings.Parse(text)
+	return err == nil
+}
+
 // entryID identifies a key, an issuer or a role.
 type entryID struct{ list, name string }
 
@@ -57,6 +72,15 @@ type entryID struct{ list, name string }
 type members map[string]*yaml.Node
 
 func (m members) has(name string) bool { return m[name] != nil && !m[name].IsZero() }
+
+// inherit adds the members that only before has.
+func (m members) inherit(before members) {
+	for name, n := range before {
+		if !m.has(name) {
+			m[name] = n
+		}
+	}
+}
 
 // decode returns the optional members of all entries, and the entry with which the file ends. last is zero
 // if the file ends with tenants or an empty list.

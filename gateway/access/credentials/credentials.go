@@ -19,6 +19,9 @@ type Set struct {
 	Gaps []error
 	// Warnings lists what is valid, but probably a mistake. Each begins with its line, and has no secret.
 	Warnings []string
+	// Changes compares the set with the one that it has replaced. It is nil for the first set.
+	Changes []Change
+
 	byKey    map[string]*Credential
 	roles    map[string]*role // by name
 	sessions sessionCache

@@ -68,7 +68,7 @@ func TestErrorsNameTheLineOfTheMistake(t *testing.T) {
 		"    actions: [Get*]\n    leases: [a]", "    streams:\n      a: [Get*]\n      b: [Putt]", "    streams:\n      a: [ListStreams]",
 		"    streams:\n      a: ['dynamodb:*']", "    streams:\n      a: Get*", "    streams:\n      - a: [Get*]", "    streams:\n      a b: []",
 		"  - {access-key: k, secret-key: hush}", "  - {access-key: b, secret-key:hush}", "  - {access-key: b, secret-key hush}",
-		"tenants:\n- name: t\n- streams: [a]", "tenants:\n- {name: t, quotas: {shard: 1}}",
+		"tenants:\n- name: t\n- streams: [a]", "tenants:\n- {name: t, quotas: {shard: 1}}", "issuers:\n- audience: a", "identities:\n- keys: [k]",
 	} {
 		text := keyK + last + "\n"
 		_, err := Parse([]byte(text + "# more\n# lines\n"))

@@ -21,6 +21,7 @@ type issuerEntry struct {
 	Audience yaml.Node `yaml:"audience"`
 	CAFile   yaml.Node `yaml:"ca-file"`
 	JWKSFile yaml.Node `yaml:"jwks-file"`
+	Place    yamlfile.Place
 }
 
 type identityEntry struct {
@@ -89,7 +90,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 		}
 		if err == nil {
 			s.Issuers = append(s.Issuers, c)
-		} else if err := s.noteGap(fmt.Errorf("issuer %d: %w", i+1, err)); err != nil {
+		} else if err := s.noteGap(e.Place.Wrap(fmt.Errorf("issuer %d: %w", i+1, err))); err != nil {
 			return err
 		}
 	}
@@ -134,19 +135,21 @@ func (s *Set) setRoles(entries []identityEntry) error {
 	seen := make(map[string]bool)
 	for i, e := range entries {
 		if seen[e.Role] && e.Role != "" {
-			return fmt.Errorf("identity %d: role %s occurs twice", i+1, e.Role)
+			return e.Place.Wrap(fmt.Errorf("identity %d: role %s occurs twice", i+1, e.Role))
 		}
 		seen[e.Role] = true
 		r, err := e.role(s)
 		if err == nil {
 			s.roles[e.Role] = r
 			err = cmp.Or(r.trust(&e, s), r.checkUnused())
+			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil }) // it may be a secret, and gains quote keys
+			s.Warnings = append(s.Warnings, r.idleActions()...)
 			if !e.ConfirmWide {
 				s.Warnings = append(s.Warnings, r.wideWarnings()...)
 			}
 		}
 		if err != nil {
-			if err := s.noteGap(fmt.Errorf("identity %d: %w", i+1, err)); err != nil {
+			if err := s.noteGap(e.Place.Wrap(fmt.Errorf("identity %d: %w", i+1, err))); err != nil {
 				return err
 			}
 		}

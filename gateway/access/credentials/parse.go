@@ -94,11 +94,16 @@ func Parse(text []byte) (*Set, error) { return Settings{}.Parse(text) }
 // Parse parses the credentials file with which a gateway starts. Unlike Set.Next, it refuses gaps.
 // Its errors have one line and contain no secrets.
 func (settings Settings) Parse(text []byte) (*Set, error) {
-	s, err := (&Set{settings: settings}).Next(text, false)
+	s, err := settings.ParseWithGaps(text)
 	if err == nil && len(s.Gaps) > 0 {
 		return nil, s.Gaps[0]
 	}
 	return s, err
+}
+
+// ParseWithGaps is like Parse, but lists all gaps in the set. Such a set must not serve requests.
+func (settings Settings) ParseWithGaps(text []byte) (*Set, error) {
+	return (&Set{settings: settings}).Next(text, false)
 }
 
 // set returns the content of a decoded file.
@@ -144,7 +149,8 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 	var all []quota.Entry
 	for i, e := range entries {
 		if e.Name == "" {
-			return e.Place.Wrap(fmt.Errorf("tenant %d: name is missing", i+1))
+			s.Gaps = append(s.Gaps, e.Place.Wrap(fmt.Errorf("tenant %d: name is missing", i+1)))
+			continue
 		}
 		t := quota.Entry{Name: e.Name}
 		if yamlfile.IsBlank(e.Quotas) {

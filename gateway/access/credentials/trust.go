@@ -153,8 +153,11 @@ func (r *role) admitsBeyond(old *role) (callers []string) {
 // patternsBeyond returns the patterns that may match a text which no old pattern matches.
 func patternsBeyond(patterns, old []string) []string {
 	return slices.DeleteFunc(slices.Clone(patterns), func(p string) bool {
-		return slices.ContainsFunc(old, func(o string) bool {
-			return o == p || policy.Match(o, p) && (!strings.Contains(o, "?") || !strings.Contains(p, "*"))
-		})
+		return slices.ContainsFunc(old, func(o string) bool { return covers(o, p) })
 	})
+}
+
+// covers reports whether the pattern wide surely matches each text that the pattern narrow matches.
+func covers(wide, narrow string) bool {
+	return wide == narrow || policy.Match(wide, narrow) && (!strings.Contains(wide, "?") || !strings.Contains(narrow, "*"))
 }

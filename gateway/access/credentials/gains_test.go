@@ -1,0 +1,68 @@
+package credentials
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestChangesAreExact(t *testing.T) {
+	const put = "actions: [PutRecord], "
+	for _, c := range [][3]string{
+		{put + "streams: [a, b]", "actions: [PutRecord], streams: {b: [Put*], a: ['*']}", "[]"},
+		{put + "streams: [a, b]", put + "streams: [b, c]", "[{k [PutRecord on streams c] [PutRecord on streams a]}]"},
+		{"streams: [a-*]", "streams: [a-1]", "[{k [] [all actions on streams a-*]}]"},
+		{"streams: ['a?']", "streams: [a*]", "[{k [all actions on streams a*] []}]"},
+		{"streams: [a*]", "streams: [a*, 'arn:aws:kinesis:*:*:stream/b']", "[{k [all actions on streams arn:aws:kinesis:*:*:stream/b] []}]"},
+		{"streams: {a: [GetRecords]}", "streams: {a: [GetRecords, PutRecord*]}", "[{k [PutRecord, PutRecords on streams a] []}]"},
+		{"expires: 2030-01-01", "expires: 2031-01-01", "[{k [access after 2030-01-01T00:00:00Z] []}]"},
+		{
+			"user: 'arn:aws:iam::999999999999:user/a', roles: []", "user: 'arn:aws:iam::999999999999:user/a', roles: [], leases: ['*']",
+			"[{k [all actions on leases *] []}]",
+		},
+	} {
+		file := func(members string) *Set { return mustParse(t, "keys: [{access-key: k, secret-key: s, "+members+"}]") }
+		if got := fmt.Sprint(file(c[1]).ChangesSince(file(c[0]))); got != c[2] {
+			t.Errorf("from %s to %s: %s, want %s", c[0], c[1], got, c[2])
+		}
+	}
+}
+
+func TestFaultyFileOnlyRemovesRights(t *testing.T) {
+	const limit = "    streams: [a-test]\n"
+	old := mustParse(t, keyK+limit+"  - {access-key: gone, secret-key: s}\n")
+	for rest, want := range map[string]string{
+		"  - streams: [a-test, a]\n":                             "put get",
+		"    actions: [Put*]\n  - streams: [a-test]\n":           "no key",
+		limit + "    actions: [Put*]\n  - user: x\n":             "put",
+		limit + "  - {access-key: new, secret-key: s}\n  - {}\n": "put get",
+		limit + "identities: [{role: r, keys: [hush]}]\n":        "put get",
+		limit + "tenants:\n  - name: t\n  - streams: [a]\n":      "put get",
+	} {
+		s, err := old.Next([]byte(keyK+rest), false)
+		if err != nil {
+			t.Fatalf("%s: %v", rest, err)
+		}
+		if rightsOf(s) != want || s.HasOwner("gone") || s.HasOwner("new") {
+			t.Errorf("%s: %d keys, and k has %q; want %q", rest, s.Len(), rightsOf(s), want)
+		}
+		said := fmt.Sprint(s.Gaps)
+		if strings.Contains(said, "k would gain") == strings.HasPrefix(rest, limit) || strings.Contains(said, "hush") {
+			t.Errorf("%s: gaps %v", rest, s.Gaps)
+		}
+		if cut, err := s.Next([]byte(keyK), true); err != nil || strings.Contains(rightsOf(cut), "other") {
+			t.Errorf("%s: a correction that is cut off lifts the limit: %v", rest, err)
+		}
+		if fixed, err := s.Next([]byte(keyK+"    streams: [a-test, a]\n"), false); err != nil || rightsOf(fixed) != "put get other" {
+			t.Errorf("%s: the correction has no effect: %v", rest, err)
+		}
+	}
+}
+
+func TestKeptLimitsHideNoGap(t *testing.T) {
+	const cut = "issuers:\n- url: name\n  audience: a\n"
+	s, err := mustParse(t, cut+"  jwks-file: f\ntenants: [{name: t, streams: [a], quotas: {shards: 1}}]\n").Next([]byte(cut), true)
+	if err != nil || s.Tenants.Owner("a") == nil {
+		t.Errorf("a file that a start refuses has lifted a quota: %v", err)
+	}
+}

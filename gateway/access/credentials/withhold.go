@@ -1,0 +1,50 @@
+package credentials
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"strings"
+)
+
+// withholdGains takes back all that s allows and old does not, and adds a gap for each entry that it changes.
+// A file with a gap can't be trusted to widen anything: a stray dash moves an entry's limits into a
+// new entry, and leaves a valid entry without them.
+//
+// An entry that only gains stays as it was. An entry that also loses a right is disabled, so that the
+// loss takes effect.
+func (s *Set) withholdGains(old *Set) {
+	for _, c := range s.ChangesSince(old) {
+		if len(c.Gains) == 0 {
+			continue
+		}
+		outcome := "it keeps its previous rights"
+		name, isRole := strings.CutPrefix(c.Who, rolePrefix)
+		mayStay := len(c.Losses) == 0 && old.HasOwner(c.Who)
+		switch {
+		case strings.HasPrefix(c.Who, tenantPrefix): // the patterns of old and new tenants could overlap
+			s.Tenants, outcome = old.Tenants, "all tenants keep their previous quotas"
+		case !isRole && mayStay:
+			s.byKey[name] = old.byKey[name]
+		case !isRole:
+			delete(s.byKey, name)
+			outcome = "it is disabled"
+		case mayStay && reflect.DeepEqual(s.roles[name].issuers, old.roles[name].issuers): // s.Issuers verify its tokens
+			s.roles[name] = old.roles[name]
+		default:
+			delete(s.roles, name)
+			outcome = "it is disabled"
+		}
+		s.Gaps = append(s.Gaps, fmt.Errorf("%s would gain rights, so %s until the file is correct: %s",
+			c.Who, outcome, strings.Join(c.Gained(), "; ")))
+	}
+	lacksTenant := func(r *rights) bool {
+		if r.Tenant == "" || s.Tenants.ByName[r.Tenant] != nil {
+			return false
+		}
+		s.Gaps = append(s.Gaps, fmt.Errorf("%s is disabled until the file is correct, because its tenant %s is not in use", r.Owner, r.Tenant))
+		return true
+	}
+	maps.DeleteFunc(s.byKey, func(_ string, c *Credential) bool { return lacksTenant(&c.rights) })
+	maps.DeleteFunc(s.roles, func(_ string, r *role) bool { return lacksTenant(&r.rights) })
+}

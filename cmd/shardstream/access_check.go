@@ -5,28 +5,89 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"shardstream/gateway/access/credentials"
 )
 
 type accessCheckCmd struct {
 	jsonFlag
-	File string `arg:"" help:"The credentials file."`
+	File               string `arg:"" help:"The credentials file."`
+	Against            string `placeholder:"OLD" env:"-" help:"List the rights that each key, role and tenant gains and loses, compared with this file."`
+	KubernetesAudience string `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
+}
+
+func (accessCheckCmd) Help() string {
+	return `The exit status is 1 if the file has a mistake with which a gateway does not start. Warnings and gains leave it 0.
+The output has no secrets.
+
+Examples:
+  shardstream access check keys.yaml
+  shardstream access check keys.new.yaml --against /etc/shardstream/keys.yaml`
+}
+
+type accessCheckResult struct {
+	Valid    bool                 `json:"valid"`
+	Errors   []string             `json:"errors"`
+	Warnings []string             `json:"warnings"`
+	Changes  []credentials.Change `json:"changes,omitzero"` // nil without --against
+}
+
+// read returns a file's content, or its mistakes. Relative paths of both files begin beside the
+// new file, because it is meant to take the place of the old one.
+func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []string) {
+	text, err := os.ReadFile(path)
+	if err == nil {
+		s, err = credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience}.ParseWithGaps(text)
+	}
+	if err != nil {
+		return nil, []string{err.Error()}
+	}
+	for _, gap := range s.Gaps {
+		mistakes = append(mistakes, gap.Error())
+	}
+	return s, mistakes
 }
 
 func (c *accessCheckCmd) Run(e *env) error {
-	text, err := os.ReadFile(c.File)
-	if err != nil {
-		return err
-	}
-	s, err := credentials.Settings{Dir: filepath.Dir(c.File)}.Parse(text)
-	if err != nil {
-		return fmt.Errorf("%s: %w", c.File, err)
-	}
-	return c.print(e, map[string]any{"warnings": s.Warnings}, func(w io.Writer) {
-		fmt.Fprintln(w, c.File, "is valid")
-		for _, warning := range s.Warnings {
-			fmt.Fprintln(w, "warning:", warning)
+	s, mistakes := c.read(c.File)
+	r := accessCheckResult{Valid: mistakes == nil, Errors: append([]string{}, mistakes...), Warnings: []string{}}
+	if !r.Valid {
+		if err := c.print(e, r, func(io.Writer) {}); err != nil {
+			return err
 		}
-	})
+		return fmt.Errorf("%s: %s", c.File, strings.Join(mistakes, "; "))
+	}
+	r.Warnings = append(r.Warnings, s.Warnings...)
+	for _, issuer := range s.Issuers {
+		if err := issuer.CheckFiles(); err != nil { // the gateway's machine may have the file
+			r.Warnings = append(r.Warnings, fmt.Sprintf("issuer %s: %v; a gateway on this machine would not start", issuer.URL, err))
+		}
+	}
+	if c.Against != "" {
+		old, mistakes := c.read(c.Against)
+		if mistakes != nil {
+			return fmt.Errorf("--against %s: %s", c.Against, strings.Join(mistakes, "; "))
+		}
+		r.Changes = s.ChangesSince(old)
+	}
+	return c.print(e, r, func(w io.Writer) { r.show(w, c.File) })
+}
+
+func (r accessCheckResult) show(w io.Writer, file string) {
+	fmt.Fprintln(w, file, "is valid")
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+	if r.Changes != nil && len(r.Changes) == 0 {
+		fmt.Fprintln(w, "no right changes")
+	}
+	for _, change := range r.Changes {
+		for _, right := range change.Gains {
+			fmt.Fprintf(w, "%s\tgains\t%s\n", change.Who, right)
+		}
+		for _, right := range change.Losses {
+			fmt.Fprintf(w, "%s\tloses\t%s\n", change.Who, right)
+		}
+	}
 }

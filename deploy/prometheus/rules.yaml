@@ -522,6 +522,22 @@ groups:
           summary: "The {{ $labels.source }} have warnings. Somebody may have more access than you meant."
           runbook_url: docs/alerts.md#shardstreamaccesswarnings
 
+      - alert: ShardstreamIssuerWithoutKeys
+        expr: shardstream_issuer_keys == 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has no signing key of {{ $labels.issuer }}. Applications can't get or renew credentials there."
+          runbook_url: docs/alerts.md#shardstreamissuerwithoutkeys
+
+      - alert: ShardstreamIssuerKeysOld
+        expr: time() - shardstream_issuer_last_fetch_timestamp_seconds > 600 and shardstream_issuer_keys > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has not got the keys of {{ $labels.issuer }} for {{ $value | humanizeDuration }}. A withdrawn key still works."
+          runbook_url: docs/alerts.md#shardstreamissuerkeysold
+
       - alert: ShardstreamPeersRefused
         expr: increase(shardstream_refused_peers_total[10m]) > 0
         # Ignore a single port scan, or a command that lacked --certs.

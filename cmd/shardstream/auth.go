@@ -19,7 +19,7 @@ type authFlags struct {
 	Auth               string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
 	Credentials        string `placeholder:"FILE" help:"YAML file with access keys, roles and their permissions. Changes take effect within seconds."`
 	AuthRegion         string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
-	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience. The identities of --credentials give them rights."`
+	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience, or for several with commas. The identities of --credentials give them rights."`
 	Insecure           bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
 }
 
@@ -49,6 +49,9 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	}
 	warn := func(s *credentials.Set) {
 		logGaps(e, f.Credentials, s.Gaps)
+		for _, warning := range s.Warnings {
+			e.log.Warn("the credentials file may give more access than you want", "file", f.Credentials, "warning", warning)
+		}
 		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 && s.Len() > 0 {
 			e.log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
 		}

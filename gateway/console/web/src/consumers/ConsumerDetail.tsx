@@ -103,6 +103,7 @@ function Totals({ consumer }: { consumer: Consumer }) {
       />
       <Stat label="Time behind" hint="age of the oldest waiting record" value={formatOldest(lag)} />
       {consumer.mapping && <Stat label="Function" value={consumer.mapping.function} hint={consumer.name} />}
+      {consumer.mapping?.unpacks && <Stat label="KPL aggregates" value="Unpacked" />}
       {hasWorkers(consumer) && (
         <Stat label="Workers" value={formatNumber(consumer.workers)} hint="with an active lease" />
       )}

@@ -4,7 +4,7 @@ import type { MappingProgress } from "./model";
 
 /** A mapping's totals, last error and last failure records. A function can choose these texts. */
 export function MappingDetail({ progress }: { progress: MappingProgress }) {
-  const { handled, filtered, notJson, discarded, expired, error, errorMs, failureRecords } = progress;
+  const { handled, filtered, notJson, discarded, expired, skipped, error, errorMs, failureRecords } = progress;
   return (
     <>
       <div class="stats">
@@ -26,6 +26,7 @@ export function MappingDetail({ progress }: { progress: MappingProgress }) {
           tone={expired ? "bad" : undefined}
           hint="before their delivery"
         />
+        {skipped > 0 && <Stat label="Skipped" value={formatNumber(skipped)} hint="by rewinds" />}
       </div>
       {error && (
         <Card title="Last error">

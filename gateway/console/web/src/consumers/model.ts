@@ -31,7 +31,7 @@ export interface Consumer extends ConsumerId {
   deadLetters?: number;
   troubles?: { reason: string; what: string; do: string }[];
   /** The list of a large cluster has no progress. */
-  mapping?: { function: string; enabled: boolean; progress?: MappingProgress };
+  mapping?: { function: string; enabled: boolean; unpacks?: boolean; progress?: MappingProgress };
 }
 
 export interface MappingProgress {
@@ -39,6 +39,7 @@ export interface MappingProgress {
   handled: number;
   filtered: number;
   notJson: number;
+  skipped: number;
   discarded: number;
   expired: number;
   failingShards: number;

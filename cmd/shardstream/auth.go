@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 	"github.com/prometheus/client_golang/prometheus"
@@ -49,6 +50,9 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	}
 	warn := func(s *credentials.Set) {
 		logGaps(e, f.Credentials, s.Gaps)
+		for _, change := range s.Changes {
+			logGains(e, f.Credentials, change.Who, change.Gained())
+		}
 		for _, warning := range s.Warnings {
 			e.log.Warn("the credentials file may give more access than you want", "file", f.Credentials, "warning", warning)
 		}
@@ -93,6 +97,13 @@ func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credent
 func logGaps(e *env, path string, gaps []error) {
 	for _, gap := range gaps {
 		e.log.Error("a changed file is incomplete, and its incomplete entries lose rights; correct it before the next start", "file", path, "error", gap)
+	}
+}
+
+// logGains logs the new rights that a changed file gives to a key, a role or a tenant.
+func logGains(e *env, path, who string, gains []string) {
+	if len(gains) > 0 {
+		e.log.Warn("a changed file gives new rights", "file", path, "to", who, "gains", strings.Join(gains, "; "))
 	}
 }
 

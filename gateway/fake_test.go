@@ -433,7 +433,7 @@ func (f *fakeBroker) data(node, address string) (pb.DataClient, error) {
 	return fakeData{f, node}, nil
 }
 
-// Progress reports the bounds of shards, but no readers.
+// Progress reports the bounds of shards, and of readers only their offsets.
 func (d fakeData) Progress(_ context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -446,7 +446,11 @@ func (d fakeData) Progress(_ context.Context, in *pb.ProgressRequest, _ ...grpc.
 				start = max(start, b.End())
 			}
 		}
-		out.Shards = append(out.Shards, &pb.ShardProgress{Start: uint64(start), HighWatermark: uint64(log.high())})
+		shard := &pb.ShardProgress{Start: uint64(start), HighWatermark: uint64(log.high())}
+		for _, offset := range q.Offsets {
+			shard.Readers = append(shard.Readers, &pb.ReaderProgress{Offset: offset})
+		}
+		out.Shards = append(out.Shards, shard)
 	}
 	return out, nil
 }

@@ -51,7 +51,10 @@ func TestReloadLogsGains(t *testing.T) {
 	writeFile(t, keys, writerKey+"    streams: {orders: [Put*], returns: [Put*, Get*]}\n")
 	writeFile(t, roles, "roles: [{arn: 'arn:aws:iam::000000000000:role/r', functions: [{name: f, url: 'http://127.0.0.1:1'}]}]")
 	g.printed(`(?s)now in use.*now in use`)
-	for _, want := range []string{"Get* on returns has no effect", `to=W gains="PutRecord on streams returns"`, `role/r gains="the function f"`} {
+	for _, want := range []string{
+		"Get* on returns has no effect", `to=W gains="PutRecord on streams returns"`,
+		`role/r gains="the function f"`,
+	} {
 		if log := g.err.String(); !strings.Contains(log, want) {
 			t.Errorf("the log lacks %s:\n%s", want, log)
 		}

@@ -54,7 +54,7 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 			logGains(e, f.Credentials, change.Who, change.Gained())
 		}
 		for _, warning := range s.Warnings {
-			e.log.Warn("the credentials file may give more access than you want", "file", f.Credentials, "warning", warning)
+			e.log.Warn("the credentials file may give other rights than you want", "file", f.Credentials, "warning", warning)
 		}
 		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 && s.Len() > 0 {
 			e.log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)

@@ -13,7 +13,10 @@ func TestChangesAreExact(t *testing.T) {
 		{put + "streams: [a, b]", put + "streams: [b, c]", "[{k [PutRecord on streams c] [PutRecord on streams a]}]"},
 		{"streams: [a-*]", "streams: [a-1]", "[{k [] [all actions on streams a-*]}]"},
 		{"streams: ['a?']", "streams: [a*]", "[{k [all actions on streams a*] []}]"},
-		{"streams: [a*]", "streams: [a*, 'arn:aws:kinesis:*:*:stream/b']", "[{k [all actions on streams arn:aws:kinesis:*:*:stream/b] []}]"},
+		{
+			"streams: [a*]", "streams: [a*, 'arn:aws:kinesis:*:*:stream/b']",
+			"[{k [all actions on streams arn:aws:kinesis:*:*:stream/b] []}]",
+		},
 		{"streams: {a: [GetRecords]}", "streams: {a: [GetRecords, PutRecord*]}", "[{k [PutRecord, PutRecords on streams a] []}]"},
 		{"expires: 2030-01-01", "expires: 2031-01-01", "[{k [access after 2030-01-01T00:00:00Z] []}]"},
 		{

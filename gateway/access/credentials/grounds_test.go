@@ -12,7 +12,8 @@ func TestActionsForEachStream(t *testing.T) {
 	for more, want := range map[string]string{
 		"": "GetRecords:orders PutRecord:invoices ListShards:orders ListShards:invoices",
 		"    actions: [Get*, Delete*, ListStreams]": "GetRecords:orders ListStreams",
-		"    leases: [app]\n    roles: [lake]":      "GetRecords:orders PutRecord:invoices ListShards:orders ListShards:invoices lease role",
+		"    leases: [app]\n    roles: [lake]": "GetRecords:orders PutRecord:invoices ListShards:orders ListShards:invoices " +
+			"lease role",
 	} {
 		s := mustParse(t, perStream+more)
 		c := s.Find([]byte("k"))
@@ -66,9 +67,11 @@ func TestErrorsNameTheLineOfTheMistake(t *testing.T) {
 		"  - streams: [a]", "    - streams: [a]", "   streams: [a]", "- streams: [a]", "    stream: [a]", "    tenant: x", "    user: a b",
 		"    expires:", "    actions:\n    - Get*\n    - Putt", "    streams:\n    - a\n    - a b", "    leases: [a b]", "    roles: [a b]",
 		"    actions: [Get*]\n    leases: [a]", "    streams:\n      a: [Get*]\n      b: [Putt]", "    streams:\n      a: [ListStreams]",
-		"    streams:\n      a: ['dynamodb:*']", "    streams:\n      a: Get*", "    streams:\n      - a: [Get*]", "    streams:\n      a b: []",
+		"    streams:\n      a: ['dynamodb:*']", "    streams:\n      a: Get*", "    streams:\n      - a: [Get*]",
+		"    streams:\n      a b: []",
 		"  - {access-key: k, secret-key: hush}", "  - {access-key: b, secret-key:hush}", "  - {access-key: b, secret-key hush}",
-		"tenants:\n- name: t\n- streams: [a]", "tenants:\n- {name: t, quotas: {shard: 1}}", "issuers:\n- audience: a", "identities:\n- keys: [k]",
+		"tenants:\n- name: t\n- streams: [a]", "tenants:\n- {name: t, quotas: {shard: 1}}",
+		"issuers:\n- audience: a", "identities:\n- keys: [k]",
 	} {
 		text := keyK + last + "\n"
 		_, err := Parse([]byte(text + "# more\n# lines\n"))

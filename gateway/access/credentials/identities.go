@@ -142,7 +142,8 @@ func (s *Set) setRoles(entries []identityEntry) error {
 		if err == nil {
 			s.roles[e.Role] = r
 			err = cmp.Or(r.trust(&e, s), r.checkUnused())
-			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil }) // it may be a secret, and gains quote keys
+			// An unknown key may be a secret, and the list of gains quotes keys.
+			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil })
 			s.Warnings = append(s.Warnings, r.idleActions()...)
 			if !e.ConfirmWide {
 				s.Warnings = append(s.Warnings, r.wideWarnings()...)

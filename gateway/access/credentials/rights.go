@@ -55,7 +55,8 @@ func (c *rights) set(e *rightsEntry, tenants *quota.Tenants) error {
 	for i, a := range c.actions {
 		if c.actions[i] = withService(a); !matchesAny(c.actions[i], allActions) {
 			return c.place.WrapAt("actions", a, fmt.Errorf(
-				"action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *", c.actions[i], c.Owner))
+				"action %q of %s matches no operation; valid ones are for example PutRecord, kinesis:Get*, dynamodb:* and *",
+				c.actions[i], c.Owner))
 		}
 	}
 	return cmp.Or(c.checkLists(), c.place.WrapAt("tenant", "", c.joinTenant(tenants)))
@@ -110,7 +111,8 @@ func (c *rights) checkUnused() error {
 	case len(c.actions) == 0:
 	case len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction):
 		return c.place.WrapAt("leases", "", gapf(
-			"%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases", c.Owner))
+			"%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases",
+			c.Owner))
 	case len(c.roles) > 0 && !c.AllowsAction(passRole):
 		return c.place.WrapAt("roles", "", gapf(
 			"%s has roles but no action for them; add %s to its actions, or remove its roles", c.Owner, passRole))

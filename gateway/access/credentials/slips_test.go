@@ -32,8 +32,10 @@ func validFile(r *rand.Rand) string {
 	withRights := func(members ...string) string {
 		return item(append(members,
 			pick("", "", "tenant: team"), pick("", "leases:\n  - app-1"), pick("", "roles: [lake]", "roles: []"),
-			pick("", "actions: [Put*, 'dynamodb:*', 'iam:*']", "actions:\n  - dynamodb:Scan\n  - iam:PassRole\n  - ListStreams\n  - Get*Records"),
-			pick("", "streams: [orders]", "streams:\n  - orders-test\n  - team-*-1", "streams:\n  orders: [Get*]\n  team-*:\n    - Put*Record"),
+			pick("", "actions: [Put*, 'dynamodb:*', 'iam:*']",
+				"actions:\n  - dynamodb:Scan\n  - iam:PassRole\n  - ListStreams\n  - Get*Records"),
+			pick("", "streams: [orders]", "streams:\n  - orders-test\n  - team-*-1",
+				"streams:\n  orders: [Get*]\n  team-*:\n    - Put*Record"),
 		)...)
 	}
 	key := func(name string) string {
@@ -65,7 +67,8 @@ func abilities(s *Set) map[ability]bool {
 	}
 	use := func(c *Credential) {
 		for _, action := range []string{
-			"kinesis:PutRecord", "kinesis:PutRecords", "kinesis:GetRecords", "kinesis:GetShardIterator", "kinesis:PutResourcePolicy", "lambda:ListTags",
+			"kinesis:PutRecord", "kinesis:PutRecords", "kinesis:GetRecords", "kinesis:GetShardIterator",
+			"kinesis:PutResourcePolicy", "lambda:ListTags",
 		} {
 			for _, name := range []string{"orders", "orders-test", "team", "team-a-1", "team-a-2", "payroll"} {
 				note(c.Allows(action, ofStream(name)), ability{c.Owner, action, name, ""})
@@ -151,7 +154,8 @@ func TestSingleSlips(t *testing.T) {
 			check := func(how string, s *Set, changes []Change) (gained bool) {
 				for a := range abilities(s) {
 					if !had[a] && (refusal != nil || !slices.ContainsFunc(changes, a.isIn)) {
-						t.Fatalf("seed %d, %s, %s gives %v\na start says: %v\nchanges: %v\n%s\nbefore:\n%s", seed, kind, how, a, refusal, changes, text, valid)
+						t.Fatalf("seed %d, %s, %s gives %v\na start says: %v\nchanges: %v\n%s\nbefore:\n%s",
+							seed, kind, how, a, refusal, changes, text, valid)
 					}
 					gained = gained || !had[a]
 				}

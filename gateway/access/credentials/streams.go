@@ -32,7 +32,7 @@ func (c *rights) setStreams(n yaml.Node) error {
 		}
 		for i, a := range actions {
 			if actions[i] = withService(a); !matchesAny(actions[i], streamActions) {
-				return m.Errorf("action %q of %s matches no operation on a stream; valid ones are for example PutRecord, Get*, lambda:* and *",
+				return m.Errorf("action %q of %s matches no operation on a stream; try PutRecord, Get*, lambda:* or *",
 					a, c.Owner)
 			}
 		}

@@ -42,7 +42,8 @@ func (s *Set) withholdGains(old *Set) {
 		if r.Tenant == "" || s.Tenants.ByName[r.Tenant] != nil {
 			return false
 		}
-		s.Gaps = append(s.Gaps, fmt.Errorf("%s is disabled until the file is correct, because its tenant %s is not in use", r.Owner, r.Tenant))
+		s.Gaps = append(s.Gaps, fmt.Errorf("%s is disabled until the file is correct, because its tenant %s is not in use",
+			r.Owner, r.Tenant))
 		return true
 	}
 	maps.DeleteFunc(s.byKey, func(_ string, c *Credential) bool { return lacksTenant(&c.rights) })

@@ -63,7 +63,7 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 		if was.checkOwner && !r.checkOwner {
 			gains[arn] = append(gains[arn], "buckets of any owner")
 		}
-		if c := r.catalog; c.URL != "" && (c.URL != was.catalog.URL || c.reach() != was.catalog.reach() && was.catalog.reach() != anyWarehouse) {
+		if c, had := r.catalog, was.catalog; c.URL != "" && (c.URL != had.URL || c.reach() != had.reach() && had.reach() != anyWarehouse) {
 			gains[arn] = append(gains[arn], c.reach()+" of "+c.URL)
 		}
 	}

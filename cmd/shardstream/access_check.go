@@ -12,6 +12,7 @@ import (
 
 type accessCheckCmd struct {
 	jsonFlag
+	policyCheckFlags
 	File               string `arg:"" help:"The credentials file."`
 	Against            string `placeholder:"OLD" env:"-" help:"List the rights that each key, role and tenant gains and loses, compared with this file."`
 	KubernetesAudience string `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
@@ -64,6 +65,11 @@ func (c *accessCheckCmd) Run(e *env) error {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("issuer %s: %v; a gateway on this machine would not start", issuer.URL, err))
 		}
 	}
+	ofPolicy, err := c.policyWarnings(s)
+	if err != nil {
+		return err
+	}
+	r.Warnings = append(r.Warnings, ofPolicy...)
 	if c.Against != "" {
 		old, mistakes := c.read(c.Against)
 		if mistakes != nil {

@@ -7,7 +7,6 @@ import (
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
-	"shardstream/stream"
 )
 
 // ofConsumer lists the operations whose Deny has an effect in a consumer's policy.
@@ -17,8 +16,6 @@ var ofConsumer = map[kinesis.Op]bool{
 	kinesis.GetResourcePolicy: true, kinesis.PutResourcePolicy: true, kinesis.DeleteResourcePolicy: true,
 	kinesis.TagResource: true, kinesis.UntagResource: true, kinesis.ListTagsForResource: true,
 }
-
-const mappingPart = "event-source-mapping:"
 
 // PolicyScope returns what the policy of a stream, a consumer or a queue can be about, as far as its ARN shows that.
 func PolicyScope(arn, account string) policy.Scope {
@@ -32,7 +29,7 @@ func PolicyScope(arn, account string) policy.Scope {
 	if _, isQueue := ParseQueueARN(arn); !isQueue && !isConsumer {
 		s.Parts = []string{
 			arn + "/consumer/", QueueAddress{Account: account}.ARN(defaultRegion), ChannelARN(defaultRegion, account, ""),
-			stream.ARN("lambda", defaultRegion, account, mappingPart),
+			MappingARN(defaultRegion, account, ""),
 		}
 	}
 	return s
@@ -53,7 +50,7 @@ func (n mention) policyScope(m *metadata.View, region string) policy.Scope {
 		s.ARNs = append(s.ARNs, ChannelARN(region, ours, channel.Id))
 	}
 	for _, mapping := range v.Mappings {
-		s.ARNs = append(s.ARNs, stream.ARN("lambda", region, ours, mappingPart+mapping.Id))
+		s.ARNs = append(s.ARNs, MappingARN(region, ours, mapping.Id))
 	}
 	return s
 }

@@ -17,7 +17,8 @@ func TestOpenAPIRefusesForeignPages(t *testing.T) {
 		{"", form, "Action=PutMetricData&Version=2010-08-01"},
 	} {
 		send := func(host, origin string) answer {
-			return e.visit("POST /", call.body, "X-Amz-Target", call.target, "Content-Type", call.contentType, "Host", host, "Origin", origin)
+			return e.visit("POST /", call.body,
+				"X-Amz-Target", call.target, "Content-Type", call.contentType, "Host", host, "Origin", origin)
 		}
 		served := send("localhost", "").status
 		for _, c := range []struct {
@@ -40,7 +41,8 @@ func TestOpenAPIRefusesForeignPages(t *testing.T) {
 			{"page.example", "null", true},
 		} {
 			a := send(c.host, c.origin)
-			if refused := a.status == 403 && strings.Contains(string(a.raw), "--cors-origin"); refused != c.refused || !refused && a.status != served {
+			refused := a.status == 403 && strings.Contains(string(a.raw), "--cors-origin")
+			if refused != c.refused || !refused && a.status != served {
 				t.Errorf("%v, %+v: %d %s", call, c, a.status, a.raw)
 			}
 		}

@@ -14,7 +14,7 @@ func quotaDesc(name, help string) *prometheus.Desc {
 
 var (
 	descQuotaLimit    = quotaDesc("quota_limit", "A tenant's quota, as the credentials file has it.")
-	descQuotaUsed     = quotaDesc("quota_used", "Streams, open shards, mappings, longest retention and stored bytes of a tenant in the whole cluster.")
+	descQuotaUsed     = quotaDesc("quota_used", "A tenant's streams, open shards, mappings, longest retention and stored bytes.")
 	descQuotaCharged  = quotaDesc("quota_charged_total", "Bytes and requests that this gateway has charged to a tenant's rates.")
 	descQuotaRefusals = quotaDesc("quota_refusals_total", "Requests that this gateway has refused because of a tenant's quota.")
 )

@@ -100,7 +100,8 @@ func (s *Service) reviewPolicies() (warned []*review) {
 			scope.Callers = all.callers
 			r.causes = slices.Concat(d.Warnings(), d.Unmatched(scope))
 			if len(r.causes) > 0 && (old == nil || !slices.Equal(old.causes, r.causes)) {
-				s.Log.Warn("a resource policy may not do what it should", "resource", n.holder().String(), "cause", strings.Join(r.causes, "; "))
+				s.Log.Warn("a resource policy may not do what it should",
+					"resource", n.holder().String(), "cause", strings.Join(r.causes, "; "))
 			}
 		}
 		if next[n.holder()] = r; len(r.causes) > 0 {
@@ -153,7 +154,8 @@ func (c *Call) PolicyWarnings(m *metadata.View) []PolicyWarning {
 		may := func(op kinesis.Op) bool { return c.who == nil || c.authorizeOp(op, m, r.of) == nil }
 		// A policy that is newer than m may deny what m allows.
 		if len(causes) > 0 && r.of.policy(m) == r.text && (may(kinesis.GetResourcePolicy) || may(kinesis.DeleteResourcePolicy)) {
-			all = append(all, PolicyWarning{Stream: r.of.Name, Resource: r.of.resource(c.Region(), m.Cluster.AccountId).ARN, Causes: causes})
+			arn := r.of.resource(c.Region(), m.Cluster.AccountId).ARN
+			all = append(all, PolicyWarning{Stream: r.of.Name, Resource: arn, Causes: causes})
 		}
 	}
 	return all

@@ -3,9 +3,9 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -141,7 +141,7 @@ func (c *salvageCmd) save(ctx context.Context, v *health.View, report *salvageRe
 		return err
 	}
 	out := bufio.NewWriter(file)
-	s := salvager{view: v, keys: keys, out: json.NewEncoder(out)}
+	s := salvager{view: v, keys: keys, out: out}
 	var failed []error
 	for _, l := range report.Copies {
 		if err := s.read(ctx, l); err != nil {
@@ -168,7 +168,7 @@ type salvagedRecord struct {
 type salvager struct {
 	view  *health.View
 	keys  *kms.Keys
-	out   *json.Encoder
+	out   io.Writer
 	saved uint64
 }
 
@@ -225,7 +225,7 @@ func (s *salvager) write(ctx context.Context, l health.LastCopy, b stream.Batch)
 	}
 	created := metadata.CreatedSecond(of.Shard(l.Ref.Shard))
 	for o, r := range b.Records() {
-		if err := s.out.Encode(salvagedRecord{
+		if err := printLine(s.out, salvagedRecord{
 			Stream: l.Stream, Shard: l.Shard, Sequence: stream.RecordSequence(l.Ref.Shard, created, o, b.Arrival()/1000).String(),
 			Arrival: text.Time(b.Arrival()), PartitionKey: string(r.PartitionKey), Data: r.Data,
 		}); err != nil {

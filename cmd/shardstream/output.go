@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"shardstream/internal/text"
 )
 
 // jsonFlag adds --json to a command: stdout then has only JSON. The flag has no variable and no key in the
@@ -40,12 +42,12 @@ func (f jsonFlag) notes(e *env) io.Writer {
 }
 
 func printJSON(w io.Writer, v any) error {
-	encoder := json.NewEncoder(w)
+	encoder := json.NewEncoder(text.JSONWriter{To: w})
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(v)
 }
 
-func printLine(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }
+func printLine(w io.Writer, v any) error { return json.NewEncoder(text.JSONWriter{To: w}).Encode(v) }
 
 // newTable returns a writer that aligns the columns between tabs. The caller must flush it.
 func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -30,7 +29,7 @@ func printDelivery(w io.Writer, r sdk.QueueRecord) error {
 	if utf8.Valid(r.Data) {
 		j.Data, j.DataBase64 = new(string(r.Data)), nil
 	}
-	return json.NewEncoder(w).Encode(j)
+	return printLine(w, j)
 }
 
 type queueReceiveCmd struct {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	_ "embed"
-	"encoding/json"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -62,7 +61,7 @@ func (b buildInfo) short() string {
 func (c *versionCmd) Run(e *env) error {
 	b := readBuildInfo()
 	if c.JSON {
-		return json.NewEncoder(e.stdout).Encode(b)
+		return printLine(e.stdout, b)
 	}
 	line := "shardstream " + b.Version
 	if b.Commit != "" {

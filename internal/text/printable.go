@@ -21,7 +21,7 @@ func Printable(b []byte) string {
 			s.WriteByte(b[0])
 		case r == utf8.RuneError && size == 1:
 			fmt.Fprintf(&s, `\x%02x`, b[0])
-		case unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp):
+		case isObeyed(r):
 			s.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
 		default:
 			s.Write(b[:size])
@@ -29,4 +29,8 @@ func Printable(b []byte) string {
 		b = b[size:]
 	}
 	return s.String()
+}
+
+func isObeyed(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }

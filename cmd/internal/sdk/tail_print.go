@@ -2,7 +2,6 @@ package sdk
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"io"
 	"time"
@@ -56,11 +55,8 @@ func (p *printer) print(r record) (err error) {
 		if line, err = json.Marshal(j); err != nil {
 			return err
 		}
-	}
-	if p.terminal {
-		if p.json { // of the characters that JSON leaves alone, only DEL would get an escape that JSON lacks
-			line = bytes.ReplaceAll(line, []byte("\x7f"), []byte(`\u007f`))
-		}
+		line = text.EscapeJSON(line)
+	} else if p.terminal {
 		line = []byte(text.Printable(line))
 	}
 	p.printed++

@@ -70,8 +70,8 @@ func TestFindings(t *testing.T) {
 				n.Status.Lag = &pb.LagTotals{Channels: []*pb.ConsumerLag{{Name: []byte("c"), Troubles: idle}, {Name: []byte("f"), Troubles: idle}}}
 			}
 		}, []string{
-			"note: channel a of stream orders has failed: no bucket|create it again",
-			"note: 3 times in a row: 403|channel status b",
+			"note: channel a of stream orders has failed|create it again",
+			"note: 3 times in a row|channel status b",
 			"note: channel c of stream orders has no gateway|--no-deliver",
 			"note: channel e of stream orders has lost 4 records|retention",
 			"note: channel f of stream orders has no gateway|--no-deliver",

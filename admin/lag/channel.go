@@ -84,7 +84,7 @@ func (r channelReader) progress(nowMs int64) *Channel {
 	n := &Channel{
 		Shards: []ChannelShard{}, Records: t.GetRecords(), BytesIn: t.GetBytesIn(), BytesOut: t.GetBytesOut(),
 		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
-		Error: e.GetText(), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(),
+		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(),
 	}
 	// A running round may have read records that have expired since. It counts the others itself.
 	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0

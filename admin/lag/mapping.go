@@ -51,11 +51,13 @@ type MappingProgress struct {
 	StalledSeconds float64 `json:"stalledSeconds,omitempty"` // of the shard that has stood still longest
 
 	FailingShards int    `json:"failingShards"`   // 0 while the mapping is disabled
-	Error         string `json:"error,omitempty"` // the last one; a function may have chosen the text
+	Error         string `json:"error,omitempty"` // the last one; see Consumer.Reveal
 	ErrorMs       int64  `json:"errorMs,omitempty"`
 
 	// FailureRecords has the last record of the shards that have discarded a batch most recently, the newest first.
 	FailureRecords []FailureRecord `json:"failureRecords,omitempty"`
+
+	saved checkpoints.Shards // for Reveal; nil if no shard has failed
 }
 
 // FailureRecord describes a discarded batch.
@@ -149,7 +151,10 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
 		Handled: sum.Totals.Handled, Filtered: sum.Totals.Filtered, Discarded: sum.Totals.Discarded, Expired: sum.Totals.Expired,
-		Error: sum.Error.GetText(), ErrorMs: sum.Error.GetAtMs(),
+		Error: ownWords(sum.Error), ErrorMs: sum.Error.GetAtMs(),
+	}
+	if sum.Error != nil {
+		p.saved = saved
 	}
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
 		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs))
@@ -164,7 +169,7 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 		p.HandledMs, p.FilteredMs = max(p.HandledMs, c.HandledMs), max(p.FilteredMs, c.FilteredMs)
 		p.DiscardedMs, p.ExpiredMs = max(p.DiscardedMs, c.DiscardedMs), max(p.ExpiredMs, c.ExpiredMs)
 		if c.LastFailureRecord != "" {
-			p.FailureRecords = append(p.FailureRecords, FailureRecord{c.Shard, c.DiscardedMs, c.LastFailureRecord})
+			p.FailureRecords = append(p.FailureRecords, FailureRecord{c.Shard, c.DiscardedMs, withoutResponse(c.LastFailureRecord)})
 		}
 	}
 	slices.SortFunc(p.FailureRecords, func(a, b FailureRecord) int {
@@ -180,7 +185,7 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 		case metadata.EndsAt(shard, row.next):
 			row.State = Finished
 		case p.FailingShards > 0 && c.GetError().GetFailures() > 0:
-			row.Error = c.Error.Text
+			row.Error = ownWords(c.Error)
 		case row.next == 0:
 			row.State = Unread
 		}

@@ -81,7 +81,12 @@ func TestProgressOfMapping(t *testing.T) {
 	}
 	check := func(when, shardError string) {
 		t.Helper()
-		if n := w.measured("m"); !reflect.DeepEqual(*n.Mapping.Progress, want) || n.Shards[1].Error != shardError || n.Lag == nil {
+		shared := w.measured("m")
+		n := shared.Reveal()
+		if shared.Mapping.Progress.Error != OnlyForReaders || shared.Shards[1].Error == "boom" { // an error without a cause is from 1.0.0
+			t.Errorf("%s: the function's text is there without Reveal", when)
+		}
+		if !reflect.DeepEqual(*n.Mapping.Progress, want) || n.Shards[1].Error != shardError || n.Lag == nil {
 			t.Errorf("%s: got %+v with %+v", when, n, n.Mapping.Progress)
 		}
 	}

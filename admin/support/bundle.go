@@ -17,8 +17,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"shardstream/internal/wait"
@@ -98,16 +96,14 @@ func (b *Bundle) AddMetadata(name string, v *metadata.View) {
 		all.Streams, all.Shards = append(all.Streams, s.Stream), append(all.Shards, s.Shards...)
 	}
 	all = proto.CloneOf(all) // a view is immutable
-	_ = protorange.Range(all.ProtoReflect(), func(p protopath.Values) error {
-		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
-			m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-				if f.Kind() == protoreflect.BytesKind || f.IsMap() && f.MapValue().Kind() == protoreflect.BytesKind {
-					m.Clear(f)
-				}
-				return true
-			})
-		}
-		return nil
+	Withhold(all)
+	eachMessage(all, func(m protoreflect.Message) {
+		m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
+			if f.Kind() == protoreflect.BytesKind || f.IsMap() && f.MapValue().Kind() == protoreflect.BytesKind {
+				m.Clear(f)
+			}
+			return true
+		})
 	})
 	b.AddMessage(name, all)
 }
@@ -167,6 +163,9 @@ func (p Process) fetch(ctx context.Context, part Part, d time.Duration) ([]byte,
 	}
 	if n, err := content.ReadFrom(io.LimitReader(r, maxPart)); err != nil || n == maxPart {
 		return nil, errors.Join(errors.New("the answer is damaged or too large"), err)
+	}
+	if part == Log && r.Comment != withholds {
+		return withholdInOldLog(content.Bytes()), nil
 	}
 	return content.Bytes(), nil
 }

@@ -59,6 +59,7 @@ func (s *Source) Collect(ctx context.Context, part Part, d time.Duration, truste
 	}
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
+	w.Comment = withholds
 	err := errors.Join(s.write(ctx, w, part, d), w.Close())
 	return packed.Bytes(), err
 }

@@ -19,6 +19,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/internal/bucket"
+	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -133,7 +134,7 @@ func (a *Archive) fail(last *atomic.Pointer[failure], err error) {
 	if old := last.Load(); err == nil {
 		last.Store(nil)
 	} else if (old == nil || time.Since(old.at) >= failureMemory/2) && last.CompareAndSwap(old, &failure{err, time.Now()}) {
-		a.logger.Warn("the archive fails; the node tries again", "error", err)
+		a.logger.Warn("the archive fails; the node tries again", "error", foreign.ForOperator(err))
 	}
 }
 

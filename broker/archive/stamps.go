@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/internal/foreign"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -145,7 +146,7 @@ func (a *Archive) stamp(ctx context.Context, state *metadata.State) error {
 	for _, old := range keys {
 		if _, s := parseStamp(old); old != key && s.NodeId == node {
 			if err := a.delete(ctx, old); err != nil {
-				a.logger.Warn("can't delete an old stamp from the archive; the node tries again", "error", err)
+				a.logger.Warn("can't delete an old stamp from the archive; the node tries again", "error", foreign.ForOperator(err))
 				break
 			}
 		}

@@ -43,6 +43,8 @@ type failedRead struct {
 	recoveries int // of the shard, at the time of the read
 }
 
+func (f failedRead) Unwrap() error { return f.error }
+
 // readProblem returns why a recent read has failed, or "". The problem ends when an operator gives up
 // records of the shard.
 func (a *Archive) readProblem() string {

@@ -47,6 +47,9 @@ func (f *consumerFlags) measure(e *env, name string) (list []*lag.Consumer, err 
 	if v != nil {
 		err = f.withBrokers(v, name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
 			list, err = cluster.Measure(e.ctx, filter)
+			for i, n := range list {
+				list[i] = n.Reveal() // whoever reaches the brokers can read their records
+			}
 			return err
 		})
 		return list, err

@@ -24,6 +24,8 @@ import (
 
 	"shardstream/admin/support"
 	"shardstream/broker"
+	"shardstream/internal/foreign"
+	"shardstream/internal/text"
 	"shardstream/internal/tracing"
 )
 
@@ -177,7 +179,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	ctx, release := stopInOrder(ctx, path)
 	defer release()
 	recent := new(support.Recent)
-	logger := newLogger(io.MultiWriter(recent, stderr), c.LogFormat, c.LogLevel)
+	logger := newLogger(stderr, recent, c.LogFormat, c.LogLevel)
 	var tracer *tracing.Tracer
 	if path == "dev" || path == "broker" || path == "gateway" {
 		// A platform may set the variables for all its programs, so a mistake must not stop a node.
@@ -205,7 +207,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return exitOK // asked to stop
 	}
-	fmt.Fprintf(stderr, "shardstream %s: %v\n", path, err)
+	fmt.Fprintf(stderr, "shardstream %s: %s\n", path, foreign.Reveal(err))
 	return exitFailure
 }
 
@@ -223,13 +225,16 @@ func commandPath(n *kong.Node) string {
 	return strings.TrimSpace(commandPath(n.Parent) + " " + n.Name)
 }
 
-// newLogger returns the process's logger. The parser has checked format and level.
-func newLogger(w io.Writer, format, level string) *slog.Logger {
+// newLogger returns the process's logger. bundle gets each line too, but no foreign text. The parser has checked format and level.
+func newLogger(stderr, bundle io.Writer, format, level string) *slog.Logger {
 	var l slog.Level
 	_ = l.UnmarshalText([]byte(level))
-	options := &slog.HandlerOptions{Level: l}
-	if format == "json" {
-		return slog.New(slog.NewJSONHandler(w, options))
+	handler := func(w io.Writer, replace func([]string, slog.Attr) slog.Attr) slog.Handler {
+		options := &slog.HandlerOptions{Level: l, ReplaceAttr: replace}
+		if format == "json" {
+			return slog.NewJSONHandler(text.JSONWriter{To: w}, options)
+		}
+		return slog.NewTextHandler(w, options)
 	}
-	return slog.New(slog.NewTextHandler(w, options))
+	return slog.New(slog.NewMultiHandler(handler(bundle, nil), handler(stderr, foreign.RevealAttr)))
 }

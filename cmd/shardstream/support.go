@@ -124,6 +124,12 @@ func (c *supportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 	}
 	b.AddMetadata("metadata.json", v.Meta)
 	v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: true, OnDisk: true, Lag: true})
+	support.Withhold(v.Meta.Cluster) // nothing else uses this view
+	for _, n := range v.Nodes {
+		if n.Status != nil {
+			support.Withhold(n.Status)
+		}
+	}
 	report := health.Examine(v)
 	var plain, structured bytes.Buffer
 	err = errors.Join(printStatus(&plain, v, report), printJSON(&structured, health.StatusOf(v, report)))

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"reflect"
 	"slices"
 	"strconv"
@@ -164,7 +165,7 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 		}
 	}
 	for _, warning := range warnings {
-		newLogger(ctx.Stderr, rootFlag(ctx, "log-format"), rootFlag(ctx, "log-level")).Warn(warning.Error())
+		newLogger(ctx.Stderr, io.Discard, rootFlag(ctx, "log-format"), rootFlag(ctx, "log-level")).Warn(warning.Error())
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -42,7 +43,7 @@ func describeChannel(c *operation.Call, in *kinesis.DescribeChannelInput) (*kine
 }
 
 func describe(c *operation.Call, ch operation.Channel) *kinesis.ChannelDescription {
-	s, sum := ch.Settings, summarize(c.Region(), ch)
+	s, sum := ch.Settings, summarize(c, ch)
 	d := &kinesis.ChannelDescription{
 		ChannelName: sum.ChannelName, ChannelARN: sum.ChannelARN, ChannelId: sum.ChannelId, ChannelStatus: sum.ChannelStatus,
 		ChannelStatusReason: sum.ChannelStatusReason, ChannelCreationTimestamp: sum.ChannelCreationTimestamp, ServiceExecutionRoleARN: s.RoleArn,
@@ -83,14 +84,22 @@ func describe(c *operation.Call, ch operation.Channel) *kinesis.ChannelDescripti
 	return d
 }
 
-func summarize(region string, ch operation.Channel) kinesis.ChannelSummary {
-	account := ch.Metadata.Cluster.AccountId
+func summarize(c *operation.Call, ch operation.Channel) kinesis.ChannelSummary {
+	region, account, reason := c.Region(), ch.Metadata.Cluster.AccountId, ch.Reason
+	if reason != metadata.ChannelWarning(ch.Channel) && !maySeeErrors(c, ch) {
+		reason = lag.OnlyForReaders
+	}
 	return kinesis.ChannelSummary{
 		ChannelName: ch.Name, ChannelARN: operation.ChannelARN(region, account, ch.Id), ChannelId: ch.Id,
-		ChannelStatus: operation.ChannelStatusName(ch.Status), ChannelStatusReason: optional(ch.Reason),
+		ChannelStatus: operation.ChannelStatusName(ch.Status), ChannelStatusReason: optional(reason),
 		ChannelCreationTimestamp: kinesis.Timestamp(ch.CreatedMs), ChannelDestinationType: destinationType(ch.Settings),
 		Streams: []kinesis.ChannelStreamIdentifier{{StreamARN: ch.Source.ARN(region, account), StreamCreationTimestamp: kinesis.Timestamp(ch.Source.CreatedMs)}},
 	}
+}
+
+// maySeeErrors reports whether the caller gets the stored errors of a channel, in which a destination can quote records (I31).
+func maySeeErrors(c *operation.Call, ch operation.Channel) bool {
+	return c.May(kinesis.GetRecords, ch.Source.Name)
 }
 
 func destinationType(s *pb.ChannelSettings) string {
@@ -232,7 +241,7 @@ func listChannels(c *operation.Call, in *kinesis.ListChannelsInput) (*kinesis.Li
 		all, out.NextToken = all[:limit], &token
 	}
 	for _, ch := range all {
-		out.ChannelSummaries = append(out.ChannelSummaries, summarize(c.Region(), ch))
+		out.ChannelSummaries = append(out.ChannelSummaries, summarize(c, ch))
 	}
 	return out, nil
 }

@@ -57,7 +57,7 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 	}
 	for _, n := range all.List {
 		if (only == "" || only == n.Stream) && maySeeConsumer(c, n) {
-			list = append(list, showConsumer(c, n))
+			list = append(list, showConsumer(c, revealTo(c, n)))
 		}
 	}
 	return map[string]any{"consumers": list, "problem": showProblem(c, all.Problem), "ageMs": time.Since(all.At).Milliseconds()}, nil
@@ -84,6 +84,7 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 	} else if n == nil {
 		return nil, missing
 	}
+	n = revealTo(c, n)
 	shards := n.Shards
 	if r.Query.Get("order") == "lag" {
 		shards = slices.Clone(shards)
@@ -215,6 +216,17 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 	}
 	table, _, _ := strings.Cut(n.Name, "/")
 	return c.MayOnApplication(operation.ReadLeases, table) && (n.Stream == "" || c.May(kinesis.ListShards, n.Stream))
+}
+
+// revealTo adds the texts of a mapping's function, if the caller may read the records that they can quote (I31).
+func revealTo(c *operation.Call, n *lag.Consumer) *lag.Consumer {
+	if n.Mapping == nil || n.Mapping.Progress == nil || n.Mapping.Progress.Error == "" {
+		return n
+	}
+	if source, m := c.Mirror.Load().Mapping(n.Name); m != nil && (c.May(kinesis.GetRecords, source.Name) || c.MayReadThrough(source, m)) {
+		return n.Reveal()
+	}
+	return n
 }
 
 func showConsumer(c *operation.Call, n *lag.Consumer) shownConsumer {

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kms/types"
 	"github.com/aws/smithy-go"
 
+	"shardstream/internal/foreign"
 	"shardstream/stream"
 )
 
@@ -103,15 +104,16 @@ var awsReasons = map[string]Reason{
 func awsError(err error) error {
 	var answer smithy.APIError
 	if !errors.As(err, &answer) {
-		return err
+		return foreign.OfCall(err)
 	}
-	switch code := answer.ErrorCode(); code {
+	code, message := answer.ErrorCode(), foreign.Quote(answer.ErrorMessage())
+	switch code {
 	case "InvalidCiphertextException", "IncorrectKeyException":
-		return stream.Errorf(stream.Corrupt, "kms.Unwrap", "%s: %s", code, answer.ErrorMessage())
+		return stream.Errorf(stream.Corrupt, "kms.Unwrap", "%s: %w", code, message)
 	default:
 		if reason := awsReasons[code]; reason != 0 {
-			return refusal(reason, "%s", answer.ErrorMessage())
+			return &Error{Reason: reason, Answer: message, Err: fmt.Errorf("(%s of the key service)", code)}
 		}
 	}
-	return err
+	return fmt.Errorf("%w: %w", foreign.Code(code), message)
 }

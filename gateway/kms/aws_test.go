@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/internal/foreign"
 	"shardstream/stream"
 )
 
@@ -153,7 +154,8 @@ func TestAWSRefusals(t *testing.T) {
 		_, unwrapping := a.Unwrap(t.Context(), "alias/orders", []byte("x"), c)
 		for _, err := range []error{generating, unwrapping} {
 			var refused *Error
-			if errors.As(err, &refused) != (want != 0) || want != 0 && (refused.Reason != want || refused.Message != "because") {
+			if errors.As(err, &refused) != (want != 0) || want != 0 && (refused.Reason != want || foreign.Reveal(refused.Answer) != "because") ||
+				strings.Contains(err.Error(), "because") || !strings.Contains(foreign.Reveal(err), "because") {
 				t.Errorf("%s: %v", code, err)
 			}
 			if errors.As(kinded(err), &refused); want == 0 && (refused == nil || refused.Reason != Unreachable) {

@@ -231,7 +231,7 @@ func kinded(err error) error {
 	if err == nil || errors.As(err, &refused) || errors.As(err, &known) {
 		return err
 	}
-	return &Error{Unreachable, "The key service can't be used at the moment.", err}
+	return &Error{Reason: Unreachable, Message: "The key service can't be used at the moment.", Err: err}
 }
 
 func outcome(err error) string {

@@ -13,6 +13,8 @@ package kms
 import (
 	"context"
 	"fmt"
+
+	"shardstream/internal/foreign"
 )
 
 // Provider generates and unwraps data keys.
@@ -85,18 +87,24 @@ func (r Reason) String() string {
 // Error reports that a provider refused a call or was unreachable.
 type Error struct {
 	Reason  Reason
-	Message string // for the client
-	Err     error  // the cause, for the log; may be nil
+	Message string       // for the client
+	Answer  foreign.Text // of the key service; the client gets it before Message, as at AWS
+	Err     error        // the cause, for the log; may be nil
 }
 
 func (e *Error) Error() string {
 	if e.Err != nil {
-		return e.Message + " " + e.Err.Error()
+		return e.Answer.Error() + e.Message + " " + e.Err.Error()
 	}
-	return e.Message
+	return e.Answer.Error() + e.Message
 }
 
-func (e *Error) Unwrap() error { return e.Err }
+func (e *Error) Unwrap() []error {
+	if e.Err == nil {
+		return []error{e.Answer}
+	}
+	return []error{e.Answer, e.Err}
+}
 
 func refusal(r Reason, format string, args ...any) *Error {
 	return &Error{Reason: r, Message: fmt.Sprintf(format, args...)}

@@ -6,6 +6,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/transport"
+	"shardstream/internal/foreign"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -131,11 +132,11 @@ var keyErrors = map[kms.Reason]string{
 // keyFailure returns AWS's error for a failure of the key service. An
 // unreachable service gives a 503, so that SDKs retry.
 func (c *Call) keyFailure(err *kms.Error, s Subject) *kinesis.Error {
-	attrs := []any{"operation", c.Op, "request", c.RequestID(), "stream", s.Name, "error", err}
+	attrs := []any{"operation", c.Op, "request", c.RequestID(), "stream", s.Name, "error", foreign.ForOperator(err)}
 	if err.Reason == kms.Unreachable {
 		c.Log.Error("the key service is unreachable", attrs...)
 		return unavailable(err.Message)
 	}
 	c.Log.Debug("the key service refused the key", attrs...)
-	return kinesis.KMS(keyErrors[err.Reason], err.Message)
+	return kinesis.KMS(keyErrors[err.Reason], foreign.Reveal(err.Answer)+err.Message) // the service never sees a record
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"shardstream/internal/foreign"
 )
 
 // openAsPod returns a bucket in the environment of a pod with a role: a token, and neither keys nor a
@@ -77,7 +79,7 @@ func TestRefusedTokenSaysNothingAboutTheObject(t *testing.T) {
 		})
 		_, err := b.Get(t.Context(), "k")
 		want := "can't read s3://lake/k: got no AWS credentials: " + code + ": no (check AWS_ROLE_ARN, and that the role trusts this identity)"
-		if err == nil || err.Error() != want || Refused(err) || errors.Is(err, fs.ErrNotExist) {
+		if err == nil || foreign.Reveal(err) != want || Refused(err) || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("status %d: got %v; refused: %v", status, err, Refused(err))
 		}
 	}

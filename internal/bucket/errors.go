@@ -16,19 +16,24 @@ import (
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
+
+	"shardstream/internal/foreign"
 )
 
 // refusal is an error that a server has answered.
 type refusal struct {
-	status        int
-	code, message string
-	region        string // of the bucket, if the answer names it
+	status  int
+	code    string
+	message foreign.Text
+	region  string // of the bucket, if the answer names it
 }
 
 // coldCode is S3's answer to a GET of an object in cold storage.
 const coldCode = "InvalidObjectState"
 
-func (r *refusal) Error() string { return r.code + ": " + r.message }
+func (r *refusal) Error() string { return foreign.Code(r.code).Error() + ": " + r.message.Error() }
+
+func (r *refusal) Unwrap() []error { return []error{foreign.Code(r.code), r.message} }
 
 func (r *refusal) Is(target error) bool {
 	switch r.status {
@@ -67,17 +72,20 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	_, cause, unsigned := strings.Cut(err.Error(), "get identity: ") // the SDK has no type for this error
 	if unsigned && answered {
 		// The answer is from STS or its like. It must not count as the store's refusal of the object.
-		err = fmt.Errorf("got no AWS credentials: %s: %s (check AWS_ROLE_ARN, and that the role trusts this identity)", api.ErrorCode(), api.ErrorMessage())
+		err = fmt.Errorf("got no AWS credentials: %w: %w (check AWS_ROLE_ARN, and that the role trusts this identity)",
+			foreign.Code(api.ErrorCode()), foreign.Quote(api.ErrorMessage()))
 	} else if answered {
-		r := &refusal{code: api.ErrorCode(), message: api.ErrorMessage()}
+		r := &refusal{code: api.ErrorCode(), message: foreign.Quote(api.ErrorMessage())}
 		if answer, ok := errors.AsType[*awshttp.ResponseError](err); ok {
 			r.status, r.region = answer.HTTPStatusCode(), answer.Response.Header.Get("X-Amz-Bucket-Region")
 		}
 		err = r
 	} else if unsigned {
-		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%s)", cause)
+		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%w)", foreign.Quote(cause))
 	} else if call, ok := errors.AsType[*url.Error](err); ok {
-		err = call.Err
+		err = foreign.OfCall(call.Err)
+	} else if errors.As(err, new(*smithy.DeserializationError)) {
+		err = foreign.OfCall(err)
 	}
 	if cure := b.cure(action, err); cure != "" {
 		err = fmt.Errorf("%w (%s)", err, cure)
@@ -117,7 +125,7 @@ func (b *s3Bucket) cure(action string, err error) string {
 		return "choose another --storage-class"
 	case strings.HasSuffix(b.name, "--x-s3"):
 		return "directory buckets of S3 Express are not supported: use a general purpose bucket"
-	case strings.Contains(r.Error(), "KMS") || strings.Contains(r.message, "kms:"):
+	case strings.Contains(foreign.Reveal(r), "KMS") || strings.Contains(foreign.Reveal(r), "kms:"):
 		return "the KMS key must exist and be enabled, and the credentials need kms:GenerateDataKey and kms:Decrypt for it"
 	case errors.Is(r, fs.ErrPermission) && b.owner != "":
 		return fmt.Sprintf("the credentials need %s there, and account %s must own the bucket: "+

@@ -13,6 +13,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"shardstream/internal/foreign"
 )
 
 func withoutRetries(o *s3.Options) { o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0 }
@@ -63,7 +65,7 @@ func TestErrorsNameTheirCure(t *testing.T) {
 			w.WriteHeader(c.status)
 			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", c.code)
 		}).Put(t.Context(), "k", nil)
-		if err == nil || !strings.Contains(err.Error(), c.want) || Definite(err) == c.passes {
+		if err == nil || !strings.Contains(foreign.Reveal(err), c.want) || strings.Contains(err.Error(), ": no") || Definite(err) == c.passes {
 			t.Errorf("%+v: got %v; definite: %v", c, err, Definite(err))
 		}
 	}

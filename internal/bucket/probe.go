@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"shardstream/internal/foreign"
 )
 
 // Cold reports whether the listing shows that the object must be thawed before it can be read. Other
@@ -50,7 +53,8 @@ func (b *s3Bucket) probe(ctx context.Context, o Object) error {
 		// A GET would keep this object out of the archive tiers, and so hide that its neighbours are there.
 		head, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: &key})
 		if err == nil && head.ArchiveStatus != "" {
-			err = &refusal{status: http.StatusForbidden, code: coldCode, message: "the object is in the tier " + string(head.ArchiveStatus)}
+			tier := fmt.Errorf("the object is in the tier %w", foreign.Code(string(head.ArchiveStatus)))
+			err = &refusal{status: http.StatusForbidden, code: coldCode, message: foreign.Of(tier)}
 		}
 		return b.explain("read", o.Key, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"shardstream/internal/foreign"
 	"shardstream/test/harness/lake"
 )
 
@@ -167,7 +168,7 @@ func TestUploadSendsItsOptions(t *testing.T) {
 	s := newS3Server(t, server.URL, "secret").Open("b", "123456789012")
 	for _, size := range []int{1, PartSize + 1} {
 		err := upload(t, s, "k", make([]byte, size), Options{StorageClass: "GLACIER_IR", KMSKey: "key", Metadata: map[string]string{"a": "b"}}, true)
-		if !errors.Is(err, fs.ErrPermission) || !strings.HasPrefix(err.Error(), "can't write s3://b/k: AccessDenied: no") {
+		if !errors.Is(err, fs.ErrPermission) || !strings.HasPrefix(foreign.Reveal(err), "can't write s3://b/k: AccessDenied: no") {
 			t.Errorf("got %v", err)
 		}
 		got := <-headers

@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 
+	"shardstream/internal/foreign"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -62,7 +63,15 @@ type Result struct {
 }
 
 // Fatal is an error that no retry and no operator can mend. It makes the channel FAILED.
-type Fatal struct{ Reason string }
+type Fatal struct {
+	Reason string
+	text   foreign.Text // Reason with its foreign parts
+}
+
+// FatalOf makes an error of a store or a catalog fatal.
+func FatalOf(err error) *Fatal { return &Fatal{err.Error(), foreign.Of(err)} }
+
+func (f *Fatal) Unwrap() error { return f.text }
 
 func (f *Fatal) Error() string { return f.Reason }
 

@@ -91,7 +91,7 @@ func (s *sink) Check(ctx context.Context) error {
 		}
 	}
 	if catalog.Lasting(err) {
-		return &delivery.Fatal{Reason: err.Error()}
+		return delivery.FatalOf(err)
 	}
 	return err
 }

@@ -56,7 +56,7 @@ func (s store) try(ctx context.Context, location, file string) error {
 		}
 		trial.Key, trial.Options.KMSKey = key, s.kmsKey
 		if err := bucket.Try(ctx, b, trial); bucket.Definite(err) {
-			return &delivery.Fatal{Reason: err.Error()}
+			return delivery.FatalOf(err)
 		} else if err != nil {
 			return err
 		}

@@ -84,7 +84,7 @@ func definite(err error, member string) error {
 	case errors.Is(err, bucket.ErrNoKMS):
 		return &delivery.Fatal{Reason: bucket.ErrNoKMS.Error() + ": create the channel without EncryptionConfiguration"}
 	case bucket.Definite(err):
-		return &delivery.Fatal{Reason: err.Error()}
+		return delivery.FatalOf(err)
 	}
 	return err
 }

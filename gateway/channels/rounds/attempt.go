@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/operation"
+	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -61,7 +63,7 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 	}
 	failures := c.Error.GetFailures() + 1
 	a.Log.Warn("a channel can't deliver; trying again", "channel", c.Name, "round", c.Rounds+1, "failures", failures, "pause", backoff(failures), "error", describe(err))
-	_ = a.hold(ctx, backoff(failures), describe(err)) // otherwise the claim lapses
+	_ = a.hold(ctx, backoff(failures), a.forReaders(c, err)) // otherwise the claim lapses
 	return maxJitter
 }
 
@@ -180,6 +182,14 @@ func offsets(ranges []*pb.ChannelRange) (list []string) {
 		list = append(list, fmt.Sprintf("%d:[%d,%d)", r.Shard, r.Start, r.End))
 	}
 	return list
+}
+
+// forReaders returns the text of a failure for the metadata. It logs the destination's own words at the debug level, because
+// the metadata can lack them.
+func (f *follower) forReaders(c *pb.Channel, err error) string {
+	f.Log.Debug("the whole error of a channel", "channel", c.Name, "error", foreign.ForOperator(err))
+	v, _ := f.find(f.Metadata.Load())
+	return describe(errors.New(operation.StoredError(v, err)))
 }
 
 // describe returns an error as one short line of valid UTF-8, which a command needs. It drops the middle

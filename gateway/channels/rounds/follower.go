@@ -10,6 +10,7 @@ import (
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/channels/keys"
 	"shardstream/gateway/channels/objects"
+	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -109,7 +110,7 @@ func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stre
 			err = letters.Check(ctx)
 		}
 		if lacks := errors.Join(f.store.Lacks...); err == nil && lacks != nil {
-			f.Log.Warn("a new channel can deliver, but its store has refused calls", "channel", c.Name, "error", describe(lacks))
+			f.Log.Warn("a new channel can deliver, but its store has refused calls", "channel", c.Name, "error", foreign.ForOperator(lacks))
 		}
 		f.store.Lacks = nil
 	}
@@ -121,14 +122,16 @@ func (f *follower) check(ctx context.Context, m *metadata.View, v *metadata.Stre
 		return 0
 	case err != nil:
 		f.Log.Warn("can't check a new channel's destination; trying again", "channel", c.Name, "error", err)
-		_ = f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: &pb.ChannelClaim{Number: c.Rounds + 1, Error: describe(err)}}})
+		claim := &pb.ChannelClaim{Number: c.Rounds + 1, Error: f.forReaders(c, err)}
+		_ = f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: claim}})
 		return minBackoff
 	}
 	return retryAfter(f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}}}))
 }
 
 func (f *follower) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal) time.Duration {
-	err := f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Fail{Fail: &pb.ChannelFail{Reason: describe(fatal), From: c.Status, Rounds: c.Rounds}}})
+	fail := &pb.ChannelFail{Reason: f.forReaders(c, fatal), From: c.Status, Rounds: c.Rounds}
+	err := f.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Fail{Fail: fail}})
 	if err == nil {
 		f.Log.Error("a channel is FAILED; delete it and create it again", "channel", c.Name, "reason", fatal.Reason)
 	}

@@ -6,7 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
+
+	"shardstream/internal/foreign"
 )
 
 // unhandled is Lambda's word for all errors of a function.
@@ -19,14 +22,17 @@ type answer struct {
 	body   []byte // has more than maxAnswer bytes if it is incomplete
 }
 
+// A failure record goes to another stream, so it takes only the values that Lambda has for two headers (I31).
+var versions, errorKinds = regexp.MustCompile(`^(\d{1,9}|\$LATEST\.PUBLISHED)$`), regexp.MustCompile(`^(Handled|Unhandled)$`)
+
 func (a answer) version() string {
-	return cmp.Or(clip(a.header.Get("X-Amz-Executed-Version")), "$LATEST")
+	return cmp.Or(versions.FindString(a.header.Get("X-Amz-Executed-Version")), "$LATEST")
 }
 
 func (a answer) success() Result {
 	if len(a.body) > maxAnswer {
 		r := a.failure(unhandled)
-		r.Problem = "the function's answer has more than 6 MiB"
+		r.Problem, r.Quote = "the function's answer has more than 6 MiB", foreign.Text{}
 		return r
 	}
 	return Result{Outcome: Answered, Body: a.body, Status: a.status, Version: a.version()}
@@ -37,11 +43,11 @@ func (a answer) failure(kind string) Result {
 	if a.status != http.StatusOK {
 		problem += fmt.Sprint(" with status ", a.status)
 	}
-	return Result{Outcome: Failed, Problem: problem + a.cause(), Status: a.status, Version: a.version(), FunctionError: kind}
+	return Result{Outcome: Failed, Problem: problem, Quote: a.cause(), Status: a.status, Version: a.version(), FunctionError: kind}
 }
 
 func (a answer) refusal(server string) Result {
-	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " answered with status ", a.status, a.cause()), Status: a.status}
+	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " answered with status ", a.status), Quote: a.cause(), Status: a.status}
 }
 
 // apiError returns the error in an answer of a function or of one of AWS's APIs.
@@ -55,13 +61,13 @@ func (a answer) apiError() (code, message string) {
 	return cmp.Or(e.ErrorType, code, e.Code[strings.LastIndex(e.Code, "#")+1:]), cmp.Or(e.ErrorMessage, e.Message)
 }
 
-// cause returns what the answer says about an error, as the end of a problem.
-func (a answer) cause() string {
+// cause returns what the answer says about an error.
+func (a answer) cause() foreign.Text {
 	switch code, message := a.apiError(); {
 	case a.status/100 == 3:
-		return ": calls follow no redirect, so give the function its final URL"
+		return foreign.Own("calls follow no redirect, so give the function its final URL")
 	case code == "InvalidSignatureException": // AWS's text quotes the session token
-		return quote(code, "check the role's keys and region, and the gateway's clock")
+		return foreign.Own(code + ": check the role's keys and region, and the gateway's clock")
 	case code+message != "" || bytes.HasPrefix(a.body, []byte("<")): // a page of HTML explains nothing
 		return quote(code, message)
 	}

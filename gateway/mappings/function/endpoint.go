@@ -21,13 +21,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
+	"shardstream/internal/foreign"
 	"shardstream/internal/tcp"
 	"shardstream/internal/text"
 )
 
 const (
 	maxAnswer = 6 << 20
-	maxQuote  = 200 // bytes of a server's text in Result.Problem
+	maxQuote  = 200 // bytes of a server's text in Result.Quote
 )
 
 // All functions share the connections, so a changed roles file leaves none behind. A transport follows no redirect.
@@ -86,11 +87,11 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 	case parent.Err() != nil:
 		return Result{Problem: "the gateway has stopped the call"}
 	case !x.sent.Load() || errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, syscall.EHOSTUNREACH):
-		return Result{Problem: "cannot reach the function: " + explain(err)}
+		return Result{Problem: "cannot reach the function", Quote: explain(err)}
 	case ctx.Err() != nil:
 		r = Result{Outcome: Failed, Problem: fmt.Sprint("the function has not answered within its timeout of ", e.timeout)}
 	default:
-		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete answer: " + explain(err)}
+		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete answer", Quote: explain(err)}
 	}
 	r.Status, r.Version, r.FunctionError = http.StatusOK, "$LATEST", unhandled // as Lambda reports a timeout or a crash
 	return r
@@ -142,7 +143,17 @@ func (x *exchange) run(t *http.Transport, r *http.Request) error {
 }
 
 // explain returns the cause of a network error, without the addresses that the error's text has.
-func explain(err error) string {
+func explain(err error) foreign.Text {
+	if cause := knownCause(err); cause != "" {
+		return foreign.Own(cause)
+	}
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return quote(err.Error()) // net/http quotes an answer that it can't parse
+}
+
+func knownCause(err error) string {
 	errno, isErrno := errors.AsType[syscall.Errno](err)
 	slow, isNetwork := errors.AsType[net.Error](err)
 	switch {
@@ -152,6 +163,8 @@ func explain(err error) string {
 		return "the server's certificate has expired, names another host, or has an unknown issuer (see SSL_CERT_FILE)"
 	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, http.ErrSchemeMismatch):
 		return "the server does not speak TLS: try http://"
+	case errors.Is(err, errNoKeys):
+		return errNoKeys.Error()
 	case isErrno:
 		return errno.Error()
 	case isNetwork && slow.Timeout():
@@ -159,20 +172,18 @@ func explain(err error) string {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed the connection"
 	}
-	for errors.Unwrap(err) != nil {
-		err = errors.Unwrap(err)
-	}
-	return clip(err.Error())
+	return ""
 }
 
-// quote returns a server's texts as the end of a problem, each after a colon.
-func quote(texts ...string) (s string) {
+// quote returns a server's texts, separated by colons.
+func quote(texts ...string) foreign.Text {
+	var parts []string
 	for _, t := range texts {
 		if t = clip(t); t != "" {
-			s += ": " + t
+			parts = append(parts, t)
 		}
 	}
-	return s
+	return foreign.Quote(strings.Join(parts, ": "))
 }
 
 // clip returns a server's text as one short line.

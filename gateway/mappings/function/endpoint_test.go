@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
+
+	"shardstream/internal/foreign"
 )
 
 // serve returns a function whose server is handler.
@@ -38,6 +40,7 @@ func mustNew(t *testing.T, c Config) *Function {
 
 func check(t *testing.T, name string, r Result, want Outcome, problem string) {
 	t.Helper()
+	r.Problem = foreign.Reveal(r.Err())
 	isPlain := len(r.Problem) < 1000 && !strings.ContainsAny(r.Problem, "\n\x1b") && !strings.Contains(r.Problem, "127.0.0.1") && !strings.Contains(r.Problem, "hush")
 	if r.Outcome != want || !strings.Contains(r.Problem, problem) || !isPlain || (r.Problem == "") != (want == Answered) {
 		t.Errorf("%s: got outcome %d and %q, want %d and %q", name, r.Outcome, r.Problem, want, problem)

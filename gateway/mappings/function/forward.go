@@ -152,13 +152,13 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	defer cancel()
 	a, err := f.send(ctx, parts)
 	if err != nil {
-		return Result{Problem: "cannot reach the destination: " + explain(err)}, false
+		return Result{Problem: "cannot reach the destination", Quote: explain(err)}, false
 	}
 	if code, _ := a.apiError(); a.status != http.StatusOK {
 		isRefused := code == "ValidationException" || code == "InvalidArgumentException" || a.status == http.StatusRequestEntityTooLarge
 		if isRefused && parts[0].size() > maxPutBytes {
 			r = a.failure(unhandled)
-			r.Problem = fmt.Sprintf("the destination refuses a record of %d bytes%s", len(parts[0].Data), a.cause())
+			r.Problem = fmt.Sprintf("the destination refuses a record of %d bytes", len(parts[0].Data))
 			return r, false
 		}
 		isThrottle := strings.Contains(code, "Throttl") || strings.HasSuffix(code, "ExceededException") || a.status == http.StatusTooManyRequests
@@ -173,7 +173,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	r.Outcome = Answered
 	for i, o := range out.Records {
 		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Answered {
-			r = Result{Problem: "the destination has not taken a record" + quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
+			r = Result{Problem: "the destination has not taken a record", Quote: quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}
 	return r, true

@@ -4,9 +4,12 @@ package function
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
+
+	"shardstream/internal/foreign"
 )
 
 // Function is one entry of the operator's configuration.
@@ -67,9 +70,19 @@ type Result struct {
 	Done int
 	// Problem explains an outcome other than Answered. It is one short line without secrets or addresses.
 	Problem string
+	// Quote is what the server has said about the problem, as one short line.
+	Quote foreign.Text
 	// Status, Version and FunctionError are for the responseContext of a failure record.
 	Status                 int
 	Version, FunctionError string
+}
+
+// Err returns the problem with its quote.
+func (r Result) Err() error {
+	if r.Quote == (foreign.Text{}) {
+		return errors.New(r.Problem)
+	}
+	return fmt.Errorf("%s: %w", r.Problem, r.Quote)
 }
 
 // Throttled reports whether the function's server has refused the call because it is busy.

@@ -3,6 +3,8 @@ package function
 import (
 	"cmp"
 	"net/http"
+
+	"shardstream/internal/foreign"
 )
 
 const functionServer = "the function's server"
@@ -19,12 +21,12 @@ func (c Config) invoke() *endpoint {
 				return a.failure(unhandled)
 			case a.lacksPath():
 				r := a.refusal(functionServer)
-				r.Problem += "; AWS's runtime interface emulator needs the protocol rie, as in --function NAME=rie+URL"
+				r.Quote = foreign.Own("404 page not found; AWS's runtime interface emulator needs the protocol rie, as in --function NAME=rie+URL")
 				return r
 			case a.status != http.StatusOK:
 				return a.refusal(functionServer)
 			case kind != "":
-				return a.failure(clip(kind))
+				return a.failure(cmp.Or(errorKinds.FindString(kind), unhandled))
 			case !a.followsInvoke() && a.hasRuntimeError():
 				return a.failure(unhandled)
 			}

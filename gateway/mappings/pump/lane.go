@@ -30,7 +30,7 @@ func (s *shard) settle(ctx context.Context, batches []batch) error {
 		batches = append(rest, batches[1:]...)
 		switch {
 		case failed != nil:
-			err = s.report(failed.Cause(), failed.Problem)
+			err = s.reportError(failed.Cause(), failed.Err())
 		case len(batches) > 0, ctx.Err() != nil: // otherwise the step saves
 			err = s.saveProgress()
 		}
@@ -112,7 +112,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	rest, discard := next(limits, b, r)
 	switch {
 	case discard:
-		if err := s.report(answer.Cause(), answer.Problem); err != nil {
+		if err := s.reportError(answer.Cause(), answer.Err()); err != nil {
 			return nil, nil, err
 		}
 		return nil, nil, s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)

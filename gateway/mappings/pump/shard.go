@@ -10,7 +10,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/operation"
 	"shardstream/internal/checkpoints"
+	"shardstream/internal/foreign"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -228,13 +230,19 @@ func (s *shard) save() (err error) {
 	return err
 }
 
-// report stores a failure, for the mapping's users. It logs the first one in a row. cause has no text of a function.
-func (s *shard) report(cause, problem string) error {
+// report is reportError for a problem in the gateway's own words.
+func (s *shard) report(cause, problem string) error { return s.reportError(cause, errors.New(problem)) }
+
+// reportError stores a failure, and logs the first one in a row. The stream's readers see failure, and other users see cause.
+func (s *shard) reportError(cause string, failure error) error {
+	problem := operation.StoredError(s.Metadata.Load().Stream(s.streamID), failure)
+	log := s.Log.With("mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number))
+	log.Debug("the whole error of an event source mapping", "error", foreign.ForOperator(failure))
 	problem = text.Printable([]byte(problem[:min(len(problem), maxProblem)]))
 	s.change(func(c *pb.MappingCheckpoint) {
 		c.Error = &pb.ChannelError{AtMs: s.NowMs(), Text: problem, Cause: cause, Failures: c.Error.GetFailures() + 1}
 		if c.Error.Failures == 1 {
-			s.Log.Warn("an event source mapping has failed", "mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number), "error", problem)
+			log.Warn("an event source mapping has failed; see 'shardstream mapping describe'", "error", failure)
 		}
 	})
 	return s.save()
@@ -260,7 +268,7 @@ func (s *shard) persist(ctx context.Context, what string, f func() error) error 
 		case err == nil, errors.Is(err, errRecovered), errors.Is(err, errMoved):
 			return err
 		case pause(route.ctx, failures, firstRetry, longestRetry) == longestRetry:
-			if err := s.report("can't "+what, fmt.Sprintf("can't %s: %v", what, err)); err != nil {
+			if err := s.reportError("can't "+what, fmt.Errorf("can't %s: %w", what, err)); err != nil {
 				return err
 			}
 			reported = true

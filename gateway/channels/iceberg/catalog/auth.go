@@ -16,6 +16,8 @@ import (
 	"time"
 
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+
+	"shardstream/internal/foreign"
 )
 
 // maxTokenLife limits how long a token is kept, also if its answer has no expires_in.
@@ -61,7 +63,10 @@ func (c Config) authorize(r *http.Request, body []byte) (secret string, err erro
 func (c Config) sign(r *http.Request, body []byte) (sessionToken string, _ error) {
 	keys, err := c.Keys.Retrieve(r.Context())
 	if err != nil {
-		return "", &advice{fmt.Errorf("found no AWS credentials: %w", err), "give the role access-key and secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", false}
+		return "", &advice{
+			fmt.Errorf("found no AWS credentials: %w", foreign.OfCall(err)),
+			"give the role access-key and secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", false,
+		}
 	}
 	sum := sha256.Sum256(body)
 	hash := hex.EncodeToString(sum[:])

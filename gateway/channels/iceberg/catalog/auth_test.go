@@ -18,6 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+
+	"shardstream/internal/foreign"
 )
 
 func serve(t *testing.T, handle http.HandlerFunc) string {
@@ -113,7 +115,7 @@ func TestSigV4(t *testing.T) {
 		})
 		cfg := Config{URL: address, Warehouse: arn, SigningName: c.signs, SigningRegion: "eu-west-1", Keys: credentials.StaticCredentialsProvider{Value: keys}}
 		client, err := Connect(t.Context(), cfg, c.namespace, "t")
-		got := fmt.Sprint(err)
+		got := foreign.Reveal(err)
 		if err == nil {
 			var location string
 			location, err = client.Stage(t.Context(), Definition{})

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"shardstream/internal/foreign"
 )
 
 const maxAnswer = 128 << 20
@@ -119,7 +121,7 @@ func send(r *http.Request, server, secret string, answer any) error {
 	case response.StatusCode/100 != 2:
 		return parseError(server, response.StatusCode, body, secret)
 	case json.Unmarshal(body, answer) != nil:
-		return &Error{server: server, Status: response.StatusCode, Message: "with something other than the expected JSON"}
+		return &Error{server: server, Status: response.StatusCode, Message: foreign.Own("with something other than the expected JSON")}
 	}
 	return nil
 }
@@ -179,7 +181,8 @@ func (c *Client) Stage(ctx context.Context, d Definition) (location string, err 
 		return t.Location, nil
 	}
 	if e, ok := errors.AsType[*Error](err); ok {
-		unsupported := e.Status == http.StatusNotAcceptable || e.Status == http.StatusNotImplemented || aboutStaging.MatchString(e.Message)
+		unsupported := e.Status == http.StatusNotAcceptable || e.Status == http.StatusNotImplemented ||
+			aboutStaging.MatchString(foreign.Reveal(e.Message))
 		if unsupported || e.Status == http.StatusConflict { // another gateway may stage the table too
 			return location, nil
 		}

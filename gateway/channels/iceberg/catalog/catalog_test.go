@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
+
+	"shardstream/internal/foreign"
 )
 
 func TestClient(t *testing.T) {
@@ -41,7 +44,7 @@ func TestClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		loaded, err := c.Load(t.Context())
-		if got := fmt.Sprint(loaded != nil, err); got != want {
+		if got := fmt.Sprint(loaded != nil, " ", foreign.Reveal(err)); got != want || strings.Contains(fmt.Sprint(err), "has expired") {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

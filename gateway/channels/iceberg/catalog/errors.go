@@ -9,17 +9,26 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"shardstream/internal/foreign"
 )
 
 // Error is an answer other than success.
 type Error struct {
-	Status        int
-	Type, Message string
-	server        string // who has answered
+	Status  int
+	Type    string
+	Message foreign.Text
+	server  string // who has answered
 }
 
 func (e *Error) Error() string {
-	return strings.Join(strings.Fields(fmt.Sprintf("%s answered %d %.100s %.400s", e.server, e.Status, e.Type, e.Message)), " ")
+	return oneLine("%s answered %d %v %v", e.server, e.Status, foreign.Code(e.Type), e.Message)
+}
+
+func (e *Error) Unwrap() []error { return []error{foreign.Code(e.Type), e.Message} }
+
+func oneLine(format string, args ...any) string {
+	return strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
 }
 
 // parseError knows the formats of catalogs, of OAuth2 and of AWS's front ends. Proxies use others.
@@ -29,16 +38,16 @@ func parseError(server string, status int, body []byte, secret string) *Error {
 		Description string `json:"error_description"`
 		Message     string
 	}
-	var e Error
+	var e struct{ Type, Message string }
 	if _ = json.Unmarshal(body, &answer); json.Unmarshal(answer.Error, &e.Type) != nil {
 		_ = json.Unmarshal(answer.Error, &e)
 	}
-	e.server, e.Status, e.Message = server, status, cmp.Or(e.Message, answer.Description, answer.Message)
+	e.Message = cmp.Or(e.Message, answer.Description, answer.Message)
 	if secret != "" {
 		hide := strings.NewReplacer(secret, "(secret)", url.QueryEscape(secret), "(secret)")
 		e.Type, e.Message = hide.Replace(e.Type), hide.Replace(e.Message)
 	}
-	return &e
+	return &Error{status, oneLine("%.100s", e.Type), foreign.Quote(oneLine("%.400s", e.Message)), server}
 }
 
 // Status returns the HTTP status of an Error, and 0 for other errors.
@@ -103,7 +112,7 @@ func adviseOnConnection(err error) error {
 	if errors.Is(err, http.ErrSchemeMismatch) {
 		return &advice{err, "begin the URL with http://", true}
 	}
-	return err
+	return foreign.OfCall(err)
 }
 
 func adviseOnGrant(err error) error {
@@ -141,9 +150,9 @@ func (c Config) adviseOnAccess(err error) error {
 func adviseOnConfig(err error) error {
 	switch e, ok := unexplained(err); {
 	case !ok:
-	case strings.Contains(strings.ToLower(e.Type+e.Message), "warehouse"):
+	case strings.Contains(strings.ToLower(e.Type+foreign.Reveal(e.Message)), "warehouse"):
 		// Nessie answers an unknown name with 500.
-		return &advice{err, checkWarehouse, e.Status == http.StatusInternalServerError && strings.Contains(e.Message, "not known")}
+		return &advice{err, checkWarehouse, e.Status == http.StatusInternalServerError && strings.Contains(foreign.Reveal(e.Message), "not known")}
 	case e.wrongAddress():
 		return &advice{err, checkURL, true}
 	case Lasting(err):

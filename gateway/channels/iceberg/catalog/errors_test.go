@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"shardstream/internal/foreign"
 )
 
 func TestErrorsNameCauseAndCure(t *testing.T) {
@@ -33,7 +35,7 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 		{Config{}, 500, `{"error":{"message":"the database is down"}}`, "500 the database is down", false},
 	} {
 		c.cfg.URL = serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, c.body, c.status) })
-		if _, err := Connect(t.Context(), c.cfg, "n", "t"); err == nil || !strings.Contains(err.Error(), c.want) || Lasting(err) != c.lasting {
+		if _, err := Connect(t.Context(), c.cfg, "n", "t"); err == nil || !strings.Contains(foreign.Reveal(err), c.want) || Lasting(err) != c.lasting {
 			t.Errorf("got %v (lasting: %v), want %s (%v)", err, Lasting(err), c.want, c.lasting)
 		}
 	}

@@ -1,0 +1,63 @@
+package support
+
+import (
+	"regexp"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"shardstream/internal/foreign"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file removes foreign text that has lost its type: it is stored, or comes from a process of 1.0.0 (I31).
+
+// withholds is the comment in the gzip header of a part whose process withholds foreign text itself.
+const withholds = "no foreign text"
+
+var (
+	// oldLogError matches a line about work with another server, up to the value of its error, as text or as JSON.
+	oldLogError = regexp.MustCompile(
+		`(?m)^(.*?(?:mapping|channel|archive|key|queue|request).*?(?: (?:error|reason)=|"(?:error|reason)":))(?:"(?:[^"\\\n]|\\.)*"|[^\s,}]+)`)
+	// storeAnswer matches an error of a bucket, up to where the store's message begins, and the rest.
+	storeAnswer = regexp.MustCompile(`(?s)^(.*?s3://\S*: (?:[A-Z][\w.]*|\w+ no AWS credentials): )(.*)`)
+)
+
+func withholdInOldLog(log []byte) []byte {
+	return oldLogError.ReplaceAll(log, []byte(`$1"`+foreign.Withheld+`"`))
+}
+
+// Withhold changes a message in place. It removes the errors of channels, and the answers of stores.
+func Withhold(message proto.Message) {
+	eachMessage(message, func(m protoreflect.Message) {
+		if c, ok := m.Interface().(*pb.Channel); ok {
+			if c.Reason != metadata.ChannelWarning(c) {
+				c.Reason = foreign.Withheld
+			}
+			if c.Error != nil {
+				c.Error.Text = foreign.Withheld
+			}
+		}
+		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+			s, _ := v.Interface().(string)
+			if found := storeAnswer.FindStringSubmatch(s); found != nil && !strings.Contains(found[2], foreign.Withheld) {
+				m.Set(f, protoreflect.ValueOfString(found[1]+foreign.Withheld))
+			}
+			return true
+		})
+	})
+}
+
+// eachMessage visits a message, and all messages in it.
+func eachMessage(root proto.Message, visit func(protoreflect.Message)) {
+	_ = protorange.Range(root.ProtoReflect(), func(p protopath.Values) error {
+		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
+			visit(m)
+		}
+		return nil
+	})
+}

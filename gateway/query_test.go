@@ -75,7 +75,8 @@ func TestParametersInTheQuery(t *testing.T) {
 	if err := r.g.Shutdown(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if text := log.String(); strings.Contains(text, token[:100]) || !strings.Contains(text, "canonical") || !strings.Contains(text, shopApp) {
+	text := log.String()
+	if strings.Contains(text, token[:100]) || !strings.Contains(text, "canonical") || !strings.Contains(text, shopApp) {
 		t.Errorf("the logs have the token, or lack the calls: %.2000s", text)
 	}
 }

@@ -34,7 +34,8 @@ func TestSessionsFollowTheirAudienceAndIssuer(t *testing.T) {
 	first := ask(r.issuer, "shardstream")
 	trust("[web, shardstream]", `["OTHER", "ISSUER"]`)
 	second, web, moved := ask(r.issuer, "shardstream"), ask(r.issuer, "web"), ask(r.other, "web")
-	if third := ask(r.issuer, "third"); third.Error.Code != "InvalidIdentityToken" || !strings.Contains(second.raw, "<Audience>shardstream<") {
+	third := ask(r.issuer, "third")
+	if third.Error.Code != "InvalidIdentityToken" || !strings.Contains(second.raw, "<Audience>shardstream<") {
 		t.Errorf("an unlisted audience: %s; the second audience: %s", third.raw, second.raw)
 	}
 	for _, c := range [][3]string{

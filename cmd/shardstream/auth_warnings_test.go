@@ -14,7 +14,8 @@ import (
 
 func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const text = "issuers: [{url: 'http://localhost', audience: a}]\nidentities: [{role: r, issuer: 'http://localhost', subjects: ['*']}]\n"
+		const text = "issuers: [{url: 'http://localhost', audience: a}]\n" +
+			"identities: [{role: r, issuer: 'http://localhost', subjects: ['*']}]\n"
 		var log strings.Builder
 		ctx, stop := context.WithCancel(t.Context())
 		e := &env{ctx: ctx, log: slog.New(slog.NewTextHandler(&log, nil)), metrics: prometheus.NewRegistry()}

@@ -9,6 +9,7 @@ import (
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/operation"
+	"shardstream/internal/values"
 )
 
 // policyCheckFlags belongs to `access check`.
@@ -33,7 +34,7 @@ func (f policyCheckFlags) policyWarnings(keys *credentials.Set) (warnings []stri
 	if err != nil {
 		return nil, fmt.Errorf("--policy: %w", err)
 	}
-	d, err := policy.Parse(string(text))
+	d, err := policy.Parse(string(values.TextOf(text)))
 	if err != nil {
 		return nil, fmt.Errorf("--policy %s: %w", f.Policy, err)
 	}

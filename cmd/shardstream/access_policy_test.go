@@ -16,6 +16,7 @@ identities: [{role: app, issuer: "https://idp.example", subjects: [a]}]`)
 		"arn:aws:sts::111122223333:assumed-role/app/one"]}}}`
 	for _, c := range []struct{ from, to, want string }{
 		{"", "", "is valid"},
+		{"", "\ufeff", "is valid"},
 		{"GetRecords", "GetRecord", "warning: deny: statement 1: the Action"},
 		{"orders", "order", "warning: deny: statement 1: the Resource"},
 		{"orders/", "order/", "warning: deny: statement 1: the Resource"},

@@ -208,9 +208,8 @@ func TestMeasureIdle(t *testing.T) {
 }
 
 // TestMeasureTemporaryCredentials compares puts of 1 KiB that a role's session signs with those of a static key.
-// Both have the same rights. The two take turns, so that a change of the machine's speed hits both.
+// Both have the same rights.
 func TestMeasureTemporaryCredentials(t *testing.T) {
-	const rounds, writers, puts = 400, 16, 20
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
 		t.Skip("run make bench-failover RUN=Temporary")
 	}
@@ -218,18 +217,50 @@ func TestMeasureTemporaryCredentials(t *testing.T) {
 	identities(t, file, issuer, "writer")
 	c := startCluster(t, 1, "--auth", "sigv4", "--credentials", file)
 	c.createStream(t, stream, 4)
-	keys := [2]aws.CredentialsProvider{credentials.NewStaticCredentialsProvider("writer", "s", ""), assumeWriter(t, c.endpoint, issuer)}
+	comparePuts(t, [2]putter{
+		{"a static key", c.gateway, c.client(), credentials.NewStaticCredentialsProvider("writer", "s", "")},
+		{"a session", c.gateway, c.client(), assumeWriter(t, c.endpoint, issuer)},
+	})
+}
+
+// TestMeasureSignedPut compares a gateway of SHARDSTREAM_PROGRAM with one of this build, for a key with lists.
+func TestMeasureSignedPut(t *testing.T) {
+	other := os.Getenv("SHARDSTREAM_PROGRAM")
+	if os.Getenv("SHARDSTREAM_MEASURE") == "" || other == "" {
+		t.Skip("run make bench-failover RUN=SignedPut PROGRAM=FILE")
+	}
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	identities(t, file, idp.Start(t), "writer")
+	args := []string{"--auth", "sigv4", "--credentials", file}
+	c := startClusterFrom(t, other, 1, nil, args...)
+	c.createStream(t, stream, 4)
+	ours, endpoint := c.startGateway(t, "ours", program, args...)
+	ours.awaitReady(t)
+	key := credentials.NewStaticCredentialsProvider("writer", "s", "")
+	comparePuts(t, [2]putter{{other, c.gateway, c.client(), key}, {"this build", ours, clientOf(endpoint, aws.NopRetryer{}), key}})
+}
+
+type putter struct {
+	name    string
+	gateway *process
+	client  *kinesis.Client
+	key     aws.CredentialsProvider
+}
+
+// comparePuts prints the costs of puts of 1 KiB. The two take turns, so that a change of the machine's speed hits both.
+func comparePuts(t *testing.T, both [2]putter) {
+	const rounds, writers, puts = 400, 16, 20
 	var wall, processor [2]time.Duration
-	k := c.client()
 	for turn := range 2 * rounds {
 		i := (turn + 1) / 2 % 2
-		began, before := time.Now(), c.gateway.processorTime(t)
+		p := both[i]
+		began, before := time.Now(), p.gateway.processorTime(t)
 		var all sync.WaitGroup
 		for w := range writers {
 			all.Go(func() {
 				in := &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new(strconv.Itoa(w)), Data: make([]byte, 1024)}
 				for range puts {
-					if _, err := k.PutRecord(t.Context(), in, func(o *kinesis.Options) { o.Credentials = keys[i] }); err != nil {
+					if _, err := p.client.PutRecord(t.Context(), in, func(o *kinesis.Options) { o.Credentials = p.key }); err != nil {
 						t.Error(err)
 						return
 					}
@@ -237,11 +268,11 @@ func TestMeasureTemporaryCredentials(t *testing.T) {
 			})
 		}
 		all.Wait()
-		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+c.gateway.processorTime(t)-before
+		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+p.gateway.processorTime(t)-before
 	}
 	for name, d := range map[string][2]time.Duration{"the gateway's processor time": processor, "wall time": wall} {
 		const n = rounds * writers * puts
-		t.Logf("%s for a put: %s with a static key, %s with a session: %.3f ×", name, d[0]/n, d[1]/n, float64(d[1])/float64(d[0]))
+		t.Logf("%s for a put: %s with %s, %s with %s: %.3f ×", name, d[0]/n, both[0].name, d[1]/n, both[1].name, float64(d[1])/float64(d[0]))
 	}
 }
 

@@ -97,8 +97,8 @@ func (d *denyEnv) passes(key signing, r operation.Right, function string) bool {
 		in = m{"StreamName": "orders", "ShardCount": 1}
 	case kinesis.SplitShard, kinesis.MergeShards, kinesis.UpdateShardCount:
 		in = m{
-			"StreamName": "orders", "ShardToSplit": shard0, "NewStartingHashKey": "9", "ShardToMerge": shard0, "AdjacentShardToMerge": shard0,
-			"TargetShardCount": 2, "ScalingType": "UNIFORM_SCALING",
+			"StreamName": "orders", "ShardToSplit": shard0, "NewStartingHashKey": "9", "ShardToMerge": shard0,
+			"AdjacentShardToMerge": shard0, "TargetShardCount": 2, "ScalingType": "UNIFORM_SCALING",
 		}
 	case kinesis.CreateQueue:
 		in = queueOn("orders")
@@ -106,8 +106,9 @@ func (d *denyEnv) passes(key signing, r operation.Right, function string) bool {
 	case kinesis.CreateChannel:
 		bucket := m{"BucketARN": "arn:aws:s3:::lake", "ExpectedBucketOwner": testAccount, "CompressionType": "NONE"}
 		in = m{
-			"ChannelName": "new", "ServiceExecutionRoleARN": roleARNs + function, "S3DestinationConfiguration": m{"StorageConfiguration": bucket},
-			"StreamConfigurationList": []m{{"StreamARN": arn, "RecordConfiguration": m{"RecordFormatType": "JSON"}}},
+			"ChannelName": "new", "ServiceExecutionRoleARN": roleARNs + function,
+			"S3DestinationConfiguration": m{"StorageConfiguration": bucket},
+			"StreamConfigurationList":    []m{{"StreamARN": arn, "RecordConfiguration": m{"RecordFormatType": "JSON"}}},
 		}
 	}
 	return d.using(key).call(op, in).body["__type"] != kinesis.CodeAccessDenied
@@ -169,7 +170,8 @@ func TestExplainAgreesWithCalls(t *testing.T) {
 		who, keys := "DAN", []signing{danKey}
 		if g.IntN(3) == 0 {
 			admin := signing{access: "ADMIN", secret: "s"}
-			who, keys = "role/writer", []signing{d.sts(admin, "AssumeRole").key(), d.sts(admin, "AssumeRole", "RoleSessionName", "pod-2").key()}
+			who = "role/writer"
+			keys = []signing{d.sts(admin, "AssumeRole").key(), d.sts(admin, "AssumeRole", "RoleSessionName", "pod-2").key()}
 		}
 		all := d.explain(who, "orders").Rights
 		// The second call is one of those that need several rights.
@@ -218,7 +220,8 @@ func TestExplainNamesWhatDecides(t *testing.T) {
 	got := fmt.Sprint(d.explain("DAN", "orders"), d.explain("OLD", "none"))
 	for _, want := range []string{
 		"PutRecord {allowed line 6: streams of DAN has orders", "SplitShard {denied line 5: actions of DAN has no entry",
-		"ListShards {allowed statement 1 of the policy of stream/orders", "SubscribeToShard {denied statement 2 of the policy of stream/orders d",
+		"ListShards {allowed statement 1 of the policy of stream/orders",
+		"SubscribeToShard {denied statement 2 of the policy of stream/orders d",
 		"PutRecords {depends statement 3", "DescribeStream {depends statement 4", "PutResourcePolicy {denied line 5: DAN must name",
 		"channel/c delivers records", mappingID + " delivers records", "the key expired at 2020", "The stream does not exist",
 	} {

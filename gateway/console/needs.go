@@ -34,8 +34,9 @@ var (
 
 	toSeeStreams   = needs(eachItem, kinesis.DescribeStreamSummary)
 	toSeePolicies  = needs(eachItem, kinesis.GetResourcePolicy, kinesis.DeleteResourcePolicy)
-	toSeeConsumers = needs(eachItem, kinesis.ListStreamConsumers, kinesis.DescribeQueue, kinesis.ListShards, operation.ReadLeases, seeMapping)
-	toRewind       = needs(eachItem, operation.ReadLeases, operation.WriteLeases, kinesis.ListShards,
+	toSeeConsumers = needs(eachItem, kinesis.ListStreamConsumers, kinesis.DescribeQueue, kinesis.ListShards,
+		operation.ReadLeases, seeMapping)
+	toRewind = needs(eachItem, operation.ReadLeases, operation.WriteLeases, kinesis.ListShards,
 		seeMapping, rewindMapping, kinesis.GetRecords)
 )
 

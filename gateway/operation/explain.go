@@ -250,7 +250,8 @@ func (x explainer) deletion(op kinesis.Op, n mention) Ruling {
 	return x.across(func(c *Call) Ruling {
 		if c.Op = op; c.who != nil {
 			if holder, ends := c.endedDeny(x.m, n); ends {
-				r := Ruling{Answer: Denied, Policy: holder.label(), Reason: "the deletion would remove a Deny in the policy of " + holder.label()}
+				r := Ruling{Answer: Denied, Policy: holder.label()}
+				r.Reason = "the deletion would remove a Deny in the policy of " + r.Policy
 				return r.neededAs(kinesis.DeleteResourcePolicy)
 			}
 		}

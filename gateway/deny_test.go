@@ -239,3 +239,28 @@ func TestDeletionEndsNoDeny(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionEndsNoDenyOfMappings(t *testing.T) {
+	d := newDenyEnv(t)
+	d.setPolicy("orders", statement("Deny", "EVE", `"Action":"lambda:*","Resource":"*"`))
+	for actions, want := range map[string]bool{"Delete*": true, "Delete*, Create*": false, "Delete*, Create*, 'lambda:*'": true} {
+		d.giveDan("actions: [" + actions + "]")
+		if d.denies(kinesis.DeleteStream, m{"StreamName": "orders", "StreamId": "?"}) == want {
+			t.Errorf("[%s]: want allowed %v", actions, want)
+		}
+	}
+}
+
+func TestActionsOfAnotherStreamChangeNoPolicy(t *testing.T) {
+	d := newDenyEnv(t)
+	d.setPolicy("orders", statement("Allow", "DAN", on("*", "*")))
+	for streams, want := range map[string]bool{
+		"{orders: [Get*], own: ['*']}": false, "{orders: [Put*], own: ['*']}": false, "{own: ['*']}": false,
+		"{orders: [PutResourcePolicy]}": true, "[own]": true,
+	} {
+		d.giveDan("streams: " + streams)
+		if d.denies(kinesis.PutResourcePolicy, m{"ResourceARN": ordersARN, "Policy": "?"}) == want {
+			t.Errorf("%s: want allowed %v", streams, want)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package operation
 import (
 	"strings"
 
+	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/kinesis"
 )
 
@@ -41,6 +42,8 @@ const (
 	addShards kinesis.Op = "shardstream:AddShards" // by a new stream, a new queue or a reshard
 )
 
+var accountOps, mappingOps, applicationOps = credentials.Operations()
+
 // scopes has the types of resources of each action. An operation's action has the operation's name.
 var scopes = byAction(map[Scope][]kinesis.Op{
 	OnStream: {
@@ -66,18 +69,9 @@ var scopes = byAction(map[Scope][]kinesis.Op{
 	OnStream | OnConsumer | OnQueue:             {kinesis.GetResourcePolicy, kinesis.PutResourcePolicy, kinesis.DeleteResourcePolicy},
 	OnStream | OnConsumer | OnQueue | OnChannel: {kinesis.ListTagsForResource, kinesis.TagResource, kinesis.UntagResource},
 
-	OnAccount: {kinesis.ListStreams, kinesis.DescribeLimits, kinesis.DescribeAccountSettings, kinesis.UpdateAccountSettings},
-	OnMapping: {
-		CreateMapping, GetMapping, UpdateMapping, "lambda:DeleteEventSourceMapping", "lambda:ListEventSourceMappings",
-		"lambda:ListTags", "lambda:TagResource", "lambda:UntagResource",
-	},
-	OnApplication: {
-		"dynamodb:CreateTable", "dynamodb:DescribeTable", "dynamodb:UpdateTable", "dynamodb:DeleteTable", "dynamodb:ListTables",
-		"dynamodb:GetItem", "dynamodb:Query", ReadLeases, WriteLeases, "dynamodb:PutItem", "dynamodb:DeleteItem",
-		"dynamodb:BatchWriteItem", "dynamodb:TransactWriteItems", "dynamodb:DescribeTimeToLive", "dynamodb:UpdateTimeToLive",
-		"dynamodb:DescribeContinuousBackups", "dynamodb:UpdateContinuousBackups",
-		"dynamodb:ListTagsOfResource", "dynamodb:TagResource", "dynamodb:UntagResource", "cloudwatch:PutMetricData",
-	},
+	OnAccount:      accountOps,
+	OnMapping:      mappingOps,
+	OnApplication:  applicationOps,
 	OnDeliveryRole: {passRole},
 	OnIdentity:     {"sts:AssumeRole", "sts:AssumeRoleWithWebIdentity"},
 	OnCaller:       {Identify},

@@ -18,7 +18,7 @@ import (
 //   - A key of another account needs permission from both.
 //   - A list of streams covers their queues, channels and mappings. So does a
 //     Deny in a stream's policy, which also covers its consumers. An Allow does not.
-//   - Only a key's own actions can let it change a policy.
+//   - Only a key's own actions can let it change a policy. Those for another stream do not count.
 
 // reason is the rule that has decided. The zero reason denies.
 type reason uint8
@@ -142,7 +142,7 @@ func (c *Call) decideWithPolicies(op kinesis.Op, scope Scope, m *metadata.View, 
 		v.reason = policyDenies
 	case policy.IsPolicyChange(action) && c.who.LacksFullName(action):
 		return verdict{reason: notInFull, ground: own}
-	case policy.IsPolicyChange(action) && !c.who.AllowsAction(action):
+	case policy.IsPolicyChange(action) && !own.Allowed && !c.who.HasActionEverywhere(action):
 		return verdict{reason: notListed, ground: own}
 	case same && own.Allowed:
 		return byLists(own)

@@ -71,7 +71,7 @@ func (c *Call) endedDeny(m *metadata.View, deleted mention) (mention, bool) {
 		creator := *c
 		creator.supposed = -c.supposed // here a right counts against the caller
 		recreates := creator.authorizeOp(creators[c.Op], m, parent) == nil || c.Op != kinesis.DeleteStream && c.hasConditions(m, parent)
-		if d.HasDenyFor(user, account) || recreates && slices.ContainsFunc(kinesis.Actions(), opens) {
+		if d.HasDenyFor(user, account) || recreates && slices.ContainsFunc(slices.Concat(kinesis.Actions(), mappingOps), opens) {
 			return n, true
 		}
 	}

@@ -136,7 +136,8 @@ func (c *Credential) listsBeyond(old *Credential) (l rightList) {
 					l.addAction(action, strings.TrimSpace(kind+" "+p))
 				}
 			}
-			if policy.IsPolicyChange(action) && len(targets) == 0 && c.AllowsAction(action) && !old.AllowsAction(action) {
+			isNamed := len(targets) > 0 && !old.AllowsAction(action) || slices.Contains(targets, "*") || slices.Contains(had, "*")
+			if policy.IsPolicyChange(action) && !isNamed && c.HasActionEverywhere(action) && !old.HasActionEverywhere(action) {
 				l.addAction(action, "streams whose policies allow it")
 			}
 		}
@@ -199,6 +200,11 @@ func quotasBeyond(t, old *quota.Tenant) (l rightList) {
 	}
 	for _, p := range old.Patterns {
 		l.addIf(limitsStreams && (t == nil || !anyCovers(t.Patterns, p)), "streams %s outside its quotas", p)
+	}
+	if t != nil && old.Limits[quota.Streams]+old.Limits[quota.Shards] != 0 { // its keys could add shards only to its streams
+		for _, p := range t.Patterns {
+			l.addIf(!anyCovers(old.Patterns, p), "new shards in streams %s", p)
+		}
 	}
 	return l
 }

@@ -18,6 +18,7 @@ func TestChangesAreExact(t *testing.T) {
 			"[{k [all actions on streams arn:aws:kinesis:*:*:stream/b] []}]",
 		},
 		{"streams: {a: [GetRecords]}", "streams: {a: [GetRecords, PutRecord*]}", "[{k [PutRecord, PutRecords on streams a] []}]"},
+		{"streams: {a: ['*']}", "streams: [a]", "[{k [DeleteResourcePolicy, PutResourcePolicy on streams whose policies allow it] []}]"},
 		{"expires: 2030-01-01", "expires: 2031-01-01", "[{k [access after 2030-01-01T00:00:00Z] []}]"},
 		{
 			"user: 'arn:aws:iam::999999999999:user/a', roles: []", "user: 'arn:aws:iam::999999999999:user/a', roles: [], leases: ['*']",
@@ -67,5 +68,17 @@ func TestKeptLimitsHideNoGap(t *testing.T) {
 	s, err := mustParse(t, cut+"  jwks-file: f\ntenants: [{name: t, streams: [a], quotas: {shards: 1}}]\n").Next([]byte(cut), true)
 	if err != nil || s.Tenants.Owner("a") == nil {
 		t.Errorf("a file that a start refuses has lifted a quota: %v", err)
+	}
+}
+
+// A key of a tenant with a quota of shards can create only the tenant's streams, whatever its own list has.
+func TestWiderTenantIsAGain(t *testing.T) {
+	const file = "tenants: [{name: t, streams: [%s], quotas: {shards: 9}}]\n" + keyK + "    tenant: t\n    streams: ['*']\n"
+	old, wider := mustParse(t, fmt.Sprintf(file, "a")), fmt.Sprintf(file, "a, b")
+	if got := fmt.Sprint(mustParse(t, wider).ChangesSince(old)); !strings.Contains(got, "tenant/t [new shards in streams b]") {
+		t.Errorf("changes: %s", got)
+	}
+	if s, err := old.Next([]byte(wider+"  - user: x\n"), false); err != nil || s.Tenants.Owner("b") != nil {
+		t.Errorf("a faulty file has given the tenant a stream: %v", err)
 	}
 }

@@ -71,6 +71,11 @@ func (c *rights) WhyAction(action string) Ground {
 	return c.search("streams", c.streams, func(p string) bool { return c.streamHas(p, action) })
 }
 
+// HasActionEverywhere reports whether the credential has an action that is not bound to some of its streams.
+func (c *rights) HasActionEverywhere(action string) bool {
+	return c.actionsOn == nil && c.inActions(action).Allowed
+}
+
 func (c *rights) inActions(action string) Ground {
 	if c.actions == nil {
 		return Ground{Allowed: true, of: c}

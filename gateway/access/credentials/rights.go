@@ -141,6 +141,17 @@ var accountActions = []string{
 	"kinesis:DescribeAccountSettings", "kinesis:DescribeLimits", "kinesis:ListStreams", "kinesis:UpdateAccountSettings",
 }
 
+// Operations returns the operations on the whole account, on mappings, and on applications' leases and metrics.
+func Operations() (account, mappings, applications []kinesis.Op) {
+	of := func(actions []string) (all []kinesis.Op) {
+		for _, action := range actions {
+			all = append(all, kinesis.Op(strings.TrimPrefix(action, actionPrefix)))
+		}
+		return all
+	}
+	return of(accountActions), of(mappingActions), of(leaseActions)
+}
+
 // streamActions lists the actions to which a list of streams applies.
 var streamActions = func() (all []string) {
 	for _, op := range kinesis.Actions() {

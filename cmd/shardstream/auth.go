@@ -20,7 +20,7 @@ type authFlags struct {
 	Auth               string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
 	Credentials        string `placeholder:"FILE" help:"YAML file with access keys, roles and their permissions. Changes take effect within seconds."`
 	AuthRegion         string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
-	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience, or for several with commas. The identities of --credentials give them rights."`
+	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience. The identities of --credentials give them rights."`
 	Insecure           bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
 }
 

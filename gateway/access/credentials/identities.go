@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -97,9 +96,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 	// A disabled entry counts too, because its jwks-file may have stood for another cluster.
 	listed := slices.ContainsFunc(entries, func(e issuerEntry) bool { return e.URL == issuer.OwnCluster })
 	if audience := s.settings.KubernetesAudience; audience != "" && !listed {
-		// The whole text counts too, because an audience may contain a comma.
-		all := append([]string{audience}, strings.FieldsFunc(audience, func(r rune) bool { return r == ',' })...)
-		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audiences: slices.Compact(all)})
+		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audiences: []string{audience}})
 	}
 	return nil
 }

@@ -17,13 +17,21 @@ func TestWideRolesGetAWarning(t *testing.T) {
 		{github, `subjects: ["repo:sho?/app:*"]`, "strangers"},
 		{github, `subjects: ["*:shop/app:*"]`, "strangers"},
 		{github, `subjects: ["repo:shop/*"]`, ""},
+		{github, `subjects: ["repo:shop@12/app@34:*", "repo:shop/app:pull_request", "repository_owner:shop"]`, ""},
+		{github, `subjects: ["job_workflow_ref:shop/*"]`, "strangers"},
+		{github, `subjects: ["job_workflow_ref:shop/ci/.github/workflows/a.yml@refs/heads/main"]`, "strangers"},
+		{github, `subjects: ["environment:live"]`, "strangers"},
+		{github, `subjects: ["environment:live:repository_owner:shop"]`, ""},
 		{github, `claims: {ref: refs/heads/main}`, "strangers"},
 		{github, `claims: {repository_owner: [shop, shop*]}`, "strangers"},
 		{github, `claims: {repository_owner: shop}`, ""},
 		{"https://gitlab.com", `subjects: ["project_path:shop*"]`, "strangers"},
 		{"https://gitlab.com", `subjects: ["project_path:shop/*"]`, ""},
 		{google, `subjects: ["1*"]`, "strangers"},
-		{google, `claims: {email: "*@example.org"}`, ""},
+		{google, `subjects: ["123"]`, ""},
+		{google, `claims: {email: "*@gmail.com"}`, "strangers"},
+		{google, `claims: {email: "*@example.org", hd: example.org}`, ""},
+		{google, `claims: {email: [a@gmail.com, "*@shop.iam.gserviceaccount.com"]}`, ""},
 		{own, `claims: {email: "*example.org"}`, "other domains"},
 		{own, `claims: {email: "*@example.*"}`, "other domains"},
 		{own, `subjects: ["*"]`, "line 2: role/r admits everyone"},
@@ -84,9 +92,9 @@ func TestCutOffClaimsAdmitNobodyNew(t *testing.T) {
 	}
 }
 
-func TestSeveralKubernetesAudiences(t *testing.T) {
-	s, err := Settings{KubernetesAudience: "old,new,"}.Parse([]byte("keys: []"))
-	if err != nil || fmt.Sprint(s.Issuers) != "[{"+issuer.OwnCluster+" [old,new, old new]  }]" {
+func TestKubernetesAudienceIsOneValue(t *testing.T) {
+	s, err := Settings{KubernetesAudience: "a,b"}.Parse([]byte("keys: []"))
+	if err != nil || fmt.Sprint(s.Issuers) != "[{"+issuer.OwnCluster+" [a,b]  }]" {
 		t.Errorf("%v, %v", s, err)
 	}
 }

@@ -12,7 +12,7 @@ var (
 	exact       = regexp.MustCompile(`^[^*?]+$`)
 	belowOwner  = regexp.MustCompile(`^[^*?/]+(/|$)`)
 	inDomain    = regexp.MustCompile(`^[^*?]+$|@[^*?]+$|\.[^*?.]+\.[^*?]+$`)
-	inOrg       = regexp.MustCompile(`^organization:[^*?:]+:`)
+	inOrg       = regexp.MustCompile(`^[^*?]+$|^organization:[^*?:]+:`)
 	anyValue    = regexp.MustCompile(`^[*?:/]*\*[*?:/]*$`)
 	ofPods      = regexp.MustCompile(`^(system|\*):serviceaccount|^system:?[a-z]*\*`)
 	inNamespace = regexp.MustCompile(`:serviceaccount:[^*?:]+[:-]`) // team-a-* is deliberate
@@ -22,16 +22,18 @@ var (
 // owner, and the form of a pattern that admits only one owner.
 var publicIssuers = map[string]map[string]*regexp.Regexp{
 	"https://token.actions.githubusercontent.com": {
-		"sub":        regexp.MustCompile(`^(repo|job_workflow_ref|repository(_owner)?(_id)?):[^*?:/@]+[:/@]`),
+		// Each owner chooses the parts of its subjects. job_workflow_ref names a workflow, which other owners may call.
+		"sub":        regexp.MustCompile(`^([^*?]*:)?(repo|repository(_owner)?(_id)?):[^*?:/@]+([:/@]|$)`),
 		"repository": belowOwner, "repository_id": exact, "repository_owner": exact, "repository_owner_id": exact,
 	},
 	"https://gitlab.com": {
-		"sub":          regexp.MustCompile(`^project_(path|id):[^*?:/]+[:/]`),
+		"sub":          regexp.MustCompile(`^project_(path|id):[^*?:/]+([:/]|$)`),
 		"project_path": belowOwner, "project_id": exact, "namespace_path": belowOwner, "namespace_id": exact,
 	},
 	"https://app.terraform.io":    {"sub": inOrg, "terraform_organization_name": exact, "terraform_organization_id": exact},
 	"https://agent.buildkite.com": {"sub": inOrg, "organization_slug": exact, "organization_id": exact},
-	"https://accounts.google.com": {"sub": exact, "hd": exact, "email": inDomain},
+	// A private account can have an address of any domain, so only hd proves membership.
+	"https://accounts.google.com": {"sub": exact, "hd": exact, "email": regexp.MustCompile(`^[^*?]+$|@[^*?]+\.iam\.gserviceaccount\.com$`)},
 }
 
 // wideWarnings returns a warning for each pattern that admits more callers than its author may think.
@@ -70,9 +72,9 @@ func (r *role) strangersOf(url, subject string) string {
 		}
 	}
 	switch {
-	case exact.MatchString(subject):
 	case owners != nil && !owners["sub"].MatchString(subject):
 		return "strangers' accounts at the public issuer"
+	case exact.MatchString(subject):
 	case anyValue.MatchString(subject):
 		return "everyone who has a token of"
 	case ofPods.MatchString(subject) && !inNamespace.MatchString(subject):

@@ -43,11 +43,7 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	if err != nil {
 		return nil, usagef("--credentials %s: %w", f.Credentials, err)
 	}
-	for _, c := range file.Current().Issuers {
-		if err := c.CheckFiles(); err != nil {
-			return nil, usagef("--credentials %s: issuer %s: %w", f.Credentials, c.URL, err)
-		}
-	}
+	file.Outdated = (*credentials.Set).Outdated
 	warn := func(s *credentials.Set) {
 		logGaps(e, f.Credentials, s.Gaps)
 		for _, change := range s.Changes {
@@ -82,7 +78,8 @@ func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credent
 	return func(contents [][]byte) (s *credentials.Set, err error) {
 		file, _ := os.Stat(path) // after an error, SameFile is false
 		if inUse == nil {
-			s, err = credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience}.Parse(contents[0])
+			settings := credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience, CheckFiles: true}
+			s, err = settings.Parse(contents[0])
 		} else {
 			s, err = inUse.Next(contents[0], os.SameFile(file, itsFile))
 		}

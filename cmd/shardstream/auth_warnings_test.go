@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/test/harness/idp"
 )
 
 func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
@@ -32,5 +35,36 @@ func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
 				t.Errorf("want %q once in %s", want, &log)
 			}
 		}
+	})
+}
+
+func TestGainsWaitForAnIssuersFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const key = "keys:\n- access-key: K\n  secret-key: s\n"
+		ctx, stop := context.WithCancel(t.Context())
+		e := &env{ctx: ctx, log: slog.New(slog.DiscardHandler), metrics: prometheus.NewRegistry()}
+		defer e.running.Wait()
+		defer stop()
+		path := filepath.Join(t.TempDir(), "keys")
+		flags := authFlags{Auth: "sigv4", Credentials: path}
+		writeFile(t, path, key+"  streams: [a]\n- {access-key: GONE, secret-key: s}\n")
+		current, err := flags.open(e)
+		must(t, err)
+		check := func(complete bool) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			s := current()
+			if free := s.Find([]byte("K")).IsFree(""); free != complete || (s.Gaps == nil) != complete || s.HasOwner("GONE") {
+				t.Errorf("complete %v: %d keys, K is free: %v, gaps %v", complete, s.Len(), free, s.Gaps)
+			}
+		}
+		writeFile(t, path+".new", "issuers: [{url: i, audience: a, jwks-file: keys.jwks}]\n"+key)
+		must(t, os.Rename(path+".new", path))
+		check(false)
+		if _, err := flags.open(e); err == nil || !strings.Contains(err.Error(), "keys.jwks") {
+			t.Errorf("a start says %v", err)
+		}
+		writeFile(t, path+".jwks", string(idp.New("i").KeySet()))
+		check(true)
 	})
 }

@@ -16,6 +16,9 @@ import (
 
 // Files holds a value that is parsed from one or more files.
 type Files[T any] struct {
+	// Outdated makes Watch parse unchanged files again while it returns true. It may be nil. Set it before Watch.
+	Outdated func(*T) bool
+
 	paths   []string
 	parse   func(contents [][]byte) (*T, error)
 	current atomic.Pointer[T]
@@ -57,7 +60,7 @@ func (f *Files[T]) read() (contents [][]byte, err error) {
 // swapping a link.
 func (f *Files[T]) load() (changed bool, err error) {
 	contents, err := f.read()
-	if err != nil || slices.EqualFunc(contents, f.inUse, bytes.Equal) {
+	if err != nil || slices.EqualFunc(contents, f.inUse, bytes.Equal) && (f.Outdated == nil || !f.Outdated(f.Current())) {
 		return false, err
 	}
 	if f.inUse != nil {

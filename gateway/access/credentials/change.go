@@ -24,6 +24,9 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
+	if bytes.Equal(text, s.text) { // nobody has written since; see Outdated
+		inPlace = s.inPlace
+	}
 	previous := s.text
 	if s.previous != nil && bytes.HasPrefix(text, s.text) {
 		previous = s.previous // the same writer may have continued
@@ -48,7 +51,7 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 		}
 		next.Changes = next.ChangesSince(s)
 	}
-	next.text, next.previous, next.limits = text, previous, make(map[entryID]members)
+	next.text, next.previous, next.inPlace, next.limits = text, previous, inPlace, make(map[entryID]members)
 	if len(kept) > 0 {
 		next.Gaps = append(next.Gaps, fmt.Errorf("the file may be cut off, so its last entry does not get the default for %s; if the file is complete, end it with a comment",
 			strings.Join(kept, " and ")))

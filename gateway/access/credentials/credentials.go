@@ -26,10 +26,12 @@ type Set struct {
 	roles    map[string]*role // by name
 	sessions sessionCache
 	settings Settings
+	unusable []issuer.Config // the issuers whose files are gaps
 
 	// Next compares a changed file with these.
 	text     []byte
 	previous []byte // the text that text has replaced
+	inPlace  bool
 	limits   map[entryID]members
 }
 

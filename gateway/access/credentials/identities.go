@@ -93,12 +93,24 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 			return err
 		}
 	}
+	if s.settings.CheckFiles {
+		for _, c := range s.Issuers {
+			if err := c.CheckFiles(); err != nil {
+				s.Gaps, s.unusable = append(s.Gaps, fmt.Errorf("issuer %s: %w", c.URL, err)), append(s.unusable, c)
+			}
+		}
+	}
 	// A disabled entry counts too, because its jwks-file may have stood for another cluster.
 	listed := slices.ContainsFunc(entries, func(e issuerEntry) bool { return e.URL == issuer.OwnCluster })
 	if audience := s.settings.KubernetesAudience; audience != "" && !listed {
 		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audiences: []string{audience}})
 	}
 	return nil
+}
+
+// Outdated reports whether an issuer's files have become usable. Next then finds fewer gaps in the same text.
+func (s *Set) Outdated() bool {
+	return slices.ContainsFunc(s.unusable, func(c issuer.Config) bool { return c.CheckFiles() == nil })
 }
 
 func (e *issuerEntry) config(dir string) (issuer.Config, error) {

@@ -86,6 +86,8 @@ type Settings struct {
 	Dir string // relative paths begin here
 	// KubernetesAudience adds issuer.OwnCluster with this audience to a file that lacks that issuer.
 	KubernetesAudience string
+	// CheckFiles makes an unusable ca-file or jwks-file a gap. Its issuer stays trusted, with the keys that the gateway has.
+	CheckFiles bool
 }
 
 // Parse is Settings.Parse without settings.

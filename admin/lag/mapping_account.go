@@ -88,8 +88,8 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 		n.trouble(Stalled, "delete mappings that you don't need; while a broker runs 1.0.0, deleting lease tables also makes room",
 			"can't store its progress: %s", n.refusal)
 	} else if shards > 0 {
-		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do; "+
-			"otherwise the gateway's log shows why it stores no checkpoint",
+		n.trouble(Stalled, "see whether calls of the function "+function+" hang, and lower its timeout if they do "+
+			"(--function-timeout, or the roles file); otherwise the gateway's log shows why it stores no checkpoint",
 			"stands still in %s, for up to %v", words.Plural(shards, "shard"), longest.Round(time.Second))
 	}
 }
@@ -153,7 +153,7 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
 		if p.Discarded == 0 { // they count when the checkpoint passes them
 			what = "records"
 		}
-		n.trouble(Discarded, n.command("describe")+" shows why; mend the cause, then pause and rewind the mapping before the records expire",
+		n.trouble(Discarded, n.command("describe")+" shows why; mend the cause before the records expire, then "+n.rewindAdvice(),
 			"has discarded %s, most recently at %s", what, words.Time(p.DiscardedMs))
 	}
 	// After a change, a filter that few records pass gets some time.
@@ -166,8 +166,12 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
 			what = fmt.Sprintf("so far: %s, %s of them not JSON", words.Count(p.Filtered), words.Count(p.NotJSON))
 		}
 		n.trouble(FiltersAll, "if records should pass, try the filters with 'shardstream mapping create --dry-run'; "+
-			"then correct them, and rewind the mapping", "has filtered out every record %s", what)
+			"correct them with 'aws lambda update-event-source-mapping', then "+n.rewindAdvice(), "has filtered out every record %s", what)
 	}
+}
+
+func (n *mapping) rewindAdvice() string {
+	return "pause the mapping, run 'shardstream consumers rewind " + n.Name + " --to TIME', and resume it"
 }
 
 func (n *mapping) command(name string) string {

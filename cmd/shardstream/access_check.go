@@ -13,9 +13,9 @@ import (
 type accessCheckCmd struct {
 	jsonFlag
 	policyCheckFlags
-	File               string `arg:"" help:"The credentials file."`
-	Against            string `placeholder:"OLD" env:"-" help:"List the rights that each key, role and tenant gains and loses, compared with this file."`
-	KubernetesAudience string `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
+	File               string  `arg:"" help:"The credentials file."`
+	Against            *string `placeholder:"OLD" env:"-" help:"List the rights that each key, role and tenant gains and loses, compared with this file."`
+	KubernetesAudience string  `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
 }
 
 func (accessCheckCmd) Help() string {
@@ -51,6 +51,9 @@ func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []strin
 }
 
 func (c *accessCheckCmd) Run(e *env) error {
+	if c.Against != nil && *c.Against == "" { // with an unset variable, a script would see no gains
+		return usagef("--against is empty: give the file that is in use")
+	}
 	s, mistakes := c.read(c.File)
 	r := accessCheckResult{Valid: mistakes == nil, Errors: append([]string{}, mistakes...), Warnings: []string{}}
 	if !r.Valid {
@@ -70,23 +73,26 @@ func (c *accessCheckCmd) Run(e *env) error {
 		return err
 	}
 	r.Warnings = append(r.Warnings, ofPolicy...)
-	if c.Against != "" {
-		old, mistakes := c.read(c.Against)
+	if c.Against != nil {
+		old, mistakes := c.read(*c.Against)
 		if mistakes != nil {
-			return fmt.Errorf("--against %s: %s", c.Against, strings.Join(mistakes, "; "))
+			return fmt.Errorf("--against %s: %s; compare with the last valid file", *c.Against, strings.Join(mistakes, "; "))
 		}
 		r.Changes = s.ChangesSince(old)
 	}
-	return c.print(e, r, func(w io.Writer) { r.show(w, c.File) })
+	return c.print(e, r, func(w io.Writer) { r.show(w, c.File, c.Policy, len(ofPolicy)) })
 }
 
-func (r accessCheckResult) show(w io.Writer, file string) {
+func (r accessCheckResult) show(w io.Writer, file, policy string, policyWarnings int) {
 	fmt.Fprintln(w, file, "is valid")
+	if policy != "" && policyWarnings == 0 {
+		fmt.Fprintln(w, policy, "has no warnings")
+	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(w, "warning:", warning)
 	}
 	if r.Changes != nil && len(r.Changes) == 0 {
-		fmt.Fprintln(w, "no right changes")
+		fmt.Fprintln(w, "nobody gains or loses a right")
 	}
 	for _, change := range r.Changes {
 		for _, right := range change.Gains {

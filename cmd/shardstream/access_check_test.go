@@ -20,7 +20,8 @@ func TestAccessCheck(t *testing.T) {
 		ok         bool
 	}{
 		{"old", "old is valid", true},
-		{"old --against old", "no right changes", true},
+		{"old --against old", "nobody gains or loses a right", true},
+		{"new --against=", "--against is empty", false},
 		{"new --against old", "W gains PutRecord on streams returns W loses PutRecord on streams orders", true},
 		{"dash --against old", "line 5: key 2: access-key is missing; line 6: key 3: secret-key", false},
 		{"dash --json", `"valid": false`, false},

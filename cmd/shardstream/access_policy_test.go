@@ -15,7 +15,7 @@ identities: [{role: app, issuer: "https://idp.example", subjects: [a]}]`)
 		"Principal":{"AWS":["arn:aws:iam::111122223333:user/alice","arn:aws:iam::111122223333:role/team/app",
 		"arn:aws:sts::111122223333:assumed-role/app/one"]}}}`
 	for _, c := range []struct{ from, to, want string }{
-		{"", "", "is valid"},
+		{"", "", "deny has no warnings"},
 		{"", "\ufeff", "is valid"},
 		{"GetRecords", "GetRecord", "warning: deny: statement 1: the Action"},
 		{"orders", "order", "warning: deny: statement 1: the Resource"},
@@ -29,7 +29,7 @@ identities: [{role: app, issuer: "https://idp.example", subjects: [a]}]`)
 		writeFile(t, "deny", strings.Replace(sound, c.from, c.to, 1))
 		status, stdout, stderr := runCLI(t, "", "access", "check", "keys", "--policy", "deny", "--resource", arn)
 		if (status == exitOK) == (c.from == "Deny") || !strings.Contains(stdout+stderr, c.want) ||
-			c.from == "" && strings.Contains(stdout, "warning") {
+			c.from == "" && strings.Contains(stdout, "warning:") {
 			t.Errorf("%+v: status %d: %s%s", c, status, stdout, stderr)
 		}
 	}

@@ -93,7 +93,7 @@ func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credent
 // logGaps logs what a changed file of keys or roles lacks.
 func logGaps(e *env, path string, gaps []error) {
 	for _, gap := range gaps {
-		e.log.Error("a changed file is incomplete, and its incomplete entries lose rights; correct it before the next start", "file", path, "error", gap)
+		e.log.Error("a changed file is incomplete, and applies only in part; correct it before the next start", "file", path, "error", gap)
 	}
 }
 

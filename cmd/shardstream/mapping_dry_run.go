@@ -90,6 +90,14 @@ func (c *mappingCreateCmd) dryRun(e *env, client *kinesis.Client, source string,
 	if err := c.rehearse(e, client, trial.Stream, from); err != nil {
 		trial.Warnings = append(trial.Warnings, "the creation would fail: "+c.explain(err).Error())
 	}
+	// A rehearsal names another source, so it meets no existing mapping. A dry run needs no right to list them.
+	existing, _ := sdk.ListMappings(e.ctx, client, trial.Stream)
+	for _, m := range existing {
+		if m.Function() == c.Function && !strings.Contains(m.EventSourceArn, "/consumer/") {
+			trial.Warnings = append(trial.Warnings, "the creation would fail: the function has a mapping of this stream; "+
+				"change it with 'aws lambda update-event-source-mapping --uuid "+m.UUID+"'")
+		}
+	}
 	return c.print(e, trial, trial.show)
 }
 

@@ -41,6 +41,7 @@ func TestDryRunExplainsFiltersAndCreatesNothing(t *testing.T) {
 	// The mapping does what the dry run has said. Its function fails, so the records that pass are discarded.
 	cli("mapping create charge orders --from trim-horizon --retries 0"+filter+text, exitOK)
 	n.until("mapping describe charge --json", `(?s)"filtered": 5,.*"discarded": 2,`)
+	cli(try+filter, exitOK, "would fail: the function has a mapping of this stream")
 	cli(`mapping create charge other --filter {"partitionKey":{"id":["7"]}}`, exitOK, "warning: filter 1 .*always a string")
 
 	useKey(t, "BLIND")

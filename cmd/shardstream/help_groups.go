@@ -60,7 +60,8 @@ var flagGroups = map[string][]helpGroup{
 	},
 	"mapping create": {
 		{common, "stream create-stream from paused json"},
-		{"Batches", "batch-* parallel filter tumbling-window"},
+		{"Batches", "batch-* parallel tumbling-window"},
+		{"Filters", "filter dry-run last"},
 		{"Failures", "retries max-age bisect partial-failures on-failure"},
 	},
 	"backup": {
@@ -89,7 +90,7 @@ func serverGroups(own ...helpGroup) []helpGroup {
 		{"Access and TLS", "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
 		{"Console and monitoring", "console* http-listen pprof grpc-listen"},
 		{"Streams and queues", "account-id keep-deleted queues-on-provisioned on-demand-*"},
-		{"Channels and mappings", "function delivery-* deliver* iceberg-* schemas"},
+		{"Channels and mappings", "function function-timeout delivery-* deliver* iceberg-* schemas"},
 		{"Encryption of streams", "kms-*"},
 		{"Archive", "archive*"},
 		{"Storage and replication", "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},

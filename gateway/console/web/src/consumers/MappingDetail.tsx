@@ -4,7 +4,8 @@ import type { MappingProgress } from "./model";
 
 /** A mapping's totals, last error and last failure records. A function can choose these texts. */
 export function MappingDetail({ progress }: { progress: MappingProgress }) {
-  const { handled, filtered, notJson, discarded, expired, skipped, error, errorMs, failureRecords } = progress;
+  const { handled, filtered, notJson, discarded, expired, skipped, error, errorMs, failureRecords } =
+    progress;
   return (
     <>
       <div class="stats">

@@ -3,7 +3,6 @@ package operation
 import (
 	"strings"
 
-	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
@@ -19,7 +18,10 @@ var ofConsumer = map[kinesis.Op]bool{
 
 // PolicyScope returns what the policy of a stream, a consumer or a queue can be about, as far as its ARN shows that.
 func PolicyScope(arn, account string) policy.Scope {
-	s := policy.Scope{Actions: credentials.MappingActions(), ARNs: []string{arn}}
+	s := policy.Scope{ARNs: []string{arn}}
+	for _, op := range mappingOps {
+		s.Actions = append(s.Actions, actionName(op))
+	}
 	isConsumer := strings.Contains(arn, "/consumer/")
 	for _, op := range kinesis.Actions() {
 		if scopes[op] != OnAccount && (!isConsumer || ofConsumer[op]) {

@@ -1,10 +1,6 @@
 package credentials
 
-import (
-	"slices"
-
-	"shardstream/gateway/access/policy"
-)
+import "shardstream/gateway/access/policy"
 
 // Callers returns all who can call a cluster of the given account.
 func (s *Set) Callers(account string) policy.Callers {
@@ -17,6 +13,3 @@ func (s *Set) Callers(account string) policy.Callers {
 	}
 	return all
 }
-
-// MappingActions returns the actions for event source mappings.
-func MappingActions() []string { return slices.Clone(mappingActions) }

@@ -86,13 +86,8 @@ type principals struct {
 	arns     []string // in the form of stream.PlainARN
 }
 
-// Evaluate returns the policy's decision for a request. A nil document returns None.
-func (d *Document) Evaluate(r Request) Decision {
-	decision, _ := d.Decide(r)
-	return decision
-}
-
-// Decide is like Evaluate. It also returns the number of the deciding statement, from 1, or 0 for None.
+// Decide returns the policy's decision for a request, and the number of the deciding statement, from 1, or 0 for None.
+// A nil document returns None.
 func (d *Document) Decide(r Request) (decision Decision, number int) {
 	if d == nil {
 		return None, 0

@@ -200,3 +200,9 @@ func TestShortPatternsIgnoreTheRegion(t *testing.T) {
 		}
 	}
 }
+
+// Evaluate is Decide without the statement's number.
+func (d *Document) Evaluate(r Request) Decision {
+	decision, _ := d.Decide(r)
+	return decision
+}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"shardstream/gateway/mappings/function"
+	"shardstream/internal/foreign"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -131,8 +132,8 @@ func TestForwardingIsOrderedByDefault(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := s.Function("up").Invoke(t.Context(), function.Call{Records: []function.Record{{PartitionKey: "k"}, {PartitionKey: "k"}}})
-		if !s.Function("up").Forwards || !strings.HasSuffix(r.Problem, want) {
-			t.Errorf("%q: got %q, want %q", member, r.Problem, want)
+		if got := foreign.Reveal(r.Err()); !s.Function("up").Forwards || !strings.HasSuffix(got, want) {
+			t.Errorf("%q: got %q, want %q", member, got, want)
 		}
 	}
 }

@@ -42,6 +42,8 @@ func TestSessionsFollowTheirAudienceAndIssuer(t *testing.T) {
 		{"[shardstream, web]", `["ISSUER", "OTHER"]`, "yyyy"},
 		{"web", `["ISSUER", "OTHER"]`, "nnyy"},
 		{"[web, shardstream]", `"OTHER"`, "nnny"},
+		{"[web, shardstream]", `[gone, "ISSUER"]`, "nnnn"}, // a faulty file adds no issuer
+		{"[web, shardstream]", `["ISSUER", "OTHER"]`, "yyyy"},
 		{"[web, shardstream]", `[gone, "ISSUER"]`, "yyyn"},
 		{"[]", `"ISSUER"`, "nnnn"},
 	} {

@@ -235,7 +235,7 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 		}
 		comma = true
 		dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(b.Arrival()))
-		dst = appendBase64(append(dst, `,"Data":"`...), r.Data)
+		dst = AppendBase64(append(dst, `,"Data":"`...), r.Data)
 		dst = append(dst, '"')
 		if b.DataKey() != 0 {
 			dst = append(dst, `,"EncryptionType":"`+EncryptionTypeKMS+`"`...)
@@ -276,7 +276,8 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 	return dst
 }
 
-func appendBase64(dst, data []byte) []byte {
+// AppendBase64 appends data in standard base64, with vector instructions.
+func AppendBase64(dst, data []byte) []byte {
 	from, n := len(dst), (len(data)+2)/3*4
 	dst = slices.Grow(dst, n)[:from+n]
 	base64.StdEncoding.Encode(dst[from:], data)

@@ -216,7 +216,7 @@ func BenchmarkDrain(b *testing.B) {
 		}
 		run("copy", each(func(batch stream.Batch) { out = append(out, batch...) }))
 		run("checksum", each(func(batch stream.Batch) { _, _ = stream.CheckBatch(batch) }))
-		run("base64", each(func(batch stream.Batch) { out = appendBase64(out, batch) }))
+		run("base64", each(func(batch stream.Batch) { out = AppendBase64(out, batch) }))
 		run("JSON", func() { out = AppendGetRecordsOutput(out, JSON, &a) })
 		run("CBOR", func() { out = AppendGetRecordsOutput(out, CBOR, &a) })
 	}

@@ -29,7 +29,7 @@ func appendJSONValue(dst []byte, s *shape, v reflect.Value) []byte {
 	case kindTimestamp:
 		return appendSeconds(dst, Timestamp(v.Int()))
 	case kindBlob:
-		return append(appendBase64(append(dst, '"'), v.Bytes()), '"')
+		return append(AppendBase64(append(dst, '"'), v.Bytes()), '"')
 	case kindList:
 		dst = append(dst, '[')
 		for i := range v.Len() {

@@ -468,7 +468,7 @@ func TestVectorBase64(t *testing.T) {
 			}
 			text[i] = was
 		}
-		if got := appendBase64(nil, data[:n]); string(got) != string(text) {
+		if got := AppendBase64(nil, data[:n]); string(got) != string(text) {
 			t.Fatalf("encoded %s, want %s", got, text)
 		}
 	}

@@ -120,7 +120,7 @@ func (s *shard) event(ctx context.Context, b batch, role string) (event []byte, 
 		start := len(event)
 		event = s.sequence(e).Append(event)
 		sequence := event[start:]
-		event = base64.StdEncoding.AppendEncode(append(event, `","data":"`...), r.Data)
+		event = kinesis.AppendBase64(append(event, `","data":"`...), r.Data)
 		event = strconv.AppendInt(append(event, `","approximateArrivalTimestamp":`...), e.arrivalMs/1000, 10)
 		event = append(event, '.', byte('0'+e.arrivalMs/100%10), byte('0'+e.arrivalMs/10%10), byte('0'+e.arrivalMs%10))
 		event = append(append(event, `},"eventSource":"aws:kinesis","eventVersion":"1.0","eventID":"`...), name...)

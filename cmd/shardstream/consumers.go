@@ -47,8 +47,11 @@ func (f *consumerFlags) measure(e *env, name string) (list []*lag.Consumer, err 
 	if v != nil {
 		err = f.withBrokers(v, name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
 			list, err = cluster.Measure(e.ctx, filter)
+			if v.TLS != nil { // an operator's certificate can't read records (I31); without TLS, every caller can
+				return err
+			}
 			for i, n := range list {
-				list[i] = n.Reveal() // whoever reaches the brokers can read their records
+				list[i] = n.Reveal()
 			}
 			return err
 		})

@@ -79,7 +79,7 @@ func (a *activity) times() (missing, oldest time.Duration) {
 	return a.lastMiss.Sub(a.firstMiss), oldest
 }
 
-// handOver gives up the claim after the shards were told to stop. Calls that outlast the grace get a notice,
+// handOver gives up the claim after the shards were told to stop. It posts a notice of the calls that outlast the grace,
 // so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
 func (w *worker) handOver(epoch string) {
 	idle := w.whenIdle()

@@ -632,6 +632,7 @@ type Cut struct {
 	Session       uint64                 `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	To            uint64                 `protobuf:"varint,6,opt,name=to,proto3" json:"to,omitempty"`
 	Restart       bool                   `protobuf:"varint,7,opt,name=restart,proto3" json:"restart,omitempty"`
+	Epochs        []*EpochStart          `protobuf:"bytes,8,rep,name=epochs,proto3" json:"epochs,omitempty"` // of the leader; the follower keeps those before its own start
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -713,6 +714,13 @@ func (x *Cut) GetRestart() bool {
 		return x.Restart
 	}
 	return false
+}
+
+func (x *Cut) GetEpochs() []*EpochStart {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
 }
 
 type AppendBatch struct {
@@ -2449,7 +2457,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\areplica\x18\x04 \x01(\x04R\areplica\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\asession\x18\x06 \x01(\x04R\asession\x12\x18\n" +
-	"\abatches\x18\a \x03(\fR\abatches\"\xaa\x01\n" +
+	"\abatches\x18\a \x03(\fR\abatches\"\xde\x01\n" +
 	"\x03Cut\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -2457,7 +2465,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x06target\x18\x04 \x01(\x04R\x06target\x12\x18\n" +
 	"\asession\x18\x05 \x01(\x04R\asession\x12\x0e\n" +
 	"\x02to\x18\x06 \x01(\x04R\x02to\x12\x18\n" +
-	"\arestart\x18\a \x01(\bR\arestart\"\xfa\x01\n" +
+	"\arestart\x18\a \x01(\bR\arestart\x122\n" +
+	"\x06epochs\x18\b \x03(\v2\x1a.shardstream.v1.EpochStartR\x06epochs\"\xfa\x01\n" +
 	"\vAppendBatch\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
@@ -2677,40 +2686,41 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	9,  // 4: shardstream.v1.PushFrame.marks:type_name -> shardstream.v1.HighWatermark
 	5,  // 5: shardstream.v1.PushFrame.fetches:type_name -> shardstream.v1.Fetch
 	4,  // 6: shardstream.v1.HandReply.epochs:type_name -> shardstream.v1.EpochStart
-	3,  // 7: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
-	11, // 8: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
-	12, // 9: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
-	6,  // 10: shardstream.v1.AnswerFrame.fetched:type_name -> shardstream.v1.Fetched
-	32, // 11: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
-	16, // 12: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
-	33, // 13: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
-	34, // 14: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
-	23, // 15: shardstream.v1.Beat.load:type_name -> shardstream.v1.BrokerLoad
-	24, // 16: shardstream.v1.BrokerLoad.seconds:type_name -> shardstream.v1.LoadSample
-	30, // 17: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	35, // 18: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
-	0,  // 19: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	20, // 20: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	22, // 21: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	27, // 22: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	29, // 23: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	18, // 24: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	15, // 25: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	13, // 26: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
-	36, // 27: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	10, // 28: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	21, // 29: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	25, // 30: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	28, // 31: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	31, // 32: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	19, // 33: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	17, // 34: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	14, // 35: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
-	27, // [27:36] is the sub-list for method output_type
-	18, // [18:27] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	4,  // 7: shardstream.v1.Cut.epochs:type_name -> shardstream.v1.EpochStart
+	3,  // 8: shardstream.v1.AnswerFrame.replies:type_name -> shardstream.v1.HandReply
+	11, // 9: shardstream.v1.AnswerFrame.acks:type_name -> shardstream.v1.Ack
+	12, // 10: shardstream.v1.AnswerFrame.nacks:type_name -> shardstream.v1.Nack
+	6,  // 11: shardstream.v1.AnswerFrame.fetched:type_name -> shardstream.v1.Fetched
+	32, // 12: shardstream.v1.Nack.error:type_name -> shardstream.v1.ErrorKind
+	16, // 13: shardstream.v1.LoadReport.loads:type_name -> shardstream.v1.ShardLoad
+	33, // 14: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
+	34, // 15: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
+	23, // 16: shardstream.v1.Beat.load:type_name -> shardstream.v1.BrokerLoad
+	24, // 17: shardstream.v1.BrokerLoad.seconds:type_name -> shardstream.v1.LoadSample
+	30, // 18: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	35, // 19: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	0,  // 20: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
+	20, // 21: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	22, // 22: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	27, // 23: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	29, // 24: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	18, // 25: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	15, // 26: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	13, // 27: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	36, // 28: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	10, // 29: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	21, // 30: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	25, // 31: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	28, // 32: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	31, // 33: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	19, // 34: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	17, // 35: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	14, // 36: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	28, // [28:37] is the sub-list for method output_type
+	19, // [19:28] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_replication_proto_init() }

@@ -14,10 +14,9 @@ NODE_TOOLS   := deploy/npm/node_modules
 NPM_LIBRARY  := $(NODE_TOOLS)/shardstream
 VERSION_FILE := cmd/shardstream/VERSION
 
-.PHONY: wheel npm-package pack-arguments lint-python lint-npm test-packages test-python test-npm test-junit bench-fixture
+.PHONY: wheel npm-package pack-arguments test-python test-npm
 
-lint: lint-python lint-npm
-test-clients: $(if $(filter .,$(RUN)),test-junit)
+test-outside.clients: $(if $(filter .,$(RUN)),test-outside.junit)
 
 $(PYTHON_TOOLS)/installed:
 	rm -rf $(@D) && python3 -m venv $(@D) && $(@D)/bin/pip install --quiet --disable-pip-version-check -r deploy/python/requirements.txt
@@ -60,7 +59,7 @@ npm-package: pack-arguments $(NPM_LIBRARY)/package.json
 	@npm pack --loglevel warn --pack-destination '$(OUT)' ./$(NPM_LIBRARY)
 
 # Compressing the program takes seconds. So the tests install a wheel with a placeholder, and link the program in its
-# place. `make test-dist` installs the real packages.
+# place. `make test-outside ONLY=dist` installs the real packages.
 $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/python/*.* deploy/python/src/*/*.*) $(VERSION_FILE)
 	@rm -rf $(@D)/wheel $(@D)/bin/shardstream
 	@$(call pack-wheel,LICENSE,$$($(GO) env GOHOSTOS GOHOSTARCH | paste -sd/ -),LICENSE,$(@D)/wheel)
@@ -70,14 +69,16 @@ $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/pyt
 PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
   && PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --quiet --tb=short -p no:cacheprovider
 
-test-packages: test-python test-npm $(GOTESTSUM) ## Test the pytest fixture, the npm package's start() and the recipes of docs/testing.md.
+## Test the pytest fixture, the npm package's start() and the recipes of docs/testing.md.
+test.packages: build test-python test-npm $(GOTESTSUM)
 	@$(GOTEST) -count=1 ./test/recipes
 
 ifeq ($(PYTHON),)
-lint-python test-python:
-	@echo "NOTE: no python3: $@ is skipped."; test -z "$$CI"
+lint.python test-python:
+	@$(call skip,needs python3)
 else
-lint-python: $(PYTHON_TOOLS)/installed
+## Check the wheel with ruff and mypy.
+lint.python: $(PYTHON_TOOLS)/installed
 	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python
 	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python
 	cd deploy/python && $(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
@@ -87,10 +88,11 @@ test-python: build $(PYTHON_TOOLS)/wheel-installed
 endif
 
 ifeq ($(NPM),)
-lint-npm test-npm:
-	@echo "NOTE: no node: $@ is skipped."; test -z "$$CI"
+lint.npm test-npm:
+	@$(call skip,needs node)
 else
-lint-npm: $(NPM_LIBRARY)/package.json
+## Check the npm package with ESLint and tsc.
+lint.npm: $(NPM_LIBRARY)/package.json
 	cd deploy/npm && npm run --silent lint
 
 test-npm: build $(NPM_LIBRARY)/package.json
@@ -99,9 +101,11 @@ test-npm: build $(NPM_LIBRARY)/package.json
 	@cd deploy/npm && npm test --silent
 endif
 
-test-junit: ## Run the JUnit recipe of docs/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
+## Run the JUnit recipe of docs/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
+test-outside.junit:
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
 
-bench-fixture: build $(PYTHON_TOOLS)/wheel-installed $(ORACLES)/installed ## Time a pytest suite of 50 tests with our fixture, and with moto's server.
+## Time a pytest suite of 50 tests with our fixture, and with moto's server.
+bench.fixture: build $(PYTHON_TOOLS)/wheel-installed $(ORACLES)/installed
 	@echo 'Shardstream:' && $(PYTEST) deploy/python/bench
 	@echo 'moto:' && $(PYTEST) deploy/python/bench --moto=$(abspath $(ORACLES))/venv/bin/python

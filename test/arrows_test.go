@@ -170,6 +170,7 @@ var arrows = map[string][]string{
 	"test/harness/certs":               {"internal/mtls", "internal/mtls/authority"},
 	"test/harness/datadir":             {},
 	"test/harness/fileerrors":          {},
+	"test/harness/form":                {},
 	"test/harness/history":             {"test/harness/proctest"},
 	"test/harness/idp":                 {},
 	"test/harness/lake":                {"test/harness/proctest"},

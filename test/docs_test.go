@@ -103,7 +103,7 @@ func slug(title string) string {
 // TestThreatModelNamesItsTests checks that each claim in the threat model names a test that exists.
 func TestThreatModelNamesItsTests(t *testing.T) {
 	var defined []byte
-	for _, path := range find(t, func(path string) bool { return path == "../Makefile" || strings.HasSuffix(path, "_test.go") }) {
+	for _, path := range find(t, func(path string) bool { return strings.HasSuffix(path, ".mk") || strings.HasSuffix(path, "_test.go") }) {
 		text, _ := os.ReadFile(path)
 		defined = append(defined, text...)
 	}
@@ -117,7 +117,7 @@ func TestThreatModelNamesItsTests(t *testing.T) {
 			name = strings.Trim(name, "` ")
 			want := "\nfunc " + name + "(t "
 			if target, ok := strings.CutPrefix(name, "make "); ok {
-				want = "\n" + target + ":"
+				want = "\n" + strings.Replace(target, " ONLY=", ".", 1) + ":"
 			}
 			if name == "" || !bytes.Contains(defined, []byte(want)) {
 				t.Errorf("there is no test %q for %s", name, claim[0])

@@ -1,6 +1,6 @@
 # The targets that install the program and make a release. The Makefile includes this file.
 
-.PHONY: install uninstall dist test-dist
+.PHONY: install uninstall dist
 
 # Only some shells expand the ~ in PREFIX=~/.local.
 PREFIX ?= /usr/local
@@ -20,7 +20,8 @@ umask 022 && cd $(1) && bin/shardstream completion bash >$(BASH_FILE) && bin/sha
   && bin/shardstream completion fish >$(FISH_FILE) && bin/shardstream manual --format man >$(MAN_FILE)
 endef
 
-install: ## Install the program, its completions and its man page below PREFIX (/usr/local). SUDO=sudo copies as root.
+## Install the program, its completions and its man page below PREFIX (/usr/local). SUDO=sudo copies as root.
+install:
 	@umask 022 && $(SUDO) mkdir -p "$(TARGET)/bin" && $(SUDO) test -w "$(TARGET)/bin" \
 	  || { echo "You may not write to $(TARGET)/bin. Run \"make install PREFIX=~/.local\" or \"make install SUDO=sudo\"."; exit 1; }
 	@echo "Building shardstream. The first build takes a few minutes."
@@ -32,7 +33,8 @@ install: ## Install the program, its completions and its man page below PREFIX (
 	@echo "Installed $(TARGET)/bin/shardstream."
 	@test -n "$(DESTDIR)" || case ":$$PATH:" in *":$(TARGET)/bin:"*) ;; *) echo "NOTE: add $(TARGET)/bin to your PATH." ;; esac
 
-uninstall: ## Remove what `make install` has installed below PREFIX.
+## Remove what `make install` has installed below PREFIX.
+uninstall:
 	$(SUDO) rm -f $(foreach file,bin/shardstream $(SHARED),"$(TARGET)/$(file)")
 
 # The settings of a release, which have no defaults. The packages name HOMEPAGE and MAINTAINER. The
@@ -57,7 +59,8 @@ $(RELEASE_TOOLS)/installed:
 	$(MICROMAMBA) --prefix $(abspath $(@D)) $(RELEASE_PACKAGES)
 	touch $@
 
-dist: $(RELEASE_TOOLS)/installed ## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
+## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
+dist: $(RELEASE_TOOLS)/installed
 	@for tool in python3 npm sha256sum; do command -v $$tool >/dev/null || { echo "make dist needs $$tool, which is not on your PATH."; exit 1; }; done
 	rm -rf dist $(WORK) && mkdir -p $(READY)
 	@echo "== Completions, the man page, licences and units"
@@ -97,5 +100,6 @@ dist: $(RELEASE_TOOLS)/installed ## Write archives, debs, rpms, the image, the c
 	mv $(READY) dist && ls -l dist
 
 # The test gets its own mounts, network and processes, so that it leaves nothing on the machine.
-test-dist: dist ## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
+## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
+test-outside.dist: dist
 	SHARDSTREAM_DIST=$(abspath dist) $(GO) test -v -count=1 -timeout 30m -exec 'unshare --mount --net --pid --kill-child --mount-proc' ./test/dist

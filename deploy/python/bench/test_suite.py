@@ -1,4 +1,4 @@
-"""The suite that `make bench-fixture` times. Without a reset, the second test fails to create its stream."""
+"""The suite that `make bench ONLY=fixture` times. Without a reset, the second test fails to create its stream."""
 
 import boto3
 import pytest

@@ -1,0 +1,72 @@
+# The benchmarks. docs/performance.md has their results.
+
+.PHONY: bench
+## * Measure puts, reads and the time from put to read. Other parts compare, and measure single features.
+bench:
+	@$(MAKE) -j1 $(call parts,node)
+
+BENCHTIME ?= 10s
+## Measure put, get and end-to-end on this machine, with a temporary data directory.
+bench.node: build
+	@./test/bench/bench.sh $(BIN) $(BENCHTIME)
+
+# The servers that the benchmarks compare with. PEERS is the folder of their installations.
+PEERS        ?= $(CACHE)/peers
+NATS         := $(PEERS)/nats-v2.15.4/nats-server
+KINESALITE   := $(PEERS)/kinesalite-3.3.3/node_modules/.bin/kinesalite
+FERROKINESIS := $(PEERS)/ferrokinesis-0.7.0/bin/ferrokinesis
+
+$(PEERS)/nats-%/nats-server:
+	GOBIN=$(abspath $(@D)) $(GO) install github.com/nats-io/nats-server/v2@$*
+
+$(PEERS)/kinesalite-%/node_modules/.bin/kinesalite:
+	npm install --silent --no-audit --no-fund --prefix $(PEERS)/kinesalite-$* kinesalite@$*
+
+$(PEERS)/ferrokinesis-%/bin/ferrokinesis:
+	cargo install --quiet --locked --root $(PEERS)/ferrokinesis-$* --bin ferrokinesis ferrokinesis@$*
+
+# The release that the benchmarks compare with. A clone without the releases' commits leaves it out.
+GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
+
+# COMPARE passes flags, such as COMPARE='-tables cluster -loads 16 -only two,jetstream -rounds 1'. COMPARE=-help lists
+# them. The program names the peers that could not be installed, and leaves them out.
+## Measure puts, a stalling disk and a burst in both modes beside NATS JetStream and ferrokinesis, and check the aims (12 minutes).
+bench.compare: build $(GROWTH_RELEASE)
+	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
+	@$(GO) run ./test/bench/compare -shardstream $(BIN) -before '$(GROWTH_RELEASE)' \
+	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+
+# GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
+## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (20 minutes, 6 GB).
+bench.growth: build $(GROWTH_RELEASE)
+	$(GO) build -o bin/growth ./test/bench/growth
+	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
+
+## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
+bench.queues: build $(NATS)
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -nats-server $(NATS)
+
+## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
+bench.leases: build
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -leases -duration 15s
+
+# PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle, or a part
+# such as Failover/two/silent.
+FAILOVERS ?= 100
+BUSY_SECONDS ?= 600
+## Measure failovers in both modes, a cluster on starved cores, and an idle cluster (20 minutes).
+bench.failover:
+	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
+	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster
+
+## Compare a search of 5 million records with a drain, and time puts beside it (6 GB, four minutes).
+bench.search:
+	SHARDSTREAM_MEASURE=1 $(GO) test -v -count=1 -timeout 30m -run '^TestMeasureSearch$$' ./test/e2e
+
+## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
+bench.console: build $(WEB)/node_modules/installed
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
+
+## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
+bench.lake: $(LAKE)/versitygw
+	SHARDSTREAM_MEASURE=1 SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(GO) test -v -count=1 -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster

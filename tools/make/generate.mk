@@ -1,0 +1,34 @@
+# The files that are generated and committed.
+
+.PHONY: generate
+## * Generate the console's assets, the protos' code, docs/commands.md and the manifests. Commit them.
+generate:
+	@$(MAKE) -j1 $(call parts,console proto docs manifests)
+
+## Build the console's assets from their source. Commit them.
+generate.console: $(WEB)/node_modules/installed
+	cd $(WEB) && npm run --silent build
+
+## Generate the Go code of the protos.
+generate.proto:
+	$(TOOL) buf generate
+
+## Generate docs/commands.md from the program's help. Commit it.
+generate.docs: build
+	$(BIN) manual --format markdown >docs/commands.md
+
+## Render deploy/kubernetes and deploy/cert-manager from the Helm chart. Commit them.
+generate.manifests: $(KUBERNETES_BIN)/helm
+	$(WITH_KUBERNETES) deploy/helm/render.sh
+
+## Save pictures of all views of the console under load.
+generate.screenshots: build $(WEB)/node_modules/installed
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' SHARDSTREAM_SCREENSHOTS=$(CACHE)/screenshots node $(WEB)/test/screenshots.mjs
+	@echo "The pictures are in $(CACHE)/screenshots."
+
+test/compat/testdata/%.list: | $(RELEASED)/shardstream-% $(RELEASED)/tree-%
+	SHARDSTREAM_PROGRAM=$(RELEASED)/shardstream-$* SHARDSTREAM_TREE=$(RELEASED)/tree-$* SHARDSTREAM_LIST=$(abspath $@) \
+	  $(GO) test -count=1 -timeout 20m -run '^TestWriteList$$' ./test/compat
+
+## List the commands, flags, routes and metrics of each release that has no list yet. Commit the list.
+generate.release-lists: $(NAMES:%=test/compat/testdata/%.list)

@@ -1,0 +1,60 @@
+# The long forms of the tests.
+
+.PHONY: test-long fuzz
+## * Run the repetitions that `make test` leaves out. The parts that take hours or need root run only on request.
+test-long:
+	@$(MAKE) -k -j1 $(call parts,repeats e2e)
+
+## The suites of `make test` with all their seeds, rounds and sizes, and the race detector (half an hour).
+test-long.repeats:
+	@$(MAKE) --no-print-directory test SHORT= JOBS=1 ONLY=unit,conformance,cluster,model,sweep,race
+
+## The long form of the end-to-end tests: 100 rounds of kill -9, larger inputs (about ten minutes).
+test-long.e2e: clients
+	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 $(GO) test -v -count=1 -timeout 60m ./test/e2e
+
+ROUNDS ?= 5
+## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
+test-long.disasters:
+	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
+
+# PROGRAM is the absolute path of another binary to measure. RUN selects floods.
+## Flood the API without a key, and print memory and the latency of good clients (two minutes).
+test-long.floods:
+	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run 'TestFloods/$(RUN)' ./test/flood
+
+# Needs root, because it makes network namespaces and mounts. It prints its seed. CHAOS passes flags, such as
+# CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.
+HOURS ?= 0.5
+## Break clusters in every way for HOURS (half an hour), and check what clients saw. Report: chaos.html.
+test-long.chaos:
+	$(GO) run ./test/chaos/cmd/shardstream-chaos --hours $(HOURS) --report chaos.html $(CHAOS)
+
+## Check that the part chaos detects builds that lack one protection each (under an hour).
+test-long.saboteurs:
+	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all $(CHAOS)
+
+## 20 rounds per fault in both modes, 20,000 schedules, the model test, all mutants (about four hours).
+test-long.soak: build
+	set -e; for mode in all two; do \
+	  SHARDSTREAM_ACKNOWLEDGE=$$mode SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster; \
+	  SHARDSTREAM_ACKNOWLEDGE=$$mode $(GO) test -v -count=1 -timeout 20m ./test/chaos; \
+	done
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 20m -run '^TestSweep$$' ./broker/recordlog
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m ./test/sweep
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds ./gateway/mappings/pump -runs=2000
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m -run 'Archive|TestMutants' ./broker ./gateway/channels/iceberg
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
+	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(UNITS) | grep -vE '/(metadata|placement.*|test/sim)$$')
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
+
+FUZZTIME ?= 20s
+## Run each fuzz target for FUZZTIME (20s).
+fuzz:
+	@set -e; for pkg in $$($(GO) list ./...); do \
+	  for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz' || true); do \
+	    echo "$$pkg $$target"; $(GO) test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg; \
+	  done; \
+	done

@@ -1,0 +1,17 @@
+# Builds of the releases, for the tests and benchmarks that compare with them.
+
+# The commits of the releases, the oldest first. docs/contributing.md has the steps for a new one.
+RELEASES := 3d19fefade180a7703d3121858507205136b781a ba39108b0f10373252f7920ee77b80d9e63254b3 254df3807355751340cfe38906954b0f35975574
+NAMES    := $(shell printf '%.7s ' $(RELEASES))
+RELEASED := $(abspath $(CACHE))/releases
+BINARIES := $(NAMES:%=$(RELEASED)/shardstream-%)
+UNKNOWN  := $(shell for c in $(RELEASES); do git cat-file -e "$$c^{commit}" 2>/dev/null || echo $$c; done)
+
+.PRECIOUS: $(RELEASED)/tree-% $(RELEASED)/shardstream-%
+$(RELEASED)/tree-%:
+	@rm -rf $@.part && mkdir -p $@.part
+	git archive $(filter $*%,$(RELEASES)) | tar -x -C $@.part
+	@mv $@.part $@
+
+$(RELEASED)/shardstream-%: | $(RELEASED)/tree-%
+	$(GO) build -C $| -buildvcs=false -o $@ ./cmd/shardstream

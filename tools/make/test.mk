@@ -1,0 +1,140 @@
+# The tests of each change.
+
+.PHONY: test-quick test clients
+
+# ACKNOWLEDGE=two runs the tests' brokers with `--acknowledge two`. They inherit the flag's variable.
+ifdef ACKNOWLEDGE
+export SHARDSTREAM_ACKNOWLEDGE := $(ACKNOWLEDGE)
+endif
+
+GOTESTSUM := $(CACHE)/gotestsum
+$(GOTESTSUM): tools/go.mod
+	$(GO) build -modfile=tools/go.mod -o $@ gotest.tools/gotestsum
+
+# With -short, a test runs fewer seeds and rounds. `make test-long` runs the same suites without it.
+SHORT := -short
+JOBS  := 3
+
+# GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
+# end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
+gotestsum   = $(GOTESTSUM) --format $(or $(FORMAT),$1) --hide-summary skipped $(if $(REPORTS),--jsonfile $(REPORTS)/$@.$$$$.json)
+GOTEST      = $(call gotestsum,standard-quiet) -- -vet=off -timeout 20m
+GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout 20m
+
+# UNITS lists the packages that have tests and no part of their own.
+UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
+  | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
+
+## For the edit loop: the fast tests of the product's packages. It repeats only what a change affects.
+test-quick: $(GOTESTSUM)
+	@GOGC=400 $(GOTEST) -short $$($(UNITS) | grep -v /test/)
+
+# The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
+## * Run all tests in their short form, and list what was skipped.
+test:
+	@reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
+	  $(MAKE) -k -j$(JOBS) REPORTS="$$reports" $(call parts,unit cluster e2e console model sweep conformance compat packages); status=$$?; \
+	  test -n "$$(ls "$$reports")" || exit $$status; \
+	  awk -f tools/make/skipped.awk "$$reports"/*; \
+	  test $$status = 0 || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
+
+## The tests of every package, and the simulations.
+test.unit: build $(GOTESTSUM)
+	@GOGC=400 $(GOTEST) $(SHORT) $$($(UNITS))
+
+# The suites below copy bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
+
+## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
+test.conformance: build $(GOTESTSUM)
+	@$(GOTEST) $(SHORT) -count=1 ./test/conformance
+
+# With clients as a prerequisite, `make test` would start this suite last.
+## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
+test.e2e: build $(GOTESTSUM)
+	@$(MAKE) --no-print-directory clients
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/e2e
+
+## Kill, pause and break clusters of real processes under load.
+test.cluster: build $(GOTESTSUM)
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+
+## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
+test.model: build $(GOTESTSUM)
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/model
+
+## Fail a seeded sample of the binary's file operations, restart it, and count the records.
+test.sweep: build $(GOTESTSUM)
+	@$(GOTEST) $(SHORT) -count=1 ./test/sweep
+
+## Test the binary's console in headless Chromium.
+test.console: build
+ifeq ($(and $(NPM),$(SHARDSTREAM_BROWSER)),)
+	@$(call skip,needs node and Chromium)
+else
+	@$(MAKE) --no-print-directory -s $(WEB)/node_modules/installed
+	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
+endif
+
+## Check that all in the releases' lists still works. It needs no git history.
+test.compat: build $(GOTESTSUM)
+	@$(GOTEST) -count=1 -run '^TestListsOfReleases$$' ./test/compat
+
+# The race detector needs cgo, and so a C compiler.
+RACE     = $(if $(shell CGO_ENABLED=1 $(GO) env CC | cut -d' ' -f1 | xargs -r which 2>/dev/null),-race)
+RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
+# The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
+# start processes, so only `make test-long ONLY=soak` runs them with it.
+PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
+# It slows these tests of the gateway down most.
+LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
+# The gateway's models run only three seeds, and property tests a fifth of their cases.
+RACED = GOGC=400 SHARDSTREAM_SEEDS=3 RAPID_CHECKS=20 RAPID_STEPS=15 $(RACE_ENV) $(GOTEST) -race
+
+## On request and in CI: the tests of most packages with the race detector.
+test.race: $(GOTESTSUM)
+	@$(if $(RACE),$(RACED) -skip '$(LARGE)|^TestSweep$$' $$($(UNITS) | grep -vE '$(PLAIN)'),$(call skip,needs a C compiler))
+	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/recordlog)
+
+# The tag is in GOFLAGS, so that it also applies to the program that the tests build.
+## On request and in CI: test the code that macOS uses, on Linux, with the build tag portable.
+test.portable: $(GOTESTSUM)
+	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/function ./cmd/internal/playground ./internal/child
+	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
+	  ./test/chaos/powerfs ./test/e2e ./test/cluster
+
+ifeq ($(UNKNOWN),)
+# -parallel, because the clusters mostly wait for raft's snapshots.
+## On request and in CI: open the data and the backups of each release, and compare the protos with each release's.
+test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%)
+	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
+	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^TestDataOfReleases$$' ./test/compat
+
+## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
+test.upgrade: $(lastword $(BINARIES))
+	SHARDSTREAM_BEFORE=$< $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases)$$' ./test/cluster
+else
+test.releases test.upgrade:
+	@$(call skip,needs the commits of the releases (git fetch --unshallow))
+endif
+
+# The clients that the end-to-end tests use, in the versions of their lock files. Without
+# python3 or node, the tests that need them are skipped. A boto3 that has queues goes into
+# a folder of its own, so that the older one stays tested.
+REQUIREMENTS := test/clients/python/requirements.txt test/clients/queues/requirements.txt
+clients:
+	@if ! command -v python3 >/dev/null; then \
+	  $(call skip,the AWS CLI and boto3 need python3); \
+	elif ! cat $(REQUIREMENTS) | cmp -s - $(VENV)/installed; then \
+	  rm -rf $(VENV) && mkdir -p $(CACHE) && python3 -m venv $(VENV) \
+	  && $(VENV)/bin/pip install --quiet --disable-pip-version-check -r test/clients/python/requirements.txt \
+	  && $(VENV)/bin/pip install --quiet --disable-pip-version-check --no-deps --target $(VENV)/queues -r test/clients/queues/requirements.txt \
+	  && cat $(REQUIREMENTS) > $(VENV)/installed \
+	  || { rm -f $(VENV)/installed; $(call skip,the AWS CLI and boto3 could not be installed); }; \
+	fi
+	@if ! command -v npm >/dev/null; then \
+	  $(call skip,the JS SDK needs node); \
+	elif ! cmp -s test/clients/js/package-lock.json test/clients/js/node_modules/installed; then \
+	  (cd test/clients/js && npm ci --no-audit --no-fund --silent) \
+	  && cp test/clients/js/package-lock.json test/clients/js/node_modules/installed \
+	  || { $(call skip,the JS SDK could not be installed); }; \
+	fi

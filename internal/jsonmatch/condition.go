@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"shardstream/internal/jsonscan"
 )
 
 var (
@@ -53,11 +55,11 @@ type pathTest struct {
 }
 
 func (c condition) Match(ctx context.Context, doc []byte) (bool, error) {
-	m, doc := meter{ctx: ctx}, trim(doc)
+	m, doc := meter{ctx: ctx}, jsonscan.Trim(doc)
 	holds := slices.ContainsFunc(c, func(all []pathTest) bool {
 		return !slices.ContainsFunc(all, func(t pathTest) bool { return !walk(&m, doc, t.steps, t.passes) })
 	})
-	return holds && m.err == nil && json.Valid(doc), m.err
+	return holds && m.err == nil && jsonscan.Valid(doc), m.err
 }
 
 // hideQuoted replaces each byte of the quoted texts with x.
@@ -102,11 +104,11 @@ func comparison(operator, operand string) test {
 	ordersNumbers := isNumeric && strings.ContainsAny(operator, "<>")
 	return func(value []byte) bool {
 		switch {
-		case isNumber(value):
+		case jsonscan.IsNumber(value):
 			if n, ok := parseNumber(value); ok && isNumeric {
 				return holds(operator, n.compare(wanted))
 			}
-		case isObject(value) || isArray(value):
+		case jsonscan.IsObject(value) || jsonscan.IsArray(value):
 			var compact bytes.Buffer
 			if json.Compact(&compact, value) == nil && bytes.Equal(compact.Bytes(), text) {
 				return holds(operator, 0)
@@ -117,10 +119,10 @@ func comparison(operator, operand string) test {
 			}
 		default:
 			if ordersNumbers {
-				n, ok := parseNumber(Text(value))
+				n, ok := parseNumber(jsonscan.Text(value))
 				return ok && holds(operator, n.compare(wanted))
 			}
-			return holds(operator, bytes.Compare(Text(value), text))
+			return holds(operator, bytes.Compare(jsonscan.Text(value), text))
 		}
 		return operator == "!=" // the two differ, and have no order
 	}

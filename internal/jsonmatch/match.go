@@ -1,10 +1,12 @@
 package jsonmatch
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
+
+	"shardstream/internal/jsonscan"
 )
 
 // This file tests a document against a pattern. Each node reads each byte a fixed number of times at most.
@@ -17,11 +19,11 @@ type Mismatch struct {
 
 // Match implements Matcher.
 func (p *Pattern) Match(ctx context.Context, doc []byte) (bool, error) {
-	if doc = trim(doc); !isObject(doc) && !isArray(doc) {
+	if doc = jsonscan.Trim(doc); !jsonscan.IsObject(doc) && !jsonscan.IsArray(doc) {
 		return false, nil
 	}
 	_, ok, err := p.Compare(ctx, doc)
-	return ok && json.Valid(doc), err
+	return ok && jsonscan.Valid(doc), err
 }
 
 // Compare is Match for a valid object, without space before it. It also returns why the object does not match.
@@ -38,7 +40,7 @@ func (p *Pattern) Compare(ctx context.Context, object []byte) (why Mismatch, ok 
 // the pieces {"b":1}, and 2 with the rest ".c".
 type piece struct{ rest, value []byte }
 
-func (p piece) isArray() bool { return len(p.rest) == 0 && isArray(p.value) }
+func (p piece) isArray() bool { return len(p.rest) == 0 && jsonscan.IsArray(p.value) }
 
 type comparer struct {
 	meter
@@ -104,7 +106,7 @@ func (c *comparer) holds(n *node, object []piece) bool {
 	}
 	hasLeaf := false
 	passes := func(leaf []byte) bool {
-		if leaf == nil || isObject(leaf) {
+		if leaf == nil || jsonscan.IsObject(leaf) {
 			return false
 		}
 		hasLeaf = true
@@ -130,8 +132,8 @@ func (m *meter) appendMember(found []piece, n *node, object []piece) []piece {
 			continue
 		}
 		first := len(found)
-		for raw, value := range members(p.value) {
-			key := Text(raw)
+		for raw, value := range jsonscan.Members(p.value) {
+			key := jsonscan.Text(raw)
 			if !n.begins(key) || !m.asksAbout(n, key) {
 				continue
 			}
@@ -168,4 +170,23 @@ func (m *meter) asksAbout(n *node, key []byte) bool {
 
 func (m *meter) oneAsksAbout(nodes []*node, key []byte) bool {
 	return slices.ContainsFunc(nodes, func(n *node) bool { return m.asksAbout(n, key) })
+}
+
+// inArrays reports whether value passes t, or one element does if value is an array. It flattens nested arrays
+// without recursion. An array without elements counts as absent.
+func inArrays(value []byte, t test) bool {
+	if !jsonscan.IsArray(value) {
+		return t(value)
+	}
+	empty := true
+	for {
+		element, rest := jsonscan.Next(bytes.TrimLeft(value, "[], \t\r\n"))
+		if element == nil {
+			return empty && t(nil)
+		}
+		if t(element) {
+			return true
+		}
+		value, empty = rest, false
+	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"shardstream/internal/jsonscan"
 )
 
 // values is the list of a pattern's field. A leaf matches if one element of the list does.
@@ -21,16 +23,16 @@ type values struct {
 
 func (v *values) contain(m *meter, leaf []byte) bool {
 	plain := v.others
-	if isString(leaf) {
+	if jsonscan.IsString(leaf) {
 		plain = v.texts
 	}
-	return m.stops(len(leaf)) || plain != nil && plain[string(Text(leaf))] ||
+	return m.stops(len(leaf)) || plain != nil && plain[string(jsonscan.Text(leaf))] ||
 		slices.ContainsFunc(v.tests, func(t test) bool { return m.stops(len(leaf)) || t(leaf) }) ||
 		slices.ContainsFunc(v.excluded, func(but *values) bool { return !but.contain(m, leaf) })
 }
 
 func (v *values) add(element []byte) error {
-	if !isObject(element) {
+	if !jsonscan.IsObject(element) {
 		return v.addPlain(element)
 	}
 	name, operand, err := operatorOf(element)
@@ -38,7 +40,7 @@ func (v *values) add(element []byte) error {
 		return err
 	}
 	v.operators = append(v.operators, name)
-	v.takesText = v.takesText || name != "numeric" && string(member(element, "exists")) != "false"
+	v.takesText = v.takesText || name != "numeric" && string(jsonscan.Member(element, "exists")) != "false"
 	switch {
 	case textOperators[name] != nil:
 		return v.addTest(parseTextOperator(name, operand))
@@ -64,17 +66,17 @@ func (v *values) addTest(t test, err error) error {
 }
 
 func (v *values) addPlain(value []byte) error {
-	if isArray(value) || isObject(value) {
+	if jsonscan.IsArray(value) || jsonscan.IsObject(value) {
 		return fmt.Errorf(`%s is not a plain value, such as "failed" or 7`, value)
 	}
 	set := &v.others
-	if isString(value) {
+	if jsonscan.IsString(value) {
 		set, v.takesText = &v.texts, true
 	}
 	if *set == nil {
 		*set = map[string]bool{}
 	}
-	(*set)[string(Text(value))] = true
+	(*set)[string(jsonscan.Text(value))] = true
 	return nil
 }
 
@@ -82,7 +84,7 @@ func (v *values) addPlain(value []byte) error {
 func (v *values) addExcluded(operand []byte) error {
 	but := &values{}
 	v.excluded = append(v.excluded, but)
-	if !isObject(operand) {
+	if !jsonscan.IsObject(operand) {
 		return forEach(operand, but.addPlain)
 	}
 	name, texts, err := operatorOf(operand)
@@ -98,8 +100,8 @@ func (v *values) addExcluded(operand []byte) error {
 
 func operatorOf(object []byte) (name string, operand []byte, err error) {
 	count := 0
-	for raw, value := range members(object) {
-		name, operand = string(Text(raw)), value
+	for raw, value := range jsonscan.Members(object) {
+		name, operand = string(jsonscan.Text(raw)), value
 		count++
 	}
 	if count != 1 {
@@ -125,11 +127,11 @@ func parseTextOperator(name string, operand []byte) (test, error) {
 	if inner, value, err := operatorOf(operand); err == nil && inner == "equals-ignore-case" && (name == "prefix" || name == "suffix") {
 		fold, operand = bytes.ToLower, value
 	}
-	if !isString(operand) {
+	if !jsonscan.IsString(operand) {
 		return nil, fmt.Errorf(`%s needs a string and not %s, as in {%[1]q:"abc"}`, name, operand)
 	}
-	matches, err := textOperators[name](fold(Text(operand)))
-	return func(leaf []byte) bool { return isString(leaf) && matches(fold(Text(leaf))) }, err
+	matches, err := textOperators[name](fold(jsonscan.Text(operand)))
+	return func(leaf []byte) bool { return jsonscan.IsString(leaf) && matches(fold(jsonscan.Text(leaf))) }, err
 }
 
 // parseWildcard returns a test that never goes back: the first place that fits a part leaves the most room for the next.
@@ -178,8 +180,8 @@ func parseNumeric(operand []byte) (test, error) {
 	invalid := fmt.Errorf(`numeric needs one bound, or a lower and an upper bound, as in [">",0,"<=",5], and not %s`, operand)
 	var operators []string
 	var bounds []number
-	for pair := range slices.Chunk(slices.Collect(elements(operand)), 2) {
-		operator := string(Text(pair[0]))
+	for pair := range slices.Chunk(slices.Collect(jsonscan.Elements(operand)), 2) {
+		operator := string(jsonscan.Text(pair[0]))
 		bound, ok := parseNumber(pair[len(pair)-1])
 		if !ok || !slices.Contains([]string{"=", "<", "<=", ">", ">="}, operator) {
 			return nil, invalid
@@ -191,7 +193,7 @@ func parseNumeric(operand []byte) (test, error) {
 		return nil, invalid
 	}
 	return func(leaf []byte) bool {
-		if !isNumber(leaf) {
+		if !jsonscan.IsNumber(leaf) {
 			return false
 		}
 		n, ok := parseNumber(leaf)

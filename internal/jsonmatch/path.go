@@ -2,11 +2,12 @@ package jsonmatch
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"shardstream/internal/jsonscan"
 )
 
 // A Path leads to values in a document. The zero Path leads to the whole document.
@@ -50,8 +51,8 @@ func cutPath(s string) (path Path, rest string) {
 
 // Find returns the first value at the path, as written in doc. It finds nothing in invalid JSON.
 func (p Path) Find(doc []byte) (raw []byte, ok bool) {
-	doc = trim(doc)
-	if walk(&meter{ctx: context.Background()}, doc, p.steps, func(value []byte) bool { raw = value; return true }) && json.Valid(doc) {
+	doc = jsonscan.Trim(doc)
+	if walk(&meter{ctx: context.Background()}, doc, p.steps, func(value []byte) bool { raw = value; return true }) && jsonscan.Valid(doc) {
 		return raw, true
 	}
 	return nil, false
@@ -70,22 +71,22 @@ func walk(m *meter, value []byte, steps []step, t test) bool {
 	}
 	s, steps := steps[0], steps[1:]
 	switch {
-	case isArray(value):
+	case jsonscan.IsArray(value):
 		i := 0
-		for element := range elements(value) {
+		for element := range jsonscan.Elements(value) {
 			if (s.name == "*" || s.index == i) && walk(m, element, steps, t) {
 				return true
 			}
 			i++
 		}
 	case s.name == "*":
-		for _, child := range members(value) {
+		for _, child := range jsonscan.Members(value) {
 			if walk(m, child, steps, t) {
 				return true
 			}
 		}
 	default:
-		return walk(m, member(value, s.name), steps, t)
+		return walk(m, jsonscan.Member(value, s.name), steps, t)
 	}
 	return false
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"shardstream/internal/jsonscan"
 )
 
 // A Pattern is a Matcher in the syntax of Lambda's filter criteria and of EventBridge.
@@ -37,7 +39,7 @@ type node struct {
 // ParsePattern parses a pattern such as {"status":["failed"]}. docs/patterns.md has the syntax.
 func ParsePattern(s string) (*Pattern, error) {
 	const example = `write it like {"status":["failed"],"order":{"total":[{"numeric":[">",10]}]}}`
-	pattern := trim([]byte(s))
+	pattern := jsonscan.Trim([]byte(s))
 	if err := json.Unmarshal(pattern, new(json.RawMessage)); err != nil {
 		return nil, fmt.Errorf("the pattern is not JSON (%w): %s", err, example)
 	}
@@ -61,7 +63,7 @@ type parser struct {
 }
 
 func firstMember(object []byte) (name, value []byte) {
-	for name, value := range members(object) {
+	for name, value := range jsonscan.Members(object) {
 		return name, value
 	}
 	return nil, nil
@@ -71,8 +73,8 @@ func firstMember(object []byte) (name, value []byte) {
 func (p *parser) addObject(nodes *[]*node, object []byte, within Field) error {
 	var keys []string
 	last := map[string][]byte{}
-	for raw, value := range members(object) {
-		key := string(Text(raw))
+	for raw, value := range jsonscan.Members(object) {
+		key := string(jsonscan.Text(raw))
 		if last[key] == nil {
 			keys = append(keys, key)
 		}
@@ -94,7 +96,7 @@ func (p *parser) addObject(nodes *[]*node, object []byte, within Field) error {
 }
 
 func (p *parser) addAlternatives(nodes *[]*node, key string, list []byte, within Field) error {
-	if !isArray(list) {
+	if !jsonscan.IsArray(list) {
 		return errors.New(`needs a list of patterns, such as [{"a":[1]},{"b":[2]}]`)
 	}
 	n := &node{path: within.Path + key}
@@ -116,10 +118,10 @@ func (p *parser) addMember(nodes *[]*node, key string, value []byte, f Field) er
 		names = []string{key}
 	}
 	switch last := len(names) - 1; {
-	case isObject(value):
+	case jsonscan.IsObject(value):
 		f.Path += "."
 		return p.addObject(p.childrenAt(nodes, names), value, f)
-	case isArray(value):
+	case jsonscan.IsArray(value):
 		v := &values{}
 		err := forEach(value, v.add)
 		nodes = p.childrenAt(nodes, names[:last])
@@ -145,11 +147,11 @@ func (p *parser) childrenAt(nodes *[]*node, names []string) *[]*node {
 
 // forEach passes each element of a list to add. A single value counts as a list.
 func forEach(list []byte, add func([]byte) error) error {
-	if !isArray(list) {
+	if !jsonscan.IsArray(list) {
 		return add(list)
 	}
 	err := errors.New("the list is empty, so nothing can match")
-	for element := range elements(list) {
+	for element := range jsonscan.Elements(list) {
 		if err = add(element); err != nil {
 			break
 		}

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"shardstream/internal/jsonmatch"
+	"shardstream/internal/jsonscan"
 )
 
 // Keys selects the partition key of each record. At most one source is set. Without one, the key is a hash of the record.
@@ -105,7 +106,7 @@ func (k *JSONKey) find(doc []byte) ([]byte, error) {
 	case raw[0] == '{' || raw[0] == '[':
 		return nil, fmt.Errorf("no key: %s is an object or an array; name a value inside it", k.Text)
 	}
-	return jsonmatch.Text(raw), nil
+	return jsonscan.Text(raw), nil
 }
 
 // hashName returns a hash of b as 16 hexadecimal digits.

@@ -62,7 +62,7 @@ func newEncoder(out io.Writer, compression string, lines bool) *encoder {
 
 func (e *encoder) add(data []byte) error {
 	_, err := e.content.Write(data)
-	if err == nil && e.lines && at(data, len(data)-1) != '\n' {
+	if err == nil && e.lines && !bytes.HasSuffix(data, newline) {
 		_, err = e.content.Write(newline)
 	}
 	return err

@@ -18,6 +18,7 @@ import (
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/channels/keys"
 	"shardstream/internal/bucket"
+	"shardstream/internal/jsonscan"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -184,7 +185,7 @@ func (d *rangeWriter) warn(ctx context.Context, text string) error {
 // check returns why a record does not have the format, or "" twice.
 func check(format string, data []byte) (code, message string) {
 	switch {
-	case format == "BYTE_ARRAY" || format == "JSON" && validJSON(data):
+	case format == "BYTE_ARRAY" || format == "JSON" && jsonscan.Rules{UTF8: true}.Valid(data):
 		return "", ""
 	case !utf8.Valid(data):
 		return "INVALID_UTF8", "The record is not valid UTF-8."

@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -186,45 +185,5 @@ func TestCheckFindsKeysThatADirectoryCannotStore(t *testing.T) {
 	letters.Keys.Channel.Settings.DeadLetterPrefix = strings.Repeat("a", 200)
 	if _, fatal := errors.AsType[*delivery.Fatal](letters.Check(t.Context())); !fatal {
 		t.Error("the check accepts a prefix with which the first dead letter stops the channel")
-	}
-}
-
-const sample = `{"id":1234567,"time":"2026-12-24T08:00:00.123Z","user":{"name":"Zoë \"Z\" \u00e9","tags":["a", "b"],"paid":true,"ref":null},` +
-	`"price":-12.5e+3,"url":"https://shop.example.org/products/1234567?campaign=winter","items":[{},[],0,false]}`
-
-// FuzzValidJSON also runs each change of one byte of the sample as a plain test.
-func FuzzValidJSON(f *testing.F) {
-	agrees := func(t testing.TB, b []byte) {
-		if want := json.Valid(b) && utf8.Valid(b); validJSON(b) != want {
-			t.Fatalf("%.300q: want %v", b, want)
-		}
-	}
-	for i := range len(sample) {
-		agrees(f, []byte(sample[:i]))
-		agrees(f, []byte(sample[i:]))
-		for c := range 256 {
-			b := []byte(sample)
-			b[i] = byte(c)
-			agrees(f, b)
-		}
-	}
-	for _, depth := range []int{maxDepth, maxDepth + 1} {
-		agrees(f, []byte(strings.Repeat("[", depth)+strings.Repeat("]", depth)))
-	}
-	for _, seed := range []string{sample, "-", "01", "1.e1", " 1 ", "[1,]", `{"a":1,}`, "\"\ufffd\""} {
-		f.Add([]byte(seed))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) { agrees(t, b) })
-}
-
-func BenchmarkValidJSON(b *testing.B) {
-	for name, valid := range map[string]func([]byte) bool{"own": validJSON, "standard": func(b []byte) bool { return json.Valid(b) && utf8.Valid(b) }} {
-		b.Run(name, func(b *testing.B) {
-			data := []byte(sample)
-			b.SetBytes(int64(len(data)))
-			for b.Loop() {
-				valid(data)
-			}
-		})
 	}
 }

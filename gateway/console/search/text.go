@@ -3,13 +3,12 @@ package search
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 	"math/bits"
 	"slices"
-	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"shardstream/internal/jsonscan"
 )
 
 // A needle finds a text in any case. It also finds characters that JSON has written as escapes: Python
@@ -39,15 +38,13 @@ func unescapeASCII(data []byte) []byte {
 	plain := make([]byte, 0, len(data))
 	for {
 		at := bytes.IndexByte(data, '\\')
-		if at < 0 || at == len(data)-1 {
+		if at < 0 {
 			return append(plain, data...)
 		}
 		plain, data = append(plain, data[:at]...), data[at:]
 		c, size := data[0], 1
-		if r := escaped(data); r > 0 && r < utf8.RuneSelf {
-			c, size = byte(r), 6
-		} else if i := strings.IndexByte(`"\/nrt`, data[1]); i >= 0 {
-			c, size = "\"\\/\n\r\t"[i], 2
+		if r, n := jsonscan.Unescape(data); n > 0 && r < utf8.RuneSelf {
+			c, size = byte(r), n
 		}
 		plain, data = append(plain, c), data[size:]
 	}
@@ -147,25 +144,10 @@ func appendLower(dst, data []byte) []byte {
 }
 
 func nextRune(data []byte) (r rune, size int) {
-	r = escaped(data)
-	if utf16.IsSurrogate(r) {
-		if r = utf16.DecodeRune(r, escaped(data[6:])); r != unicode.ReplacementChar {
-			return r, 12
+	if data[0] == '\\' {
+		if r, size = jsonscan.Unescape(data); r >= utf8.RuneSelf && utf8.ValidRune(r) {
+			return r, size
 		}
-	} else if r >= utf8.RuneSelf {
-		return r, 6
 	}
 	return utf8.DecodeRune(data)
-}
-
-// escaped returns the value of a leading \uXXXX, or 0.
-func escaped(data []byte) rune {
-	var value [2]byte
-	if len(data) < 6 || string(data[:2]) != `\u` {
-		return 0
-	}
-	if _, err := hex.Decode(value[:], data[2:6]); err != nil {
-		return 0
-	}
-	return rune(binary.BigEndian.Uint16(value[:]))
 }

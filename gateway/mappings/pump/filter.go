@@ -10,6 +10,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/jsonmatch"
+	"shardstream/internal/jsonscan"
 	"shardstream/internal/payload"
 	"shardstream/stream"
 )
@@ -146,7 +147,7 @@ func (all Filters) Explain(ctx context.Context, r stream.Record, scratch *[]byte
 
 // formatOf returns "" for JSON, and the kind of a cause for other data.
 func formatOf(data []byte) string {
-	if json.Valid(data) {
+	if jsonscan.Valid(data) {
 		return ""
 	}
 	if _, ok := payload.Parts(data); ok {

@@ -12,44 +12,37 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/jsonscan"
 )
 
-// leaf converts the next value. If the value does not fit the field, leaf returns a complaint.
-func (s *scanner) leaf(f *columns.Field) (v parquet.Value, complaint string) {
+// leaf converts a value. If the value does not fit the field, leaf returns a complaint.
+func (c *Converter) leaf(f *columns.Field, raw []byte) (v parquet.Value, complaint string) {
 	switch f.Kind {
 	case columns.Boolean:
-		if yes := s.word("true"); yes || s.word("false") {
-			return parquet.BooleanValue(yes), ""
-		}
-		return v, "is not a boolean"
+		return parquet.BooleanValue(string(raw) == "true"), unless(string(raw) == "true" || string(raw) == "false", "is not a boolean")
 	case columns.Int, columns.Long, columns.Double, columns.Decimal:
-		if text := s.number(); text != nil {
-			return s.fromNumber(f, text)
+		if jsonscan.IsNumber(raw) {
+			return c.fromNumber(f, raw)
 		}
 		return v, "is not a number"
 	case columns.Timestamp:
-		if s.peek() != '"' {
-			return timestamp(s.number())
-		}
+		return timestamp(jsonscan.Text(raw))
 	}
-	if first, start := s.peek(), s.at; f.AnyJSON && first != '"' {
-		if s.skip(0) != nil {
-			return v, "is nested too deeply"
-		}
-		return s.fromString(f, s.text[start:s.at])
+	switch {
+	case !f.AnyJSON && !jsonscan.IsString(raw):
+		return v, "is not a string"
+	case isTooDeep(raw):
+		return v, "is nested too deeply"
 	}
-	if text, ok := s.string(); ok {
-		return s.fromString(f, text)
-	}
-	return v, "is not a string"
+	return c.fromString(f, jsonscan.Text(raw))
 }
 
-func (s *scanner) fromString(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
-	start := len(s.arena)
+func (c *Converter) fromString(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
+	start := len(c.arena)
 	switch f.Kind {
 	case columns.String:
 		if f.Form != "" {
-			_, complaint = s.fromString(&columns.Field{Kind: f.Form}, text)
+			_, complaint = c.fromString(&columns.Field{Kind: f.Form}, text)
 			return parquet.ByteArrayValue(text), complaint
 		}
 	case columns.Timestamp:
@@ -66,12 +59,12 @@ func (s *scanner) fromString(f *columns.Field, text []byte) (v parquet.Value, co
 		return parquet.Int64Value((micros + dayMicros) % dayMicros), unless(ok, "is not a time of the form hh:mm:ss")
 	case columns.UUID:
 		id, err := uuid.ParseBytes(text)
-		s.arena = append(s.arena, id[:]...)
-		return parquet.FixedLenByteArrayValue(s.arena[start:]), unless(err == nil && len(text) == 36, "is not a UUID")
+		c.arena = append(c.arena, id[:]...)
+		return parquet.FixedLenByteArrayValue(c.arena[start:]), unless(err == nil && len(text) == 36, "is not a UUID")
 	case columns.Binary:
 		var err error
-		s.arena, err = base64.StdEncoding.AppendDecode(s.arena, text)
-		return parquet.ByteArrayValue(s.arena[start:]), unless(err == nil, "is not base64")
+		c.arena, err = base64.StdEncoding.AppendDecode(c.arena, text)
+		return parquet.ByteArrayValue(c.arena[start:]), unless(err == nil, "is not base64")
 	}
 	return parquet.ByteArrayValue(text), unless(f.Enum == nil || f.Enum[string(text)], "is not a value of its enum")
 }
@@ -83,7 +76,7 @@ func unless(ok bool, complaint string) string {
 	return complaint
 }
 
-func (s *scanner) fromNumber(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
+func (c *Converter) fromNumber(f *columns.Field, text []byte) (v parquet.Value, complaint string) {
 	if f.Kind == columns.Double {
 		x, err := strconv.ParseFloat(string(text), 64)
 		return parquet.DoubleValue(x), unless(err == nil, "is out of the range of a double")
@@ -97,8 +90,8 @@ func (s *scanner) fromNumber(f *columns.Field, text []byte) (v parquet.Value, co
 	case columns.Long:
 		return parquet.Int64Value(x), unless(isLong, "is not an integer of 64 bits")
 	}
-	s.arena = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(s.arena, hi), lo)
-	return parquet.FixedLenByteArrayValue(s.arena[len(s.arena)-16:]), unless(ok, "has more digits or decimal places than its column")
+	c.arena = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(c.arena, hi), lo)
+	return parquet.FixedLenByteArrayValue(c.arena[len(c.arena)-16:]), unless(ok, "has more digits or decimal places than its column")
 }
 
 // scaled returns a JSON number times 10^scale as a signed integer of 128 bits. It fails unless the

@@ -4,7 +4,6 @@ package rows
 import (
 	"bytes"
 	"compress/zlib"
-	"encoding/json"
 	"fmt"
 	"io"
 	"unicode/utf8"
@@ -12,6 +11,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"shardstream/gateway/channels/iceberg/columns"
+	"shardstream/internal/jsonscan"
 )
 
 // These limits bound the memory that one record can take.
@@ -62,7 +62,6 @@ func (n *node) problem(text string) *Problem {
 
 // Converter validates and converts one record at a time. It is not safe for concurrent use.
 type Converter struct {
-	scanner
 	root, partition *node
 	schema          *parquet.Schema
 	measured        []*node // the columns that get a Metric, the partition column first
@@ -70,6 +69,7 @@ type Converter struct {
 	inflater        io.Reader
 	inflated        bytes.Buffer
 	row             [][]parquet.Value // by leaf column
+	arena           []byte            // holds the values that are not a part of the record
 	values          int
 	objects         uint64
 }
@@ -131,21 +131,20 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	if p != nil {
 		return Row{}, p
 	}
-	if !utf8.Valid(text) {
-		return Row{}, notUTF8
+	if !(jsonscan.Rules{UTF8: true}).Valid(text) {
+		if !utf8.Valid(text) {
+			return Row{}, notUTF8
+		}
+		return Row{}, notJSON
 	}
-	c.scanner, c.values = scanner{text: text, arena: c.arena[:0]}, 0
+	c.arena, c.values = c.arena[:0], 0
 	for i, values := range c.row {
 		if clear(values); cap(values) > 1024 {
 			values = nil
 		}
 		c.row[i] = values[:0]
 	}
-	p = c.value(c.root, 0)
-	if c.peek(); p == nil && c.at < len(text) || p != nil && !json.Valid(text) {
-		p = notJSON
-	}
-	if p != nil {
+	if p := c.value(c.root, jsonscan.Trim(text), 0); p != nil {
 		return Row{}, p
 	}
 	return Row{c.row[c.partition.first][0].Int64(), len(text) + 8*c.values, c.row}, nil
@@ -197,40 +196,47 @@ func (c *Converter) absent(n *node, repetition int) *Problem {
 	return c.add(n, parquet.Value{}, repetition, n.definition-1)
 }
 
-func (c *Converter) value(n *node, repetition int) *Problem {
-	if c.word("null") {
+func (c *Converter) value(n *node, raw []byte, repetition int) *Problem {
+	if string(raw) == "null" {
 		return c.absent(n, repetition)
 	}
 	switch n.Kind {
 	case columns.Struct:
-		return c.object(n, repetition)
+		return c.object(n, raw, repetition)
 	case columns.List, columns.Map:
-		return c.collection(n, repetition)
+		return c.collection(n, raw, repetition)
 	}
-	v, complaint := c.leaf(n.Field)
+	v, complaint := c.leaf(n.Field, raw)
 	if complaint != "" {
 		return n.problem(complaint)
 	}
 	return c.add(n, v, repetition, n.definition)
 }
 
-func (c *Converter) object(n *node, repetition int) *Problem {
-	if c.peek() != '{' {
+func isTooDeep(raw []byte) bool {
+	return len(raw) > 2*maxNesting && !jsonscan.IsString(raw) && !jsonscan.Rules{Depth: maxNesting}.Valid(raw)
+}
+
+func (c *Converter) object(n *node, raw []byte, repetition int) (p *Problem) {
+	if !jsonscan.IsObject(raw) {
 		return n.problem("is not an object")
 	}
 	c.objects++
 	object := c.objects
-	p := c.items(func(key []byte) *Problem {
-		child := n.byName[string(key)]
-		if child == nil {
-			return c.skip(0)
-		}
-		if child.seenIn == object {
+	for name, value := range jsonscan.Members(raw) {
+		switch child := n.byName[string(jsonscan.Text(name))]; {
+		case child == nil && isTooDeep(value):
+			return tooDeep
+		case child == nil:
+		case child.seenIn == object:
 			return child.problem("occurs twice")
+		default:
+			child.seenIn = object
+			if p := c.value(child, value, repetition); p != nil {
+				return p
+			}
 		}
-		child.seenIn = object
-		return c.value(child, repetition)
-	})
+	}
 	for _, child := range n.children {
 		if p == nil && child.seenIn != object {
 			p = c.absent(child, repetition)
@@ -239,21 +245,22 @@ func (c *Converter) object(n *node, repetition int) *Problem {
 	return p
 }
 
-func (c *Converter) collection(n *node, repetition int) *Problem {
-	if n.Kind == columns.List && c.peek() != '[' {
+func (c *Converter) collection(n *node, raw []byte, repetition int) *Problem {
+	if n.Kind == columns.List && !jsonscan.IsArray(raw) {
 		return n.problem("is not an array")
 	}
-	if n.Kind == columns.Map && c.peek() != '{' {
+	if n.Kind == columns.Map && !jsonscan.IsObject(raw) {
 		return n.problem("is not an object")
 	}
 	keys, empty := make(map[string]bool), true
-	p := c.items(func(key []byte) *Problem {
-		if !empty {
-			repetition = n.repetition
+	for element := range jsonscan.Elements(raw) { // of a List
+		if p := c.value(n.children[0], element, repetition); p != nil {
+			return p
 		}
-		if empty = false; n.Kind == columns.List {
-			return c.value(n.children[0], repetition)
-		}
+		repetition, empty = n.repetition, false
+	}
+	for name, value := range jsonscan.Members(raw) { // of a Map
+		key := jsonscan.Text(name)
 		if keys[string(key)] {
 			return n.problem("has the same key twice")
 		}
@@ -261,10 +268,13 @@ func (c *Converter) collection(n *node, repetition int) *Problem {
 		if p := c.add(n.children[0], parquet.ByteArrayValue(key), repetition, n.definition+1); p != nil {
 			return p
 		}
-		return c.value(n.children[1], repetition)
-	})
-	if p == nil && empty {
-		p = c.add(n, parquet.Value{}, repetition, n.definition)
+		if p := c.value(n.children[1], value, repetition); p != nil {
+			return p
+		}
+		repetition, empty = n.repetition, false
 	}
-	return p
+	if empty {
+		return c.add(n, parquet.Value{}, repetition, n.definition)
+	}
+	return nil
 }

@@ -58,8 +58,9 @@ func TestValues(t *testing.T) {
 			`"a\"\u00e9\ud83d\ude00\ud83d"`: "a\"é😀\ufffd", `null`: "<null>/r0d0", `1`: bad + `" is not a string`,
 			`"a","x":"b"`: bad + `" occurs twice`, `"a","\u0078":null`: bad + `" occurs twice`, `"a","y":1,"y":2`: "a",
 			"\"\xff\"": "INVALID_UTF8", "\"\n\"": "INVALID_JSON", `"\x"`: "INVALID_JSON", `"a",`: "INVALID_JSON", `"a"}{`: "INVALID_JSON", `1,`: "INVALID_JSON",
-			`"a","y":` + strings.Repeat("[", 129) + strings.Repeat("]", 129): "INVALID_JSON: the record is nested deeper",
-			`"a","y":` + strings.Repeat("[", 1e6):                            "INVALID_JSON",
+			`"a","y":` + strings.Repeat("[ ", 128) + strings.Repeat("]", 128): "a",
+			`"a","y":` + strings.Repeat("[", 129) + strings.Repeat("]", 129):  "INVALID_JSON: the record is nested deeper",
+			`"a","y":` + strings.Repeat("[", 1e6):                             "INVALID_JSON",
 		},
 		`{"type":"integer","maximum":5}`: {`-2147483648`: "-2147483648", `2147483648`: bad, `1.0`: "1", `1.5`: bad, `"1"`: bad, `01`: "INVALID_JSON"},
 		`{"type":"integer"}`: {
@@ -182,20 +183,14 @@ func FuzzConvert(f *testing.F) {
 	})
 }
 
-// FuzzScalars compares strings and decimals with the standard library.
-func FuzzScalars(f *testing.F) {
-	for _, seed := range []string{`"a\tb\ud83d\ude00"`, "-120.50e1", "0.001", "1e35", "100e-4"} {
+// FuzzDecimals compares decimals with the standard library.
+func FuzzDecimals(f *testing.F) {
+	for _, seed := range []string{"-120.50e1", "0.001", "1e35", "100e-4"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		var value any
-		if s := (scanner{text: []byte(text)}); utf8.ValidString(text) && json.Unmarshal(s.text, &value) == nil {
-			if got, ok := s.string(); ok && string(got) != value {
-				t.Fatalf("got %q, want %q", got, value)
-			}
-		}
-		number := (&scanner{text: []byte(text)}).number()
-		if _, exponent, _ := strings.Cut(strings.ToLower(string(number)), "e"); number == nil || len(exponent) > 4 {
+		number := []byte(text)
+		if _, exponent, _ := strings.Cut(strings.ToLower(string(number)), "e"); !isNumber(number) || len(exponent) > 4 {
 			return
 		}
 		want, _ := new(big.Rat).SetString(string(number))

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/parquet-go/parquet-go"
+
+	"shardstream/internal/jsonscan"
 )
 
 const (
@@ -14,10 +16,15 @@ const (
 	firstSecond, lastSecond = -62135596800, 253402300799
 )
 
+// isNumber reports whether text is a JSON number without space around it.
+func isNumber(text []byte) bool {
+	return jsonscan.IsNumber(text) && text[len(text)-1] > ' ' && jsonscan.Valid(text)
+}
+
 // timestamp converts the text of a string or of a number.
 func timestamp(text []byte) (v parquet.Value, complaint string) {
-	if number := (&scanner{text: text}).number(); number != nil && len(number) == len(text) {
-		micros, ok := parseUnixTime(number)
+	if isNumber(text) {
+		micros, ok := parseUnixTime(text)
 		return parquet.Int64Value(micros), unless(ok, "is a number, but not a Unix time with 10 digits (seconds), 13 (milliseconds), 16 or 19")
 	}
 	micros, ok := parseDateTime(text)

@@ -1,6 +1,12 @@
-package objects
+// Package jsonscan checks and walks the JSON of users' records in place. It accepts what encoding/json accepts, unless
+// Rules demand more. docs/patterns.md has the table of what each reader takes for JSON.
+//
+// The walk checks no syntax and does not recurse, so any input is harmless. Its results have a meaning only for valid
+// text. A caller can check before the walk, or only after a promising walk.
+package jsonscan
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"unicode/utf8"
@@ -9,14 +15,23 @@ import (
 // maxDepth is the nesting limit of encoding/json.
 const maxDepth = 10_000
 
-// validJSON reports whether b is one JSON value in UTF-8. This check is the largest cost of a delivery,
+// Rules are a reader's demands beyond the syntax.
+type Rules struct {
+	UTF8  bool // strings must be valid UTF-8
+	Depth int  // the most levels of arrays and objects; 0 means maxDepth
+}
+
+// Valid reports whether b is one JSON value, as json.Valid does.
+func Valid(b []byte) bool { return Rules{}.Valid(b) }
+
+// Valid reports whether b is one JSON value within the rules. This check is the largest cost of a delivery,
 // so it is a state machine that makes no call for short strings and for other simple values.
 //
 // Each skip function returns the index after what it has skipped, or -1 if the text is invalid.
-func validJSON(b []byte) bool {
+func (r Rules) Valid(b []byte) bool {
 	var end byte                 // closes the innermost array or object; 0 outside of all
 	outer := make([]byte, 0, 32) // the values of end at the outer levels
-	i := 0
+	i, depth := 0, cmp.Or(r.Depth, maxDepth)
 
 value:
 	switch c := at(b, i); {
@@ -27,7 +42,7 @@ value:
 		if is(b, i, '"') {
 			i++
 		} else {
-			i = skipString(b, i)
+			i = r.skipString(b, i)
 		}
 	case c-'0' < 10 || c == '-':
 		if c == '-' {
@@ -48,7 +63,7 @@ value:
 			i = skipDigits(b, i)
 		}
 	case c == '{' || c == '[':
-		if len(outer) == maxDepth {
+		if len(outer) == depth {
 			return false
 		}
 		if i = skipSpace(b, i+1); !is(b, i, c+2) { // in ASCII, that is } or ]
@@ -93,7 +108,7 @@ member:
 	if i = skipSpace(b, i); !is(b, i, '"') {
 		return false
 	}
-	if i = skipSpace(b, skipString(b, i+1)); !is(b, i, ':') {
+	if i = skipSpace(b, r.skipString(b, i+1)); !is(b, i, ':') {
 		return false
 	}
 	i++
@@ -139,7 +154,7 @@ func plainBytes(b []byte) int {
 }
 
 // skipString begins inside a string.
-func skipString(b []byte, i int) int {
+func (r Rules) skipString(b []byte, i int) int {
 	for {
 		for ; i+8 <= len(b); i += 8 {
 			if n := plainBytes(b[i : i+8]); n < 8 {
@@ -151,34 +166,21 @@ func skipString(b []byte, i int) int {
 		case c == '"':
 			return i + 1
 		case c == '\\':
-			if i = skipEscape(b, i+1); i < 0 {
+			_, size := Unescape(b[i:])
+			if size == 0 {
 				return -1
 			}
+			i += size
 		case c < ' ':
 			return -1
 		case c < utf8.RuneSelf:
 			i++
 		default:
 			_, size := utf8.DecodeRune(b[i:])
-			if size == 1 {
+			if size == 1 && r.UTF8 {
 				return -1
 			}
 			i += size
 		}
 	}
-}
-
-func skipEscape(b []byte, i int) int {
-	switch at(b, i) {
-	case '"', '\\', '/', 'b', 'f', 'n', 'r', 't':
-		return i + 1
-	case 'u':
-		for n := range 4 {
-			if c := at(b, i+1+n); c-'0' >= 10 && (c|0x20)-'a' >= 6 {
-				return -1
-			}
-		}
-		return i + 5
-	}
-	return -1
 }

@@ -145,13 +145,13 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 	for _, row := range complete(a.stream, a.rows(), true) {
 		rows[row.Number] = row
 	}
-	unfinished := make(map[uint32]bool)
+	waiting := stream.Waiting(listed(a.stream), func(shard *pb.Shard) bool { return !isEnd(shard, targets[shard].answer.Start) })
 	for _, shard := range slices.Concat(forgotten, a.stream.Shards) {
 		old, exists := leases[shard.Number]
 		step := Step{Stream: a.stream.Name, Shard: shard.Number, From: old.checkpoint, To: shardEnd, Before: new(uint64)}
 		if metadata.IsListed(shard) {
 			start, next, end := oldest[shard].answer.Start, targets[shard].answer.Start, targets[shard].answer.HighWatermark
-			switch waits := slices.ContainsFunc(shard.Parents, func(p uint32) bool { return unfinished[p] }); {
+			switch waits := waiting[shard.Number]; {
 			case waits && next == start && a.layout.kind == KCL:
 				step.To = trimHorizon
 			case waits || !isEnd(shard, next):
@@ -165,7 +165,7 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 			case Unknown:
 				step.Before = nil
 			}
-			step.After, unfinished[shard.Number] = metadata.RecordsIn(shard, next, end), step.To != shardEnd
+			step.After = metadata.RecordsIn(shard, next, end)
 		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {
 			continue
 		}

@@ -5,9 +5,10 @@ package payload
 import (
 	"bytes"
 	"crypto/md5"
-	"iter"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"shardstream/stream"
 )
 
 // AggregateMagic starts every aggregate. A protobuf message and its MD5 follow.
@@ -26,40 +27,57 @@ const (
 	maxKeyBytes = 4 * 256
 )
 
-// Part is one of the user's records in an aggregate. Key and Data point into the aggregate.
-type Part struct{ Key, Data []byte }
-
-// Parts returns the parts of a KPL aggregate in their order. It checks the whole aggregate first:
-// data with a wrong MD5, a wrong structure or no parts is not an aggregate, and yields nothing.
-func Parts(data []byte) (parts iter.Seq[Part], isAggregate bool) {
-	body, ok := bytes.CutPrefix(data, []byte(AggregateMagic))
-	end := len(body) - md5.Size
-	if !ok || end < 0 || md5.Sum(body[:end]) != [md5.Size]byte(body[end:]) {
-		return noParts, false
-	}
-	return split(body[:end])
+// Content is what a producer has put into one stored record.
+type Content struct {
+	stored  stream.Record
+	message []byte // nil unless the record is an aggregate
+	keys    [][]byte
 }
 
-func noParts(func(Part) bool) {}
+// LooksAggregated reports whether data starts as an aggregate does.
+func LooksAggregated(data []byte) bool { return bytes.HasPrefix(data, []byte(AggregateMagic)) }
 
-func split(message []byte) (iter.Seq[Part], bool) {
-	var keys [][]byte
-	ok := eachField(message, func(field protowire.Number, value []byte) bool {
-		if field == fieldKeyTable && len(keys) < maxKeys {
-			keys = append(keys, value)
+// Whole returns a content whose only part is r, even if r is an aggregate.
+func Whole(r stream.Record) Content { return Content{stored: r} }
+
+// Open returns the content of a record. It checks a whole aggregate first: data with a wrong MD5, a wrong structure or
+// no parts is not an aggregate.
+func Open(r stream.Record) Content {
+	body, ok := bytes.CutPrefix(r.Data, []byte(AggregateMagic))
+	end := len(body) - md5.Size
+	if !ok || end < 0 || md5.Sum(body[:end]) != [md5.Size]byte(body[end:]) {
+		return Whole(r)
+	}
+	c, hasParts := Content{message: body[:end]}, false
+	ok = eachField(c.message, func(field protowire.Number, value []byte) bool {
+		if field == fieldKeyTable && len(c.keys) < maxKeys {
+			c.keys = append(c.keys, value)
 		}
 		return true
 	})
-	count := 0
-	if !ok || !eachPart(message, keys, func(Part) bool { count++; return true }) || count == 0 {
-		return noParts, false
+	if !ok || !c.eachPart(func(uint32, stream.Record) bool { hasParts = true; return true }) || !hasParts {
+		return Whole(r)
 	}
-	return func(yield func(Part) bool) { eachPart(message, keys, yield) }, true
+	return c
+}
+
+// IsAggregate reports whether the record is a valid aggregate.
+func (c Content) IsAggregate() bool { return c.message != nil }
+
+// Parts yields the user's records with their indexes: those of an aggregate, or else the stored record alone. They share
+// its memory. A reader passes them to Gunzip only after its test of the key, which is far cheaper.
+func (c Content) Parts(yield func(uint32, stream.Record) bool) {
+	if c.IsAggregate() {
+		c.eachPart(yield)
+	} else {
+		yield(0, c.stored)
+	}
 }
 
 // eachPart visits parts until visit returns false, and reports whether it visited all of them.
-func eachPart(message []byte, keys [][]byte, visit func(Part) bool) bool {
-	return eachField(message, func(field protowire.Number, record []byte) bool {
+func (c Content) eachPart(visit func(uint32, stream.Record) bool) bool {
+	keys, count := c.keys, uint32(0)
+	return eachField(c.message, func(field protowire.Number, record []byte) bool {
 		if field != fieldRecords {
 			return true
 		}
@@ -74,7 +92,9 @@ func eachPart(message []byte, keys [][]byte, visit func(Part) bool) bool {
 			}
 			return true
 		})
-		return ok && key < uint64(len(keys)) && len(keys[key]) <= maxKeyBytes && visit(Part{Key: keys[key], Data: data})
+		count++
+		return ok && key < uint64(len(keys)) && len(keys[key]) <= maxKeyBytes &&
+			visit(count-1, stream.Record{PartitionKey: keys[key], Data: data})
 	})
 }
 

@@ -10,6 +10,13 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
+// These are the readers' limits for Gunzip. They differ, because different memory is at stake.
+const (
+	MaxPrinted  = 64 << 20 // the command tail decodes one record at a time, on the user's machine
+	MaxSearched = 10 << 20 // a gateway may have to return a match whole, so it is at most as large as the largest record
+	MaxLive     = 1 << 20  // for all parts of a record: the console's live tail shows only their start, and has no budget of time
+)
+
 const (
 	gzipMagic = "\x1f\x8b\x08"
 	// minGzip is the size of gzip's header and trailer.
@@ -30,16 +37,16 @@ func IsGzip(data []byte) bool {
 	return len(data) >= minGzip && string(data[:len(gzipMagic)]) == gzipMagic
 }
 
-// Gunzip returns the decoded form of gzip data in new memory. ok is false if data is not gzip, is
-// damaged, or decodes to more than limit bytes.
+// Gunzip returns the decoded form of gzip data in new memory. It returns data itself and false if data is not gzip,
+// is damaged, or decodes to more than limit bytes.
 func Gunzip(data []byte, limit int) (plain []byte, ok bool) {
 	if !IsGzip(data) {
-		return nil, false
+		return data, false
 	}
 	// The trailer has the size of the last member, which is usually the only one.
 	size := int64(binary.LittleEndian.Uint32(data[len(data)-4:]))
 	if size > int64(limit) || size > maxRatio*int64(len(data)) {
-		return nil, false
+		return data, false
 	}
 	d := decoders.Get().(*decoder)
 	defer func() {
@@ -48,7 +55,7 @@ func Gunzip(data []byte, limit int) (plain []byte, ok bool) {
 	}()
 	d.source.Reset(data)
 	if d.gzip.Reset(&d.source) != nil {
-		return nil, false
+		return data, false
 	}
 	plain = make([]byte, 0, size+1)
 	for {
@@ -57,7 +64,7 @@ func Gunzip(data []byte, limit int) (plain []byte, ok bool) {
 		plain = plain[:len(plain)+n]
 		switch {
 		case len(plain) > limit || err != nil && err != io.EOF:
-			return nil, false
+			return data, false
 		case err == io.EOF:
 			return plain, true
 		}

@@ -2,13 +2,17 @@ package payload
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/md5"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"shardstream/stream"
 )
 
 func field(number protowire.Number, value string) string {
@@ -29,8 +33,8 @@ func TestParts(t *testing.T) {
 	a, b := field(fieldKeyTable, "a"), field(fieldKeyTable, "b")
 	good := aggregate(a, b, field(2, "12345"), record(1, "x"), record(0, ""), record(1, "z"))
 	for name, c := range map[string]struct{ data, want string }{
-		"three parts":        {good, "b=x a= b=z"},
-		"keys after records": {aggregate(record(1, "x"), a, b), "b=x"},
+		"three parts":        {good, "0b=x 1a= 2b=z"},
+		"keys after records": {aggregate(record(1, "x"), a, b), "0b=x"},
 		"empty":              {},
 		"plain":              {data: "a record that is longer than an MD5"},
 		"only the magic":     {data: AggregateMagic},
@@ -41,15 +45,15 @@ func TestParts(t *testing.T) {
 		"cut message":        {data: aggregate(a, record(0, "x"), record(0, "y")[:4])},
 		"cut part":           {data: aggregate(a, record(0, "x"), field(fieldRecords, "\x1a\x05y"))},
 	} {
-		parts, ok := Parts([]byte(c.data))
+		content := Open(stream.Record{PartitionKey: []byte("outer"), Data: []byte(c.data)})
 		var got []string
-		for p := range parts {
-			got = append(got, string(p.Key)+"="+string(p.Data))
+		for i, p := range content.Parts {
+			got = append(got, fmt.Sprintf("%d%s=%s", i, p.PartitionKey, p.Data))
 		}
-		if strings.Join(got, " ") != c.want || ok != (c.want != "") {
+		if ok := content.IsAggregate(); strings.Join(got, " ") != cmp.Or(c.want, "0outer="+c.data) || ok != (c.want != "") {
 			t.Errorf("%s: %q, %t; want %q", name, got, ok, c.want)
 		}
-		for range parts {
+		for range content.Parts {
 			break // the runtime panics if the iterator continues
 		}
 	}
@@ -82,7 +86,7 @@ func TestGunzip(t *testing.T) {
 		"cut":                     {data: slices.Concat(zipped(long)[:40], []byte{1, 0, 0, 0})},
 		"plain":                   {data: []byte(long)},
 	} {
-		if got, ok := Gunzip(c.data, len(long)); string(got) != c.want || ok != c.ok {
+		if got, ok := Gunzip(c.data, len(long)); ok && string(got) != c.want || !ok && !bytes.Equal(got, c.data) || ok != c.ok {
 			t.Errorf("%s: %d bytes, %t; want %d, %t", name, len(got), ok, len(c.want), c.ok)
 		}
 	}
@@ -90,7 +94,12 @@ func TestGunzip(t *testing.T) {
 
 func TestPlainDataAllocatesNothing(t *testing.T) {
 	data := bytes.Repeat([]byte("plain "), 200)
-	if n := testing.AllocsPerRun(10, func() { Parts(data); Gunzip(data, 1<<20) }); n != 0 {
+	unpack := func() {
+		for _, part := range Open(stream.Record{Data: data}).Parts {
+			Gunzip(part.Data, MaxSearched)
+		}
+	}
+	if n := testing.AllocsPerRun(10, unpack); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

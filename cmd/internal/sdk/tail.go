@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,11 +21,8 @@ import (
 	"shardstream/stream"
 )
 
-const (
-	// commitGrace is how long a tail waits after Until for records that have arrived, but are not yet readable.
-	commitGrace = 500 * time.Millisecond
-	maxGunzip   = 64 << 20
-)
+// commitGrace is how long a tail waits after Until for records that have arrived, but are not yet readable.
+const commitGrace = 500 * time.Millisecond
 
 // Selection is the part of a stream that a tail or a search reads. The zero value selects everything.
 type Selection struct {
@@ -63,12 +61,13 @@ type Tail struct {
 	skew    time.Duration         // of the endpoint's clock against ours; up to a second too small
 	byKey   bool                  // only the shards of Key's hash are read
 
-	mu     sync.Mutex // guards the fields below
-	out    *printer
-	shards map[string]*tailShard
-	stop   context.CancelCauseFunc
-	warned time.Time
-	hinted []string
+	mu      sync.Mutex // guards the fields below
+	out     *printer
+	shards  map[string]*tailShard
+	lineage []*tailShard // the same shards, parents before their children
+	stop    context.CancelCauseFunc
+	warned  time.Time
+	hinted  []string
 }
 
 // errDone ends a tail that has printed Count records.
@@ -79,7 +78,7 @@ var errDone = errors.New("done")
 func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	t.stop, t.out, t.shards = stop, newPrinter(w, t.JSON), make(map[string]*tailShard)
+	t.stop, t.out, t.shards, t.lineage = stop, newPrinter(w, t.JSON), make(map[string]*tailShard), nil
 	shards, err := t.open(ctx)
 	if err != nil {
 		return err
@@ -144,26 +143,16 @@ func (t *Tail) hintLocked(hint string) {
 // now returns a time that the endpoint's clock has reached.
 func (t *Tail) now() time.Time { return time.Now().Add(t.skew) }
 
-// startReadersLocked starts a reader for each wanted shard whose parents have expired or are read to
+// startReadersLocked starts a reader for each wanted shard whose ancestors have expired or are read to
 // the end. Other shards end with their parents. from applies to shards without a position of their own.
 func (t *Tail) startReadersLocked(ctx context.Context, from Position) {
-	for again := true; again; {
-		again = false
-		for _, s := range t.shards {
-			if s.started || slices.ContainsFunc(s.parents, func(p *tailShard) bool { return !p.ended }) {
-				continue
-			}
-			s.started = true
-			if !s.wanted {
-				s.ended, again = true, true
-				continue
-			}
-			if s.from == (Position{}) {
-				s.from = from
-			}
+	stream.Waiting(t.lineage, func(s *tailShard) bool {
+		if s.wanted && !s.started {
+			s.started, s.from = true, cmp.Or(s.from, from)
 			t.readers.Go(func() { t.follow(ctx, s, from) })
 		}
-	}
+		return s.wanted && !s.ended
+	})
 }
 
 // follow reads one shard to its end, and then starts the readers of its children. An
@@ -270,18 +259,14 @@ func (t *Tail) emitLocked(r record) error {
 // decodeLocked decodes gzip data if the user wants that. On a terminal, it names the flag that makes
 // a record readable.
 func (t *Tail) decodeLocked(r record) record {
-	if t.out.terminal && r.part == nil {
-		if _, ok := payload.Parts(r.data); ok {
-			t.hintLocked("this stream has KPL aggregates: add --deaggregate to see their records")
-		}
+	if t.out.terminal && r.part == nil && payload.Open(stream.Record{Data: r.data}).IsAggregate() {
+		t.hintLocked("this stream has KPL aggregates: add --deaggregate to see their records")
 	}
 	switch {
 	case !payload.IsGzip(r.data):
 	case t.Gunzip:
-		if plain, ok := payload.Gunzip(r.data, maxGunzip); ok {
-			r.data, r.gzip = plain, true
-		} else {
-			t.hintLocked("gzip data that is damaged, or larger than " + text.Bytes(maxGunzip) + ", is printed as stored")
+		if r.data, r.gzip = payload.Gunzip(r.data, payload.MaxPrinted); !r.gzip {
+			t.hintLocked("gzip data that is damaged, or larger than " + text.Bytes(payload.MaxPrinted) + ", is printed as stored")
 		}
 	case t.out.terminal:
 		t.hintLocked("this stream has gzip data: add --gunzip to decode it")

@@ -86,11 +86,11 @@ type walk struct {
 // printLast prints the newest records, and sets the position at which each shard continues. An error
 // ends the whole tail.
 func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
-	walks := make(map[*tailShard]*walk)
-	for _, s := range shards {
-		walks[s] = &walk{tail: t, shard: s, done: make(chan struct{}), order: math.MaxInt64}
+	walks := make([]*walk, len(shards))
+	for i, s := range shards {
+		walks[i] = &walk{tail: t, shard: s, done: make(chan struct{}), order: math.MaxInt64}
 		for _, parent := range s.parents {
-			walks[parent].children = append(walks[parent].children, walks[s])
+			walks[parent].children = append(walks[parent].children, walks[i])
 		}
 	}
 	all, turns := &newest{want: t.Last}, make(chan struct{}, parallelWalks)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -15,6 +14,7 @@ import (
 
 	"shardstream/internal/payload"
 	"shardstream/internal/wait"
+	"shardstream/stream"
 )
 
 // shardReader reads one shard page by page, through throttling, outages and expired iterators.
@@ -132,27 +132,22 @@ func (t *Tail) cutAtUntil(page []types.Record) (before []types.Record, passed bo
 
 // unpack returns the records to print for a page: those with the wanted key, and parts for aggregates.
 func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
-	records := make([]record, 0, len(page))
-	prefix, isPrefix := strings.CutSuffix(t.Key, "*")
-	add := func(r record) {
-		if t.Key == "" || r.key == t.Key || isPrefix && strings.HasPrefix(r.key, prefix) {
-			records = append(records, r)
-		}
-	}
+	records, key := make([]record, 0, len(page)), stream.ParseKeyFilter(t.Key)
 	for _, stored := range page {
-		r := record{shard: *s.ShardId, sequence: aws.ToString(stored.SequenceNumber), arrival: arrivalOf(stored), key: aws.ToString(stored.PartitionKey), data: stored.Data}
-		if t.Deaggregate || t.Key != "" {
-			if parts, ok := payload.Parts(r.data); ok {
-				index := 0
-				for part := range parts {
-					r.key, r.data, r.part = string(part.Key), part.Data, new(index)
-					add(r)
-					index++
+		r := record{shard: *s.ShardId, sequence: aws.ToString(stored.SequenceNumber), arrival: arrivalOf(stored)}
+		if r.key, r.data = aws.ToString(stored.PartitionKey), stored.Data; !t.Deaggregate && t.Key == "" {
+			records = append(records, r)
+			continue
+		}
+		content := payload.Open(stream.Record{PartitionKey: []byte(r.key), Data: r.data})
+		for i, part := range content.Parts {
+			if key.Matches(part.PartitionKey) {
+				if content.IsAggregate() {
+					r.key, r.data, r.part = string(part.PartitionKey), part.Data, new(int(i))
 				}
-				continue
+				records = append(records, r)
 			}
 		}
-		add(r)
 	}
 	return records
 }

@@ -17,7 +17,8 @@ import (
 // tailShard is a shard's part in a tail.
 type tailShard struct {
 	types.Shard
-	parents []*tailShard // without those that have expired
+	index   uint32   // in Tail.lineage
+	parents []uint32 // their indexes, without those that have expired
 	// descends means that the shard is the one of the tail's sequence number, or comes from it.
 	descends bool
 	wanted   bool
@@ -25,6 +26,9 @@ type tailShard struct {
 	started  bool
 	ended    bool // all its wanted records are read
 }
+
+func (s *tailShard) GetNumber() uint32    { return s.index }
+func (s *tailShard) GetParents() []uint32 { return s.parents }
 
 func (s *tailShard) isClosed() bool { return s.SequenceNumberRange.EndingSequenceNumber != nil }
 
@@ -37,7 +41,7 @@ func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
 		return nil, PlainError(err)
 	}
 	t.skew, t.byKey = skew, t.keySelectsShards(ctx)
-	shards := t.learnLocked(listed)
+	t.learnLocked(listed)
 	if id := t.From.shard; id != "" && t.shards[id] == nil {
 		return nil, fmt.Errorf("the sequence number is of %s, which stream %s does not have: the record has expired, or is of another stream", id, t.Stream)
 	}
@@ -49,13 +53,13 @@ func (t *Tail) open(ctx context.Context) ([]*tailShard, error) {
 			return nil, fmt.Errorf("the sequence number is of %s, not of %s: leave out --shard", t.From.shard, id)
 		}
 	}
-	return shards, nil
+	return t.lineage, nil
 }
 
 // keySelectsShards reports whether the tail reads only the shards of its key's hash. A caller who may
 // not learn the stream's record distribution reads all shards.
 func (t *Tail) keySelectsShards(ctx context.Context) bool {
-	if t.Key == "" || strings.HasSuffix(t.Key, "*") || t.AllShards || len(t.Shards) > 0 || t.From.IsSequence() {
+	if !stream.ParseKeyFilter(t.Key).IsWhole() || t.AllShards || len(t.Shards) > 0 || t.From.IsSequence() {
 		return false
 	}
 	out, err := Call(ctx, t.Client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &t.Stream})
@@ -81,23 +85,22 @@ func (t *Tail) list(ctx context.Context, options ...func(*kinesis.Options)) (sha
 	}
 }
 
-// learnLocked adds the shards that are new, and returns them, parents before their children.
-func (t *Tail) learnLocked(listed []types.Shard) (added []*tailShard) {
+// learnLocked adds the shards that are new.
+func (t *Tail) learnLocked(listed []types.Shard) {
 	slices.SortFunc(listed, func(a, b types.Shard) int { return strings.Compare(*a.ShardId, *b.ShardId) })
 	for _, shard := range listed {
 		if t.shards[*shard.ShardId] != nil {
 			continue
 		}
-		s := &tailShard{Shard: shard, descends: *shard.ShardId == t.From.shard}
+		s := &tailShard{Shard: shard, index: uint32(len(t.lineage)), descends: *shard.ShardId == t.From.shard}
 		for _, id := range []*string{s.ParentShardId, s.AdjacentParentShardId} {
 			if id != nil && t.shards[*id] != nil {
-				s.parents, s.descends = append(s.parents, t.shards[*id]), s.descends || t.shards[*id].descends
+				s.parents, s.descends = append(s.parents, t.shards[*id].index), s.descends || t.shards[*id].descends
 			}
 		}
 		s.wanted = t.wants(s)
-		t.shards[*s.ShardId], added = s, append(added, s)
+		t.shards[*s.ShardId], t.lineage = s, append(t.lineage, s)
 	}
-	return added
 }
 
 func (t *Tail) wants(s *tailShard) bool {
@@ -110,7 +113,7 @@ func (t *Tail) wants(s *tailShard) bool {
 	case t.byKey:
 		start, startOK := stream.ParseHashKey(*s.HashKeyRange.StartingHashKey)
 		end, endOK := stream.ParseHashKey(*s.HashKeyRange.EndingHashKey)
-		return !startOK || !endOK || stream.HashRange{Start: start, End: end}.Contains(stream.HashPartitionKey([]byte(t.Key)))
+		return !startOK || !endOK || stream.ParseKeyFilter(t.Key).MayBeIn(stream.HashRange{Start: start, End: end})
 	}
 	return true
 }

@@ -8,6 +8,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/jsonmatch"
+	"shardstream/stream"
 )
 
 // maxQueryBytes limits each text of a query.
@@ -17,11 +18,10 @@ var errSlowJSON = errors.New("the JSON condition or pattern needs too long")
 
 // filter tests the keys and the data of records. It is safe for concurrent use.
 type filter struct {
-	key         string
-	keyIsPrefix bool
-	text        *needle
-	json        []jsonmatch.Matcher
-	regexp      *expression
+	key    stream.KeyFilter
+	text   *needle
+	json   []jsonmatch.Matcher
+	regexp *expression
 }
 
 func newFilter(q Query) (*filter, *kinesis.Error) {
@@ -31,9 +31,7 @@ func newFilter(q Query) (*filter, *kinesis.Error) {
 	if max(len(q.Key), len(q.Text), len(q.Regexp), len(q.Where), len(q.Pattern)) > maxQueryBytes {
 		return nil, invalid("query", fmt.Errorf("a key, text, regular expression, condition or pattern may have at most %d bytes", maxQueryBytes))
 	}
-	f := &filter{}
-	key, cut := strings.CutSuffix(q.Key, "*")
-	f.key, f.keyIsPrefix = key, cut || key == ""
+	f := &filter{key: stream.ParseKeyFilter(q.Key)}
 	if q.Text != "" {
 		f.text = newNeedle(q.Text)
 	}
@@ -58,13 +56,6 @@ func newFilter(q Query) (*filter, *kinesis.Error) {
 		}
 	}
 	return f, nil
-}
-
-func (f *filter) matchesKey(key []byte) bool {
-	if f.keyIsPrefix {
-		key = key[:min(len(key), len(f.key))]
-	}
-	return string(key) == f.key
 }
 
 // matchesData runs the cheapest tests first. It fails only if ctx ends during a slow match.

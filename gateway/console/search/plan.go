@@ -68,13 +68,12 @@ func (s *step) begin(name string) *kinesis.Error {
 	if q.Sequence != "" {
 		return s.beginAtSequence()
 	}
-	byKey := q.Key != "" && !strings.HasSuffix(q.Key, "*") && !q.AllShards && len(q.Shards) == 0
-	hash := stream.HashPartitionKey([]byte(q.Key))
+	key, byKey := stream.ParseKeyFilter(q.Key), !q.AllShards && len(q.Shards) == 0
 	for _, sh := range s.stream.Shards {
 		switch {
 		case !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh) || len(q.Shards) > 0 && !named[sh.Number]:
 		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
-		case byKey && !s.mayHaveAnyKey(sh) && !metadata.HashRange(sh).Contains(hash):
+		case byKey && !s.mayHaveAnyKey(sh) && !key.MayBeIn(metadata.HashRange(sh)):
 			s.answer.ByKey = true
 		default:
 			s.shards = append(s.shards, &shard{Shard: sh})

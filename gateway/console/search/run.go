@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
@@ -103,17 +104,12 @@ func (s *step) scanAll(ctx context.Context) {
 			waiting = append(waiting, sh)
 		}
 	}
-	blocked, order := make(map[uint32]bool), make(map[uint32]int64)
-	inherit := func() {
-		for _, sh := range s.stream.Shards { // parents precede their children
-			i := sh.Number
-			blocked[i] = false
-			for _, parent := range sh.Parents {
-				blocked[i], order[i] = blocked[i] || blocked[parent] || pending[parent], max(order[i], order[parent])
-			}
-		}
+	order := make(map[uint32]int64)
+	isPending := func(sh *pb.Shard) bool {
+		stream.Inherit(order, sh)
+		return pending[sh.Number]
 	}
-	inherit()
+	blocked := stream.Waiting(s.stream.Shards, isPending)
 	returned := make(chan *shard)
 	for running := 0; ; {
 		if i := slices.IndexFunc(waiting, func(sh *shard) bool { return !blocked[sh.Number] }); i >= 0 && running < readWidth && !s.stopped.Load() {
@@ -132,7 +128,7 @@ func (s *step) scanAll(ctx context.Context) {
 		sh := <-returned
 		running--
 		if pending[sh.Number], order[sh.Number] = !sh.isFinished(), sh.order; sh.State == pb.ShardState_SHARD_STATE_CLOSED {
-			inherit()
+			blocked = stream.Waiting(s.stream.Shards, isPending)
 		}
 	}
 }

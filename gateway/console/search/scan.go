@@ -18,8 +18,6 @@ const (
 	// readBytes is the size of one read, and so the length of a turn.
 	readBytes   = 1 << 20
 	readRecords = 10_000
-	// maxPlain limits what gzip data is decoded to. It is the size of the largest record.
-	maxPlain = 10 << 20
 
 	// An answer is full at its limit of records, or when its records have reached these sizes.
 	defaultLimit, maxLimit        = 500, 10_000
@@ -149,29 +147,23 @@ func (s *step) pause() {
 // examineRecord examines the record at the shard's position, and reports whether it has reached the
 // record's end. A step can stop inside an aggregate.
 func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.Record) (whole bool, err error) {
-	if !bytes.HasPrefix(r.Data, []byte(payload.AggregateMagic)) { // spares other records the cost of an iterator
+	if !payload.LooksAggregated(r.Data) { // spares other records the cost of an iterator
 		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
 	}
-	return w.examineAggregate(ctx, arrivalMs, r)
-}
-
-func (w *scanner) examineAggregate(ctx context.Context, arrivalMs int64, r stream.Record) (whole bool, err error) {
-	parts, isAggregate := payload.Parts(r.Data)
-	if !isAggregate {
+	content, first := payload.Open(r), w.shard.part
+	if !content.IsAggregate() {
 		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
 	}
-	index, first := uint64(0), w.shard.part
-	for part := range parts {
-		if index > first && w.stopped.Load() {
+	for i, part := range content.Parts {
+		if uint64(i) > first && w.stopped.Load() {
 			return false, nil
 		}
-		if index >= first {
-			if done, err := w.examine(ctx, arrivalMs, part.Key, part.Data, int(index)); !done {
+		if uint64(i) >= first {
+			if done, err := w.examine(ctx, arrivalMs, part.PartitionKey, part.Data, int(i)); !done {
 				return false, err
 			}
 			w.shard.part++
 		}
-		index++
 	}
 	return true, nil
 }
@@ -179,13 +171,11 @@ func (w *scanner) examineAggregate(ctx context.Context, arrivalMs int64, r strea
 // examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
 // if a later step must examine it again.
 func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []byte, part int) (done bool, err error) {
-	if w.turn.spend(len(stored)); !w.filter.matchesKey(key) {
+	if w.turn.spend(len(stored)); !w.filter.key.Matches(key) {
 		return true, nil
 	}
-	data, isGzip := payload.Gunzip(stored, maxPlain)
-	if !isGzip {
-		data = stored
-	} else {
+	data, isGzip := payload.Gunzip(stored, payload.MaxSearched)
+	if isGzip {
 		w.turn.spend(len(data))
 	}
 	matches, err := w.filter.matchesData(ctx, data, &w.scratch)

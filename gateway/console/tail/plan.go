@@ -6,6 +6,7 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A live tail starts with at most latestRecords records, from the most recently written shards.
@@ -84,7 +85,7 @@ func (p *poll) startAtLatest() {
 
 // plan returns the shards to read, in the order of their turns, and sets their shares.
 func (p *poll) plan() []*shard {
-	blocked := p.descendants(func(s *shard) bool { return s.problem != "" && !s.isFinished() })
+	blocked := stream.Waiting(p.shards, func(s *shard) bool { return s.problem != "" && !s.isFinished() })
 	isReady := func(s *shard) bool { return s.backlog() > 0 && !blocked[s.Number] }
 	ready := p.filter(isReady)
 	backlog := backlogOf(ready)
@@ -94,7 +95,7 @@ func (p *poll) plan() []*shard {
 		limit = pace
 	} else if backlog > pace || len(ready) > maxShards {
 		// Parents may not finish in this poll, and collect would then drop their children's records.
-		blocked = p.descendants(func(s *shard) bool { return !s.isFinished() })
+		blocked = stream.Waiting(p.shards, func(s *shard) bool { return !s.isFinished() })
 		ready = p.filter(isReady)
 	}
 	first := max(0, slices.IndexFunc(ready, func(s *shard) bool { return uint64(s.Number) >= p.cursor.turn }))

@@ -14,8 +14,6 @@ const (
 	// aggregates have at most 50 KiB.
 	MaxData  = 64 << 10
 	maxParts = 1000
-	// maxPlain limits how many bytes the gzip data of one record is decoded to.
-	maxPlain = 1 << 20
 	// payloadWeight is about the cost of a payload in bytes, apart from its key and data.
 	payloadWeight = 200
 )
@@ -63,17 +61,16 @@ func (r *room) take(key, data []byte) Payload {
 
 func newRecord(s *pb.Shard, o stream.Offset, arrivalMs int64, stored stream.Record) Record {
 	r := Record{Shard: s.Number, ArrivalMs: arrivalMs, Sequence: stream.RecordSequence(s.Number, metadata.CreatedSecond(s), o, arrivalMs/1000).String()}
-	left := room{data: MaxData, plain: MaxData, decoded: maxPlain}
-	parts, isAggregate := payload.Parts(stored.Data)
-	for part := range parts {
-		if r.PartCount++; r.PartCount <= maxParts && left.data > 0 {
-			r.Parts = append(r.Parts, left.take(part.Key, part.Data))
+	left := room{data: MaxData, plain: MaxData, decoded: payload.MaxLive}
+	if content := payload.Open(stored); content.IsAggregate() {
+		for _, part := range content.Parts {
+			if r.PartCount++; r.PartCount <= maxParts && left.data > 0 {
+				r.Parts = append(r.Parts, left.take(part.PartitionKey, part.Data))
+			}
 		}
-	}
-	if isAggregate {
 		left = room{}
 	}
-	r.BadAggregate = !isAggregate && bytes.HasPrefix(stored.Data, []byte(payload.AggregateMagic))
+	r.BadAggregate = r.PartCount == 0 && payload.LooksAggregated(stored.Data)
 	r.Payload, r.explicitHash = left.take(stored.PartitionKey, stored.Data), stored.ExplicitHash
 	return r
 }

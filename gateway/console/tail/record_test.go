@@ -50,7 +50,7 @@ func TestGzip(t *testing.T) {
 		w.Close()
 		return b.Bytes()
 	}
-	for size, shown := range map[int]int{5: 5, maxPlain: MaxData, maxPlain + 1: 0} {
+	for size, shown := range map[int]int{5: 5, payload.MaxLive: MaxData, payload.MaxLive + 1: 0} {
 		stored := zip(strings.Repeat("x", size))
 		r := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: stored})
 		if !bytes.Equal(r.Data, stored) || r.Size != len(stored) || string(r.Plain) != strings.Repeat("x", shown) || r.Gzip != (shown > 0) || r.Gzip && r.PlainSize != size {
@@ -58,7 +58,7 @@ func TestGzip(t *testing.T) {
 		}
 	}
 	// The parts of an aggregate share the limits.
-	part := protowire.AppendBytes([]byte{0x1a}, protowire.AppendBytes([]byte{0x1a}, zip(strings.Repeat("x", maxPlain/2))))
+	part := protowire.AppendBytes([]byte{0x1a}, protowire.AppendBytes([]byte{0x1a}, zip(strings.Repeat("x", payload.MaxLive/2))))
 	message := append([]byte("\x0a\x01a"), bytes.Repeat(part, 3)...)
 	sum := md5.Sum(message)
 	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: slices.Concat([]byte(payload.AggregateMagic), message, sum[:])}).Parts

@@ -13,6 +13,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Request continues a tail if it has a cursor, and otherwise starts a tail.
@@ -141,27 +142,13 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	return p, nil
 }
 
-// descendants reports by shard number whether one of its ancestors matches. It calls match for parents
-// before their children, and not for the descendants of a matching shard.
-func (p *poll) descendants(match func(*shard) bool) map[uint32]bool {
-	below, matched := make(map[uint32]bool), make(map[uint32]bool)
-	for _, s := range p.shards {
-		i := s.Number
-		below[i] = slices.ContainsFunc(s.Parents, func(parent uint32) bool { return matched[parent] })
-		matched[i] = below[i] || match(s)
-	}
-	return below
-}
-
 // collect completes the answer. It drops a child's records unless all its ancestors are finished, so
 // that each key's records keep their order. A later poll reads the dropped records again.
 func (p *poll) collect() {
 	a := &p.answer
 	latest := make(map[uint32]int64) // the highest Record.order of each shard and its ancestors
-	p.descendants(func(s *shard) bool {
-		for _, parent := range s.Parents {
-			latest[s.Number] = max(latest[s.Number], latest[parent])
-		}
+	stream.Waiting(p.shards, func(s *shard) bool {
+		stream.Inherit(latest, s)
 		for _, r := range s.records {
 			r.order = max(r.ArrivalMs, latest[s.Number])
 			a.Records, latest[s.Number] = append(a.Records, r), r.order

@@ -18,6 +18,7 @@ import (
 
 	"shardstream/internal/payload"
 	"shardstream/internal/wait"
+	"shardstream/stream"
 )
 
 // This file has the protocol kinesis, which puts the records into a stream elsewhere.
@@ -69,15 +70,17 @@ func (p *part) size() int { return len(p.PartitionKey) + len(p.Data) }
 func (f *forwarder) parts(records []Record) iter.Seq[*part] {
 	return func(yield func(*part) bool) {
 		for i, r := range records {
-			inner, isAggregate := payload.Parts(r.Data)
-			if !isAggregate || !validKeys(inner) {
-				inner = slices.Values([]payload.Part{{Key: []byte(r.PartitionKey), Data: r.Data}})
+			stored := stream.Record{PartitionKey: []byte(r.PartitionKey), Data: r.Data}
+			content := payload.Open(stored)
+			if !validKeys(content) {
+				content = payload.Whole(stored)
 			}
-			for p := range inner {
+			for _, p := range content.Parts {
 				if p.Data == nil {
 					p.Data = []byte{} // PutRecords refuses null
 				}
-				if !yield(&part{PartitionKey: cmp.Or(string(p.Key), r.SequenceNumber), Data: p.Data, record: i, ordered: f.ordered && len(p.Key) > 0}) {
+				key := string(p.PartitionKey)
+				if !yield(&part{PartitionKey: cmp.Or(key, r.SequenceNumber), Data: p.Data, record: i, ordered: f.ordered && key != ""}) {
 					return
 				}
 			}
@@ -86,9 +89,9 @@ func (f *forwarder) parts(records []Record) iter.Seq[*part] {
 }
 
 // validKeys reports whether PutRecords takes the keys of all parts.
-func validKeys(parts iter.Seq[payload.Part]) bool {
-	for p := range parts {
-		if !utf8.Valid(p.Key) || len(p.Key) > 256 && len(utf16.Encode([]rune(string(p.Key)))) > 256 {
+func validKeys(content payload.Content) bool {
+	for _, p := range content.Parts {
+		if key := p.PartitionKey; !utf8.Valid(key) || len(key) > 256 && len(utf16.Encode([]rune(string(key)))) > 256 {
 			return false
 		}
 	}

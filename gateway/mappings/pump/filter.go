@@ -150,7 +150,7 @@ func formatOf(data []byte) string {
 	if jsonscan.Valid(data) {
 		return ""
 	}
-	if _, ok := payload.Parts(data); ok {
+	if payload.Open(stream.Record{Data: data}).IsAggregate() {
 		return CauseAggregate
 	}
 	if payload.IsGzip(data) {

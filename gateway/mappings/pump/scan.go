@@ -246,19 +246,10 @@ func (j *job) partsOf(record stream.Record) parts {
 	if !j.unpacks {
 		return nil
 	}
-	all, isAggregate := payload.Parts(record.Data)
-	if !isAggregate {
-		return nil
+	if content := payload.Open(record); content.IsAggregate() {
+		return content.Parts
 	}
-	return func(yield func(uint32, stream.Record) bool) {
-		var i uint32
-		for p := range all {
-			if !yield(i, stream.Record{PartitionKey: p.Key, Data: p.Data}) {
-				return
-			}
-			i++
-		}
-	}
+	return nil
 }
 
 // endOf returns the offset below which a page has all records that still exist (E1).

@@ -663,7 +663,7 @@ func TestBubbleArchiveSuccessor_T2(t *testing.T) {
 		a.awaitTrimmed(75)
 		a.expect(0)
 		if len(b.keys("chunks/"+successor)) != 1 || len(b.keys("archives/"+previous.Cluster().Archive.Id+".")) != 1 {
-			c.t.Errorf("the successor has not stored its chunk and its claim: %v", b.keys(""))
+			c.t.Errorf("the successor has not stored its chunk and its ownership key: %v", b.keys(""))
 		}
 		if !slices.Equal(b.keys("chunks/"+previous.Cluster().Id), inherited) {
 			c.t.Error("the successor has changed the previous cluster's chunks")
@@ -711,7 +711,7 @@ func TestBubbleArchiveSuccessorLacksChunks_T3(t *testing.T) {
 	}
 }
 
-// TestBubbleArchiveReplacedCluster_T2 checks that a cluster deletes nothing after a successor's claim.
+// TestBubbleArchiveReplacedCluster_T2 checks that a cluster deletes nothing after a successor's ownership key.
 func TestBubbleArchiveReplacedCluster_T2(t *testing.T) {
 	t.Parallel()
 	b := new(memBucket)
@@ -719,7 +719,7 @@ func TestBubbleArchiveReplacedCluster_T2(t *testing.T) {
 		a := c.archivedShard()
 		a.add(15, 0)
 		a.awaitTrimmed(15)
-		must(c.t, b.Put(a.ctx, b.keys("archives/")[0]+".001", []byte("claim")))
+		must(c.t, b.Put(a.ctx, b.keys("archives/")[0]+".001", []byte("ownership key")))
 		propose(c.t, c.nodes[0].broker(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "s"}}})
 		time.Sleep(2 * time.Hour)
 		if a.awaitProblem(c.nodes[0], "stop this cluster"); len(b.keys("chunks/")) != 2 {
@@ -917,7 +917,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
 		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, swept, old)", "a.sweep(ctx, nil, a.control.Meta.State())"}},
-		{"no claim", "Replaced", mutants.Edit{sweep, "key > claimOf(cluster)", "false"}},
+		{"no ownership key", "Replaced", mutants.Edit{sweep, "key > ownershipKey(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
 		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.wanted:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},

@@ -29,7 +29,7 @@ import (
 
 const (
 	// heartbeat is the interval between a watch's heartbeat events. It must stay well below the
-	// silence after which a gateway switches to another broker (mirror.Config.Silence).
+	// silence after which a gateway switches to another broker (metacache.Config.Silence).
 	heartbeat = 100 * time.Millisecond
 	// leaderlessAfter is how long the raft leader may be silent before watchers learn that this
 	// broker may be cut off. Most elections of a raft leader take less time. Watchers then switch

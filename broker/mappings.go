@@ -13,7 +13,7 @@ const (
 	sweepTimeout = time.Minute
 )
 
-// sweepMappings deletes the claims and checkpoints that no event source mapping needs, while this node is the
+// sweepMappings deletes the assignments and checkpoints that no event source mapping needs, while this node is the
 // raft leader. Gateways can't do that, because they do not see the deleted streams that the cluster keeps.
 func (b *Broker) sweepMappings(ctx context.Context) {
 	for wait.For(ctx, sweepPause) == nil {
@@ -32,7 +32,7 @@ func (b *Broker) sweepOnce(ctx context.Context) error {
 	return b.lagCluster()().Checkpoints().Sweep(ctx, neededByMappings(b.meta.State()))
 }
 
-// neededByMappings returns the argument of checkpoints.Store.Sweep.
+// neededByMappings returns the argument of mappingstate.Store.Sweep.
 func neededByMappings(state *metadata.State) func(mapping string, shard int) bool {
 	streams := make(map[string]uint64)
 	for _, s := range state.Streams() {

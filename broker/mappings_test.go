@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -34,13 +34,13 @@ func TestBubbleSweepKeepsMappingsOfKeptStreams(t *testing.T) {
 			}
 		}
 		time.Sleep(3*sweepPause + time.Second)
-		claims, err := store.Claims(ctx)
+		assignments, err := store.Assignments(ctx)
 		must(c.t, err)
 		saved, err := store.Load(ctx, "")
 		must(c.t, err)
 		for name, want := range map[string]bool{"live": true, "kept": true, "purged": false} {
-			if claimed := claims[name] != (checkpoints.Claim{}); claimed != want || (saved[name] != nil) != want {
-				c.t.Errorf("the mapping of the %s stream has the claim %v and the checkpoints %v", name, claims[name], saved[name])
+			if assigned := assignments[name] != (mappingstate.Assignment{}); assigned != want || (saved[name] != nil) != want {
+				c.t.Errorf("the mapping of the %s stream has the assignment %v and the checkpoints %v", name, assignments[name], saved[name])
 			}
 		}
 	}, func(c *bubbleCluster) { c.keepDeleted = time.Hour })
@@ -73,10 +73,10 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 		expect := func(when, name string, want ...uint32) {
 			saved, err := store.Load(ctx, name)
 			must(c.t, err)
-			claims, err := store.Claims(ctx)
+			assignments, err := store.Assignments(ctx)
 			must(c.t, err)
-			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (claims[name].Epoch != "") != (want != nil) {
-				c.t.Errorf("%s, the mapping %s has the claim %v and checkpoints in the shards %v, want %v", when, name, claims[name], got, want)
+			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (assignments[name].Epoch != "") != (want != nil) {
+				c.t.Errorf("%s, the mapping %s has the assignment %v and checkpoints in the shards %v, want %v", when, name, assignments[name], got, want)
 			}
 		}
 		must(c.t, b.sweepOnce(ctx))

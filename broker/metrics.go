@@ -29,7 +29,7 @@ var metrics = []struct {
 	{"shardstream_journal_frames_total", "Journal frames written: groups of batches that share one write and one fdatasync.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Frames) }},
 	{"shardstream_journal_syncs_total", "fdatasync calls on the journal.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Fdatasyncs) }},
 	{"shardstream_journal_bytes", "Bytes of journal that a restart would replay.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.JournalSize) }},
-	{"shardstream_log_tail_bytes", "Bytes of recent batches kept in memory.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.TailBytes) }},
+	{"shardstream_log_tail_bytes", "Bytes of recent batches kept in memory.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.RecentBytes) }},
 	{"shardstream_log_checkpoints_total", "Checkpoints, which free old journal files.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Checkpoints) }},
 	{"shardstream_log_open_files", "Segment files held open.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.OpenSegments) }},
 	{"shardstream_log_damage_found_total", "Ranges of stored records that failed their checksum when they were read or scrubbed, including those that were repaired since.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Damage) }},

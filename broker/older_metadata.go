@@ -32,7 +32,7 @@ func (b *Broker) checkMetadataAge(ctx context.Context) error {
 		return err
 	}
 	known := state.Brokers()[0].Incarnation
-	sameDisk := mark.claim(known) == known // otherwise the registration declares the replicas lost
+	sameDisk := mark.lastIncarnation(known) == known // otherwise the registration declares the replicas lost
 	var unknown []stream.ReplicaKey
 	for _, log := range logs {
 		key := log.Key()

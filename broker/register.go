@@ -103,7 +103,7 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 			return 0, err
 		}
 		known := state.Broker(broker.NodeId).GetIncarnation()
-		last := mark.claim(known)
+		last := mark.lastIncarnation(known)
 		mark = incarnationMark{Confirmed: last, Attempted: known + 1}
 		if err := mark.save(dir); err != nil {
 			return 0, err
@@ -181,9 +181,9 @@ func (m incarnationMark) save(dir string) error {
 	return nil
 }
 
-// claim returns the incarnation that this disk reports as its last: known, if this disk attempted
+// lastIncarnation returns the incarnation that this disk reports as its last: known, if this disk attempted
 // that incarnation, and otherwise m.Confirmed.
-func (m incarnationMark) claim(known uint64) uint64 {
+func (m incarnationMark) lastIncarnation(known uint64) uint64 {
 	if known == m.Attempted {
 		return known
 	}

@@ -124,7 +124,7 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 	}
 }
 
-func TestClaimedIncarnation_I11(t *testing.T) {
+func TestLastIncarnation_I11(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		mark  incarnationMark
@@ -139,7 +139,7 @@ func TestClaimedIncarnation_I11(t *testing.T) {
 		{"an old copy", incarnationMark{3, 3}, 5, 3},
 		{"an old copy with an attempt", incarnationMark{3, 4}, 5, 3},
 	} {
-		if got := c.mark.claim(c.known); got != c.want {
+		if got := c.mark.lastIncarnation(c.known); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

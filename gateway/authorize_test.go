@@ -37,7 +37,7 @@ func newAuthorizingEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env 
 func TestEveryOperationIsAuthorized(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
-	token, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealToken(e.g.service.Mirror.Load(), operation.TokenShards, m{"Stream": e.broker.streamID("orders"), "Name": "orders"})
+	token, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealToken(e.g.service.Metacache.Load(), operation.TokenShards, m{"Stream": e.broker.streamID("orders"), "Name": "orders"})
 	if failure != nil {
 		t.Fatal(failure)
 	}

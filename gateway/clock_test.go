@@ -130,13 +130,13 @@ func testDateOfAnswers(t *testing.T) {
 // gateway may use the local clock only for durations.
 func TestOnlyTheClustersTime(t *testing.T) {
 	unix := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano"}
-	for _, pattern := range []string{"*.go", "consumers/*.go", "metrics/*.go", "mirror/*.go", "operation/*.go", "records/*.go", "resources/*.go", "streams/*.go", "transport/*.go"} {
+	for _, pattern := range []string{"*.go", "consumers/*.go", "metrics/*.go", "metacache/*.go", "operation/*.go", "records/*.go", "resources/*.go", "streams/*.go", "transport/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range files {
-			if strings.HasSuffix(name, "_test.go") || name == "mirror/clock.go" {
+			if strings.HasSuffix(name, "_test.go") || name == "metacache/clock.go" {
 				continue
 			}
 			set := token.NewFileSet()
@@ -150,7 +150,7 @@ func TestOnlyTheClustersTime(t *testing.T) {
 						t.Errorf("%s: %s of a time: use Clock.NowMs or Clock.LatestMs", set.Position(n.Pos()), s.Sel.Name)
 					}
 				}
-				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "operation/service.go" && name != "mirror/mirror.go" {
+				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "operation/service.go" && name != "metacache/metacache.go" {
 					if x, ok := s.X.(*ast.SelectorExpr); ok && (x.Sel.Name == "cfg" || x.Sel.Name == "Config") {
 						t.Errorf("%s: Config.Now is for durations: use Clock.Now", set.Position(n.Pos()))
 					}

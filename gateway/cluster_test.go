@@ -363,7 +363,7 @@ func TestSilentWatch(t *testing.T) {
 	ce.create("s", 1)
 	n := ce.watched()
 	n.set(func() { n.frozen = true })
-	ce.create("t", 1) // blocks until the gateway's mirror has the stream
+	ce.create("t", 1) // blocks until the gateway's metacache has the stream
 	if a := ce.call("DescribeStreamSummary", m{"StreamName": "t"}); a.status != 200 {
 		t.Errorf("%d %s", a.status, a.raw)
 	}
@@ -521,7 +521,7 @@ func TestNoRaftLeader(t *testing.T) {
 	for _, n := range ce.nodes {
 		n.set(func() { n.leaderless = true })
 	}
-	ce.create("t", 1) // blocks until the gateway's mirror has the stream
+	ce.create("t", 1) // blocks until the gateway's metacache has the stream
 	ce.watched()
 }
 
@@ -530,7 +530,7 @@ func TestNoRaftLeader(t *testing.T) {
 func TestMetadataNeverGoesBack(t *testing.T) {
 	ce := newCluster(t, 1)
 	ce.create("s", 1)
-	seen := ce.g.service.Mirror.Load().Index
+	seen := ce.g.service.Metacache.Load().Index
 	// The broker restarts with an older state, partitioned from the others.
 	ce.nodes[0].kill()
 	ce.nodes[0].set(func() { ce.nodes[0].cut = true })
@@ -547,7 +547,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 		if err := t.Context().Err(); err != nil {
 			t.Fatal(err)
 		}
-		if m := ce.g.service.Mirror.Load(); m.Index < seen || m.StreamByName("s") == nil {
+		if m := ce.g.service.Metacache.Load(); m.Index < seen || m.StreamByName("s") == nil {
 			t.Fatalf("the metadata went back to index %d", m.Index)
 		}
 	}
@@ -559,7 +559,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	ce.broker.streams[id] = streams
 	next := ce.broker.publishLocked(&pb.MetadataEvent{Streams: []*pb.Stream{streams}, Shards: shards})
 	ce.broker.mu.Unlock()
-	if _, err := ce.g.service.Mirror.Reach(t.Context(), next); err != nil {
+	if _, err := ce.g.service.Metacache.Reach(t.Context(), next); err != nil {
 		t.Fatal(err)
 	}
 	ce.stored("x")
@@ -681,7 +681,7 @@ func TestRestoredClusterIsSeenByPuts(t *testing.T) {
 	e.put("lost", "k", "x")
 	restore()
 	index := e.broker.create("after")
-	if m, err := e.g.service.Mirror.Await(t.Context(), func(m *metadata.View) bool { return m.StreamByName("lost") == nil }); err != nil || m.Index > index {
+	if m, err := e.g.service.Metacache.Await(t.Context(), func(m *metadata.View) bool { return m.StreamByName("lost") == nil }); err != nil || m.Index > index {
 		t.Fatal(err)
 	}
 	e.put("after", "k", "y")

@@ -22,7 +22,7 @@ func TestConsoleShowsConsumersAndClusterByRights(t *testing.T) {
 		ledger := e.broker.streamID(e.createQueue(name))
 		e.broker.editStream(e.broker.streamID(name), func(s *pb.Stream) { s.Ledgers = []uint64{ledger} })
 	}
-	e.ok("ListStreams", m{}) // waits for the mirror
+	e.ok("ListStreams", m{}) // waits for the metacache
 	for table, stream := range map[string]string{"app-1": "orders", "app-2": "other", "app-3": "deleted", "foreign": "orders"} {
 		e.lease("ADMIN", e.clock.now(), "CreateTable", strings.ReplaceAll(newTable(table), `"k"`, `"leaseKey"`), "ACTIVE")
 		item := `{"leaseKey":{"S":"0:` + stream + `:1:shardId-000000000000"},"checkpoint":{"S":"TRIM_HORIZON"}}`

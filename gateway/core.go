@@ -70,7 +70,7 @@ func (c *core) close() {
 		c.service.Audit.Close(c.service.Config.RequestTimeout)
 	}
 	c.tasks.Wait()
-	c.service.Mirror.Close()
+	c.service.Metacache.Close()
 	c.service.Keys.Close()
 	if r := c.service.Config.Registerer; r != nil {
 		r.Unregister(c.reported)

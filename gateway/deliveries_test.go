@@ -444,7 +444,7 @@ func TestRightsEndDuringALongPoll(t *testing.T) {
 			_, done := q.poll()
 			load(c.key)
 			q.broker.editStream(q.ledger, func(s *pb.Stream) { s.Policy = c.policy })
-			if _, err := q.g.service.Mirror.Linearizable(t.Context()); err != nil {
+			if _, err := q.g.service.Metacache.Linearizable(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			q.grant("0/0")

@@ -73,7 +73,7 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	e.g = g
 	e.broker.mu.Lock()
 	e.broker.shown = func(index uint64) {
-		if _, err := g.service.Mirror.Reach(t.Context(), index); err != nil {
+		if _, err := g.service.Metacache.Reach(t.Context(), index); err != nil {
 			t.Errorf("waiting for index %d: %v", index, err)
 		}
 	}

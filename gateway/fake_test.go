@@ -90,7 +90,7 @@ type fakeBroker struct {
 	tailing     map[*fakeTail]bool
 	broken      map[*fakeTail]stream.Kind // the error that each broken tail returns next
 
-	// shown waits until the gateway's mirror reaches an index. newEnv sets it.
+	// shown waits until the gateway's metacache reaches an index. newEnv sets it.
 	shown func(index uint64)
 }
 

@@ -97,7 +97,7 @@ func (g *Gateway) Ready(ctx context.Context) error {
 }
 
 func awaitMetadata(ctx context.Context, s *operation.Service) error {
-	_, err := s.Mirror.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
+	_, err := s.Metacache.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
 	return err
 }
 
@@ -111,7 +111,7 @@ func (g *Gateway) Unready() error {
 	}
 	g.gate.RLock()
 	defer g.gate.RUnlock()
-	return g.service.Mirror.Unready()
+	return g.service.Metacache.Unready()
 }
 
 // AnnounceShutdown makes the gateway unready, and asks clients to close their connections. The gateway

@@ -192,7 +192,7 @@ func TestStreamMetrics(t *testing.T) {
 	})
 	all := e.g.service.Metrics
 	known := all.OfStream("idle")
-	for v := range e.g.service.Mirror.Load().All {
+	for v := range e.g.service.Metacache.Load().All {
 		e.broker.remove(v.Id)
 	}
 	check(map[string]float64{})

@@ -553,7 +553,7 @@ func TestRouteMatchesLinearSearch(t *testing.T) {
 	if err := e.g.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	v := e.g.service.Mirror.Load().Stream(id)
+	v := e.g.service.Metacache.Load().Stream(id)
 	keys := []stream.HashKey{{}, stream.MaxHashKey}
 	for _, r := range stream.UniformRanges(7) {
 		keys = append(keys, r.Start, r.End, r.Start.Next())
@@ -568,10 +568,10 @@ func TestRouteMatchesLinearSearch(t *testing.T) {
 		}
 	}
 	e.broker.editShard(id, 3, func(s *pb.Shard) { s.State = pb.ShardState_SHARD_STATE_SEALING })
-	if _, err := e.g.service.Mirror.Linearizable(t.Context()); err != nil {
+	if _, err := e.g.service.Metacache.Linearizable(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	v = e.g.service.Mirror.Load().Stream(id)
+	v = e.g.service.Metacache.Load().Stream(id)
 	r := stream.UniformRanges(7)[3]
 	for k, sealing := range map[stream.HashKey]bool{r.Start: true, r.End: true, r.Start.Prev(): false, r.End.Next(): false} {
 		if to := v.Route(k); to == nil || to.Sealing != sealing {

@@ -98,7 +98,7 @@ func TestQueueStartPrecedesConcurrentChanges(t *testing.T) {
 	}
 	e.broker.mu.Unlock()
 	ledger := e.createQueue("s")
-	if starts := e.g.service.Mirror.Load().StreamByName(ledger).Queue.Starts; len(starts) != 1 || starts[0].Offset != 1 || starts[0].Recoveries != 1 {
+	if starts := e.g.service.Metacache.Load().StreamByName(ledger).Queue.Starts; len(starts) != 1 || starts[0].Offset != 1 || starts[0].Recoveries != 1 {
 		t.Error(starts)
 	}
 }

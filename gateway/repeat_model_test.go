@@ -448,7 +448,7 @@ func (d modelData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ .
 	out := &pb.FindRepeatResponse{}
 	_, leader, err := d.leader(in.Shard)
 	if err == nil && in.Claimant != nil {
-		err = leader.Claim([16]byte(in.InvocationId), [16]byte(in.Claimant), uint16(in.Attempt), in.Closed)
+		err = leader.TakeOver([16]byte(in.InvocationId), [16]byte(in.Claimant), uint16(in.Attempt), in.Closed)
 	}
 	if err == nil && in.Retried {
 		out.Retried, err = leader.Retried()
@@ -736,7 +736,7 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 	w.running.Wait()
 }
 
-// crossedGap reports whether an abandoned attempt's batch arrived after a leader took the retry's claim
+// crossedGap reports whether an abandoned attempt's batch arrived after a leader took the retry's takeover
 // with it, or after a switch to AUTO that the retry preceded. These are the known limits of I22.
 func (w *modelWorld) crossedGap(r modelRecord, b stream.Batch) bool {
 	next := int(b.Attempt())
@@ -752,7 +752,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 	for id, s := range w.shards {
 		for _, b := range s.log.batches {
 			if b.Encrypted() {
-				m := g.service.Mirror.Load()
+				m := g.service.Metacache.Load()
 				var err error
 				if b, err = g.service.Decrypt(w.t.Context(), m, m.Stream(w.stream), b); err != nil {
 					w.t.Fatal(err)

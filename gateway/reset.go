@@ -32,10 +32,10 @@ func (g gated) AppendDate(dst []byte) []byte {
 	return g.service.Clock.AppendDate(dst)
 }
 
-func (g gated) Claims(r *http.Request) bool {
+func (g gated) Serves(r *http.Request) bool {
 	g.gate.RLock()
 	defer g.gate.RUnlock()
-	return g.console.Claims(r)
+	return g.console.Serves(r)
 }
 
 func (g gated) Answer(r *transport.Request) transport.Reply {
@@ -58,8 +58,8 @@ func (g *Gateway) reset() (*operation.Service, error) {
 	g.gate.Lock()
 	defer g.gate.Unlock()
 	old.close()
-	g.metrics.FollowStreams(old.service.Mirror.Load(), &metadata.View{})
-	g.metrics.FollowConsumers(old.service.Mirror.Load(), &metadata.View{})
+	g.metrics.FollowStreams(old.service.Metacache.Load(), &metadata.View{})
+	g.metrics.FollowConsumers(old.service.Metacache.Load(), &metadata.View{})
 
 	err := g.cfg.Reset(&g.cfg)
 	g.core = g.startCore() // even after an error, to answer and audit the requests that wait

@@ -151,7 +151,7 @@ func TestPassingShards(t *testing.T) {
 		return stream.Offline
 	}
 	const passing = "shardId-000000000003" // the splits create shards 2 to 5, then 3 and 4 merge into 6
-	if s := e.g.service.Mirror.Load().Stream(id).Shard(3); len(s.Replicas) != 0 || s.State != pb.ShardState_SHARD_STATE_CLOSED {
+	if s := e.g.service.Metacache.Load().Stream(id).Shard(3); len(s.Replicas) != 0 || s.State != pb.ShardState_SHARD_STATE_CLOSED {
 		t.Fatalf("shard 3 is %v", s)
 	}
 	listed := e.ok("ListShards", m{"StreamName": "s"})["Shards"].([]any)[3].(m)["SequenceNumberRange"].(m)
@@ -185,7 +185,7 @@ func TestShardListsCoverOnce(t *testing.T) {
 			e.clock.advance(7 * time.Hour)
 		}
 		e.ok("UpdateShardCount", m{"StreamName": "s", "TargetShardCount": target, "ScalingType": "UNIFORM_SCALING"})
-		for _, s := range e.g.service.Mirror.Load().Stream(id).Shards {
+		for _, s := range e.g.service.Metacache.Load().Stream(id).Shards {
 			moments = append(moments, s.CreatedMs, s.ClosedMs)
 		}
 	}
@@ -194,7 +194,7 @@ func TestShardListsCoverOnce(t *testing.T) {
 		if at, ok := filter["Timestamp"].(int64); ok {
 			filter["Timestamp"] = float64(max(at, 0)) / 1000
 		}
-		v := e.g.service.Mirror.Load().Stream(id)
+		v := e.g.service.Metacache.Load().Stream(id)
 		var keys []stream.HashRange
 		for _, s := range e.ok("ListShards", m{"StreamName": "s", "ShardFilter": filter})["Shards"].([]any) {
 			number, _ := stream.ParseShardName(s.(m)["ShardId"].(string))
@@ -240,7 +240,7 @@ func TestShardListsCoverOnce(t *testing.T) {
 	// The metadata expires shards that are still within retention by the
 	// gateway's clock.
 	e.clock.ms.Store(start.Add(day).UnixMilli())
-	for n, s := range e.g.service.Mirror.Load().Stream(id).Shards {
+	for n, s := range e.g.service.Metacache.Load().Stream(id).Shards {
 		if s.ClosedMs > 0 && s.ClosedMs < start.Add(8*time.Hour).UnixMilli() {
 			e.broker.expire(id, uint32(n))
 		}
@@ -262,7 +262,7 @@ func TestIteratorOfUnknownShard(t *testing.T) {
 	e.broker.publishLocked(&pb.MetadataEvent{Streams: []*pb.Stream{e.broker.streams[id]}, Shards: e.broker.shards[id]})
 	e.broker.mu.Unlock()
 	i := operation.Iterator{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: 2}, Name: "s"}
-	text, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealIterator(e.g.service.Mirror.Load(), i)
+	text, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealIterator(e.g.service.Metacache.Load(), i)
 	if failure != nil {
 		t.Fatal(failure)
 	}

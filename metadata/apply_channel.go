@@ -127,7 +127,7 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 	case *pb.ChangeChannel_Plan:
 		res = d.planRound(s, ch, change.Plan)
 	case *pb.ChangeChannel_Claim:
-		res = d.claimRound(ch, change.Claim)
+		res = d.assignRound(ch, change.Claim)
 	case *pb.ChangeChannel_Finish:
 		res = d.finishRound(s, ch, change.Finish)
 	default:
@@ -200,7 +200,7 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 	return nil
 }
 
-func (d *draft) claimRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
+func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
 	round := ch.GetRound()
 	holds := round != nil && round.GetWorker() == c.GetWorker()
 	switch {

@@ -57,8 +57,8 @@ func (c channelOf) plan(number uint64, worker string, ranges ...*pb.ChannelRange
 	return c.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: number, Round: &pb.ChannelRound{Worker: worker, Ranges: ranges}}}})
 }
 
-func (c channelOf) claim(claim *pb.ChannelClaim) *pb.Command {
-	return c.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: claim}})
+func (c channelOf) assignment(assignment *pb.ChannelClaim) *pb.Command {
+	return c.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: assignment}})
 }
 
 func (c channelOf) finish(number, records uint64) *pb.Command {
@@ -170,24 +170,24 @@ func TestPlansJoin_D2(t *testing.T) {
 	}
 }
 
-func TestClaims(t *testing.T) {
+func TestAssignments(t *testing.T) {
 	w := newCluster(t, "a")
 	c := w.activeChannel(w.active("s", 1, "a"))
 	w.must(c.plan(1, "g", offsets(0, 0, 5)))
 	for range 2 {
-		if attempt := w.must(c.claim(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "h", ClaimedUntilMs: 7})).GetCurrent(); attempt != 2 {
+		if attempt := w.must(c.assignment(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "h", ClaimedUntilMs: 7})).GetCurrent(); attempt != 2 {
 			t.Errorf("the takeover gave attempt %d", attempt)
 		}
 	}
-	w.refuses(stream.Stale, c.claim(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "g", ClaimedUntilMs: 8}))
+	w.refuses(stream.Stale, c.assignment(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "g", ClaimedUntilMs: 8}))
 	for range 2 {
-		w.must(c.claim(&pb.ChannelClaim{Number: 1, Attempt: 2, Worker: "h", ClaimedUntilMs: 9, Error: "down"}))
+		w.must(c.assignment(&pb.ChannelClaim{Number: 1, Attempt: 2, Worker: "h", ClaimedUntilMs: 9, Error: "down"}))
 	}
 	if got := c.in(w.s); got.Error.Failures != 1 || got.Round.Attempt != 2 {
 		t.Error(got)
 	}
 	w.must(c.finish(1, 5))
-	w.refuses(stream.Stale, c.claim(&pb.ChannelClaim{Number: 1, Attempt: 2, Worker: "h", Error: "late"}))
+	w.refuses(stream.Stale, c.assignment(&pb.ChannelClaim{Number: 1, Attempt: 2, Worker: "h", Error: "late"}))
 	if got := c.in(w.s).Error; got.Failures != 0 || got.Text != "down" {
 		t.Error(got)
 	}
@@ -251,13 +251,13 @@ func TestRestoreSkipsNoRecord_D1(t *testing.T) {
 	}
 }
 
-func TestClaimEndsWhenTheTimeGoesBack(t *testing.T) {
+func TestAssignmentEndsWhenTheTimeGoesBack(t *testing.T) {
 	w := newCluster(t, "a")
 	c := w.activeChannel(w.active("s", 1, "a"))
 	w.jumps = true
 	w.now += dayMs
 	w.must(c.plan(1, "g", offsets(0, 0, 5)))
-	w.must(c.claim(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "g", ClaimedUntilMs: w.now + 1000}))
+	w.must(c.assignment(&pb.ChannelClaim{Number: 1, Attempt: 1, Worker: "g", ClaimedUntilMs: w.now + 1000}))
 	w.now -= dayMs
 	w.must(tag(uint64(c), 3, "x"))
 	if got := c.in(w.s).Round; got.ClaimedUntilMs > w.now {
@@ -279,7 +279,7 @@ func drawChannel(t *rapid.T, s *State, id uint64) *pb.Command {
 	case other == 1:
 		return c.update(&pb.ChannelUpdate{FreshnessS: 9, TransitionAfterMs: 100})
 	case other == 2:
-		return c.claim(&pb.ChannelClaim{Number: ch.Rounds + 1, Attempt: ch.Round.GetAttempt(), Worker: "h", Error: "down"})
+		return c.assignment(&pb.ChannelClaim{Number: ch.Rounds + 1, Attempt: ch.Round.GetAttempt(), Worker: "h", Error: "down"})
 	case other == 3:
 		add := tag(id, 3, "x")
 		add.GetAddTags().ChannelId = c.id()

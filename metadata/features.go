@@ -153,8 +153,8 @@ func (s *State) ClearUnknown(c *pb.Command) {
 		if r := ch.GetPlan().GetRound(); r != nil {
 			r.Id = 0
 		}
-		if claim := ch.GetClaim(); claim != nil {
-			claim.Warning = ""
+		if assignment := ch.GetClaim(); assignment != nil {
+			assignment.Warning = ""
 		}
 		if f := ch.GetFinish(); f != nil {
 			f.Mark = nil

@@ -18,7 +18,7 @@ type Channel struct {
 	Lag Lag `json:"lag"` // of the readable shards
 	// Shards lists the shards that are unreadable or have undelivered records, the worst first.
 	Shards []ChannelShard `json:"shards"`
-	// Unattended means that work has been due for a minute, and no gateway has claimed it.
+	// Unattended means that work has been due for a minute, and no gateway has taken it.
 	Unattended bool      `json:"unattended"`
 	Troubles   []Trouble `json:"troubles,omitempty"`
 

@@ -13,13 +13,13 @@ func TestChannelIsUnattendedIfDueWorkWaitsForAMinute(t *testing.T) {
 		change func(*pb.Channel)
 		want   bool
 	}{
-		"records are overdue":     {func(*pb.Channel) {}, true},
-		"records may still wait":  {func(c *pb.Channel) { c.Settings.FreshnessS = 40 }, false},
-		"nothing waits":           {func(c *pb.Channel) { c.Cursors = map[uint32]*pb.ChannelCursor{0: {Offset: 10}} }, false},
-		"the channel is new":      {func(c *pb.Channel) { c.CreatedMs = recentMs }, false},
-		"a gateway has delivered": {func(c *pb.Channel) { c.DeliveredMs = recentMs }, false},
-		"a gateway has failed":    {func(c *pb.Channel) { c.Error = &pb.ChannelError{AtMs: recentMs} }, false},
-		"a claim has just lapsed": {func(c *pb.Channel) { c.Round = &pb.ChannelRound{ClaimedUntilMs: recentMs} }, false},
+		"records are overdue":           {func(*pb.Channel) {}, true},
+		"records may still wait":        {func(c *pb.Channel) { c.Settings.FreshnessS = 40 }, false},
+		"nothing waits":                 {func(c *pb.Channel) { c.Cursors = map[uint32]*pb.ChannelCursor{0: {Offset: 10}} }, false},
+		"the channel is new":            {func(c *pb.Channel) { c.CreatedMs = recentMs }, false},
+		"a gateway has delivered":       {func(c *pb.Channel) { c.DeliveredMs = recentMs }, false},
+		"a gateway has failed":          {func(c *pb.Channel) { c.Error = &pb.ChannelError{AtMs: recentMs} }, false},
+		"an assignment has just lapsed": {func(c *pb.Channel) { c.Round = &pb.ChannelRound{ClaimedUntilMs: recentMs} }, false},
 		"a round is abandoned": {func(c *pb.Channel) {
 			c.Round, c.Settings.FreshnessS = &pb.ChannelRound{ClaimedUntilMs: recentMs - 1}, 900
 		}, true},

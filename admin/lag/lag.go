@@ -64,7 +64,7 @@ type Consumer struct {
 	Lag           *Lag    `json:"lag"`
 	Problem       string  `json:"problem,omitempty"`
 	UnknownShards int     `json:"unknownShards"` // shards without a Lag
-	Workers       int     `json:"workers"`       // owners of active leases, or of a mapping's claim
+	Workers       int     `json:"workers"`       // owners of active leases, or of a mapping's assignment
 	Shards        []Shard `json:"shards,omitempty"`
 	DeadLetters   uint64  `json:"deadLetters,omitempty"` // of a queue; Lag excludes them
 

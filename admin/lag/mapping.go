@@ -9,14 +9,14 @@ import (
 	"strconv"
 	"time"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
-	// claimTime is how long the gateways may take to claim a mapping that was created or changed.
-	claimTime = 15 * time.Second
+	// assignmentTime is how long the gateways may take to take a mapping that was created or changed.
+	assignmentTime = 15 * time.Second
 	// shownFailures limits the failure records of one mapping.
 	shownFailures = 5
 )
@@ -32,7 +32,7 @@ type MappingState struct {
 
 // MappingProgress sums up the checkpoints of a mapping. The totals drop when the cluster forgets a shard.
 type MappingProgress struct {
-	// Unattended means that the mapping is enabled, and no gateway holds its claim.
+	// Unattended means that the mapping is enabled, and no gateway holds its assignment.
 	Unattended bool `json:"unattended"`
 
 	Handled   uint64 `json:"handled"`
@@ -57,7 +57,7 @@ type MappingProgress struct {
 	// FailureRecords has the last record of the shards that have discarded a batch most recently, the newest first.
 	FailureRecords []FailureRecord `json:"failureRecords,omitempty"`
 
-	saved checkpoints.Shards // for Reveal; nil if no shard has failed
+	saved mappingstate.Shards // for Reveal; nil if no shard has failed
 }
 
 // FailureRecord describes a discarded batch.
@@ -67,8 +67,8 @@ type FailureRecord struct {
 	Record string `json:"record"` // JSON, without the payload
 }
 
-// Checkpoints returns the store of the mappings' claims and checkpoints.
-func (c Cluster) Checkpoints() checkpoints.Store {
+// Checkpoints returns the store of the mappings' assignments and checkpoints.
+func (c Cluster) Checkpoints() mappingstate.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		ledger := c.Meta.StreamByName(metadata.LeaseLedger)
 		if ledger == nil {
@@ -100,7 +100,7 @@ type StreamMapping struct {
 }
 
 // LastResults returns the LastResult of each mapping. It reads no checkpoints of other mappings.
-func (c Cluster) LastResults(ctx context.Context, store checkpoints.Store, some []StreamMapping) (results []string) {
+func (c Cluster) LastResults(ctx context.Context, store mappingstate.Store, some []StreamMapping) (results []string) {
 	var list []*mapping
 	for _, m := range some {
 		n := &Consumer{Name: m.Mapping.Id, Kind: Mapping, Stream: m.Stream.Name}
@@ -116,18 +116,18 @@ func (c Cluster) LastResults(ctx context.Context, store checkpoints.Store, some 
 
 // locateMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
 // Unless oneByOne is set, the number of its calls does not depend on the number of mappings.
-func locateMappings(ctx context.Context, store checkpoints.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
+func locateMappings(ctx context.Context, store mappingstate.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
 	if len(list) == 0 {
 		return nil
 	}
 	var nowMs int64
-	timed := checkpoints.Store(func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	timed := mappingstate.Store(func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		r, err := store(ctx, request)
 		nowMs = r.GetNowMs()
 		return r, err
 	})
-	var all map[string]checkpoints.Shards
-	claims, err := timed.Claims(ctx)
+	var all map[string]mappingstate.Shards
+	assignments, err := timed.Assignments(ctx)
 	if err == nil && !oneByOne {
 		all, err = timed.Load(ctx, "")
 	}
@@ -140,13 +140,13 @@ func locateMappings(ctx context.Context, store checkpoints.Store, list []*mappin
 			continue
 		}
 		n.nowMs = nowMs
-		n.locate(all[n.Name], claims[n.Name])
+		n.locate(all[n.Name], assignments[n.Name])
 		located = append(located, n.Consumer)
 	}
 	return located
 }
 
-func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
+func (n *mapping) locate(saved mappingstate.Shards, assignment mappingstate.Assignment) {
 	sum := saved.Summary()
 	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
@@ -158,8 +158,8 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 	}
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
 		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs))
-		p.FailingShards, p.Unattended = sum.FailingShards, claim.Owner == "" && time.Since(changed) > claimTime
-		if n.refusal = claim.Refusal; n.refusal != "" { // a gateway is there, and another one would not help
+		p.FailingShards, p.Unattended = sum.FailingShards, assignment.Owner == "" && time.Since(changed) > assignmentTime
+		if n.refusal = assignment.Refusal; n.refusal != "" { // a gateway is there, and another one would not help
 			p.Unattended = false
 		}
 	}
@@ -176,7 +176,7 @@ func (n *mapping) locate(saved checkpoints.Shards, claim checkpoints.Claim) {
 		return cmp.Or(cmp.Compare(b.AtMs, a.AtMs), cmp.Compare(a.Shard, b.Shard))
 	})
 	p.FailureRecords = p.FailureRecords[:min(len(p.FailureRecords), shownFailures)]
-	n.Mapping.Progress, n.Workers = p, min(1, len(claim.Owner))
+	n.Mapping.Progress, n.Workers = p, min(1, len(assignment.Owner))
 
 	for _, shard := range listed(n.stream) {
 		c := saved[shard.Number]
@@ -198,7 +198,7 @@ func offsetText(offset uint64) string { return "offset " + strconv.FormatUint(of
 // move is the change of a mapping's checkpoint in one shard.
 type move struct {
 	mapping   string
-	epoch     string // of the free claim, at the time of the plan
+	epoch     string // of the free assignment, at the time of the plan
 	cursor    *pb.ChannelCursor
 	createdMs int64  // of the shard
 	start     uint64 // of the shard's records that have not expired
@@ -209,10 +209,10 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	if m.Enabled {
 		return nil, Refusal{InUse: true, error: fmt.Errorf("the mapping is enabled: first run 'shardstream mapping pause %s'", m.Id)}
 	}
-	claims, err := c.Checkpoints().Claims(ctx)
+	assignments, err := c.Checkpoints().Assignments(ctx)
 	if err != nil {
 		return nil, err
-	} else if claims[m.Id].Owner != "" {
+	} else if assignments[m.Id].Owner != "" {
 		return nil, Refusal{InUse: true, error: errors.New(
 			"a gateway is still finishing the mapping's last calls: try again when they have answered or timed out")}
 	}
@@ -232,7 +232,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
 			move: &move{
-				m.Id, claims[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
+				m.Id, assignments[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
 				start, oldest[shard].nowMs,
 			},
 		})
@@ -240,8 +240,8 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	return steps, nil
 }
 
-// rewindMapping changes the claim's epoch before it loads the checkpoints, so that no previous holder can
-// write after that (E3). The claim stays free.
+// rewindMapping changes the assignment's epoch before it loads the checkpoints, so that no previous holder can
+// write after that (E3). The assignment stays free.
 func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	store, id := c.Checkpoints(), steps[0].move.mapping
 	source, m := c.Meta.Mapping(id)
@@ -249,7 +249,7 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
 	}
 	epoch, err := store.Take(ctx, id, steps[0].move.epoch, "")
-	if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
+	if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
 		if err = store.Create(ctx); err == nil {
 			epoch, err = store.Take(ctx, id, steps[0].move.epoch, "")
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -159,7 +159,7 @@ func TestRewindKeepsExpiredRecordsInTheTotals(t *testing.T) {
 func TestRefusedMappingHasStalledSeconds(t *testing.T) {
 	w := newWorld(t)
 	w.addMapping("m")
-	w.must(w.Checkpoints().Offer(t.Context(), "other", checkpoints.Offer{Refusals: map[string]string{"m": "no room"}}))
+	w.must(w.Checkpoints().Offer(t.Context(), "other", mappingstate.Offer{Refusals: map[string]string{"m": "no room"}}))
 	if n := w.measured("m"); n.Mapping.Progress.StalledSeconds != 100 || !strings.Contains(fmt.Sprint(n.Troubles), "no room") {
 		t.Errorf("got %+v with %v", n.Mapping.Progress, n.Troubles)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -21,7 +21,7 @@ func (w *world) must(err error) {
 	}
 }
 
-// addMapping adds an enabled mapping to the stream orders. The gateway g holds its claim, with the returned epoch.
+// addMapping adds an enabled mapping to the stream orders. The gateway g holds its assignment, with the returned epoch.
 func (w *world) addMapping(id string, saved ...*pb.MappingCheckpoint) (m *pb.Mapping, epoch string) {
 	ctx, store, orders := w.t.Context(), w.Checkpoints(), w.Meta.StreamByName("orders")
 	m = &pb.Mapping{Id: id, Enabled: true, Settings: &pb.MappingSettings{Function: "charge"}}
@@ -90,8 +90,8 @@ func TestProgressOfMapping(t *testing.T) {
 			t.Errorf("%s: got %+v with %+v", when, n, n.Mapping.Progress)
 		}
 	}
-	check("with a claim", "boom")
-	w.nowMs += checkpoints.BeatLife.Milliseconds()
+	check("with an assignment", "boom")
+	w.nowMs += mappingstate.BeatLife.Milliseconds()
 	m.ModifiedMs = time.Now().Add(time.Hour).UnixMilli()
 	check("just after a change", "boom")
 	m.ModifiedMs, want.Unattended = 0, true
@@ -146,7 +146,7 @@ func TestRewindOfMapping(t *testing.T) {
 		late.Version += 5
 		w.must(w.Checkpoints().Save(t.Context(), "m", epoch, late))
 		w.must(w.Rewind(t.Context(), steps))
-		if err := w.Checkpoints().Save(t.Context(), "m", epoch, at(3, 1)); !errors.Is(err, checkpoints.ErrLost) {
+		if err := w.Checkpoints().Save(t.Context(), "m", epoch, at(3, 1)); !errors.Is(err, mappingstate.ErrLost) {
 			t.Errorf("a write of the previous holder: %v", err)
 		}
 		m.Enabled = true
@@ -176,8 +176,8 @@ func TestRunningMappingIsNotRewound(t *testing.T) {
 	m.Enabled = false
 	_, err = w.Checkpoints().Take(ctx, "m", epoch, "other")
 	w.must(err)
-	if err := w.Rewind(ctx, steps); !errors.Is(err, checkpoints.ErrLost) {
-		t.Errorf("after a new claim: %v", err)
+	if err := w.Rewind(ctx, steps); !errors.Is(err, mappingstate.ErrLost) {
+		t.Errorf("after a new assignment: %v", err)
 	}
 	w.expect(f, ": 36 in")
 }

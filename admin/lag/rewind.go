@@ -236,7 +236,7 @@ func (a *application) write(shard *pb.Shard, old shardLease, checkpoint string) 
 // stepsAtOnce is the store's limit for a transaction.
 const stepsAtOnce = 100
 
-// Rewind runs the steps of a plan. It stops if a lease or a claim has changed since the plan.
+// Rewind runs the steps of a plan. It stops if a lease or an assignment has changed since the plan.
 func (c Cluster) Rewind(ctx context.Context, steps []Step) error {
 	if len(steps) > 0 && steps[0].move != nil {
 		return c.rewindMapping(ctx, steps)

@@ -31,7 +31,7 @@ const (
 	callTimeout = time.Minute
 	// failureMemory is how long the status shows a failed read.
 	failureMemory = time.Minute
-	// rivalMemory is how long the status shows another cluster's objection or claim. Some rounds miss an objection.
+	// rivalMemory is how long the status shows another cluster's objection or ownership. Some rounds miss an objection.
 	rivalMemory       = 3 * time.Minute
 	defaultChunkBytes = 8 << 20
 	markerText        = "This object identifies the archive of a Shardstream cluster. Do not delete it.\n"
@@ -206,10 +206,10 @@ func (a *Archive) join(ctx context.Context) error {
 	c := &pb.JoinArchive{NodeId: a.control.Node, Incarnation: a.incarnation, Location: a.cfg.Location}
 	switch {
 	case slices.Contains(markers, markerOf(cluster)):
-		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, claimOf(cluster)) {
-			err = a.put(ctx, claimOf(cluster), []byte(markerText))
+		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, ownershipKey(cluster)) {
+			err = a.put(ctx, ownershipKey(cluster), []byte(markerText))
 		}
-		a.noteClaims(cluster, markers)
+		a.noteOwnership(cluster, markers)
 	case a.cfg.Bucket != nil && cluster.GetArchive().GetUnmarked():
 		c.ArchiveId, err = cluster.Archive.Id, a.put(ctx, markerOf(cluster), []byte(markerText))
 	case a.cfg.Bucket != nil && state.ArchiveIsFree(a.control.Node):

@@ -151,8 +151,8 @@ func garbageEnd(sh *pb.Shard) uint64 {
 // markerOf returns the key of the marker that a cluster needs in its bucket.
 func markerOf(c *pb.ClusterInfo) string { return markersDir + c.GetArchive().GetId() }
 
-// claimOf returns the key by which a recovered cluster claims the archive. Later clusters have greater keys.
-func claimOf(c *pb.ClusterInfo) string {
+// ownershipKey returns the key by which a recovered cluster takes ownership of the archive. Later clusters have greater keys.
+func ownershipKey(c *pb.ClusterInfo) string {
 	return fmt.Sprintf("%s.%015d", markerOf(c), c.GetRefoundedMs())
 }
 

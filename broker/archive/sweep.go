@@ -60,9 +60,9 @@ func (a *Archive) sweepForever(ctx context.Context) {
 	}
 }
 
-// noteClaims notes if a successor has claimed the archive. Both clusters may run, and share the older chunks.
-func (a *Archive) noteClaims(cluster *pb.ClusterInfo, markers []string) {
-	if i := slices.IndexFunc(markers, func(key string) bool { return key > claimOf(cluster) }); i >= 0 {
+// noteOwnership notes if a successor owns the archive. Both clusters may run, and share the older chunks.
+func (a *Archive) noteOwnership(cluster *pb.ClusterInfo, markers []string) {
+	if i := slices.IndexFunc(markers, func(key string) bool { return key > ownershipKey(cluster) }); i >= 0 {
 		a.fail(&a.rival, fmt.Errorf("%s shows that a recovered cluster has replaced this cluster, so no chunk is deleted: stop this cluster. If the recovery was only a drill, stop the recovered cluster, and delete that object", markers[i]))
 	}
 }
@@ -73,7 +73,7 @@ func (a *Archive) mayDelete(ctx context.Context, cluster *pb.ClusterInfo) (bool,
 	if err != nil || len(markers) == 0 {
 		return false, err
 	}
-	a.noteClaims(cluster, markers)
+	a.noteOwnership(cluster, markers)
 	if _, err := a.survey(ctx); errors.Is(err, errCopy) {
 		return false, nil // the rounds report it
 	} else if err != nil {

@@ -217,7 +217,7 @@ func List(ctx context.Context, b bucket.Bucket, series string) ([]Entry, error) 
 		m, err := readManifest(ctx, b, e.Name)
 		if err != nil {
 			e.Problem = "unreadable"
-		} else if m.Format == formatWithGaps {
+		} else if m.Format == formatWithOmissions {
 			e.Problem = "incomplete"
 		}
 		return unlessLost(err)

@@ -30,23 +30,23 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 		for _, o := range chunks[max(0, len(chunks)-earlierPins):] {
 			p.Pins = append(p.Pins, o.CRC)
 		}
-		for from, to := c.lacks(p, p.Start); from < to && p.Gap == ""; from, to = c.lacks(p, to) {
+		for from, to := c.lacks(p, p.Start); from < to && p.Omission == ""; from, to = c.lacks(p, to) {
 			c.progress.Total.Add(int64(to - from))
 		}
 	}
 	return each(ctx, parts, func(ctx context.Context, p *part) (err error) {
 		ledger := metadata.IsLedger(view.Stream(uint64(p.Shard.Stream)).Stream)
 		next, to := c.lacks(p, p.Start)
-		for next < to && p.Gap == "" && err == nil && !c.DryRun {
+		for next < to && p.Omission == "" && err == nil && !c.DryRun {
 			if next, err = c.copy(ctx, p, next, to, ledger); errors.Is(err, ErrUnreadable) {
-				p.Gap, err = err.Error(), nil
+				p.Omission, err = err.Error(), nil
 			}
 			next, to = c.lacks(p, next)
 		}
 		switch {
-		case p.Gap == "":
+		case p.Omission == "":
 		case next >= p.End: // a closed shard, of which the bucket has everything
-			p.Gap = ""
+			p.Omission = ""
 		case ledger:
 			c.usePrevious(p)
 		default:
@@ -63,7 +63,7 @@ func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*par
 func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part) {
 	dir := p.dir(c.series)
 	for i, o := range slices.Backward(c.have[dir]) {
-		if givenUp, _ := metadata.GivenUp(shard, o.From); !givenUp || !o.isHole() || o.To <= p.Start || p.Gap != "" {
+		if givenUp, _ := metadata.GivenUp(shard, o.From); !givenUp || !o.isHole() || o.To <= p.Start || p.Omission != "" {
 			continue
 		}
 		c.tryArchive(ctx, func(ctx context.Context) error {

@@ -51,7 +51,7 @@ type creator struct {
 }
 
 // Create copies the records that the bucket lacks, and then writes the manifest. If shards are
-// unreadable, it writes a backup with gaps and returns no error; see Summary.Incomplete.
+// unreadable, it writes a backup with omissions and returns no error; see Summary.Incomplete.
 func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, progress *Progress) (r Result, err error) {
 	c := &creator{Options: o, bucket: b, source: source, progress: progress}
 	// The catalog comes before the metadata, so that it has no backup that is newer than the metadata.
@@ -160,7 +160,7 @@ func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 }
 
 // locate returns the present offsets of the shards of the ledgers, or of the other streams. The part of
-// an unreadable shard has a gap, and no end yet.
+// an unreadable shard has an omission, and no end yet.
 func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool) ([]*part, error) {
 	parts := partsOf(view, ledgers)
 	return parts, each(ctx, parts, func(ctx context.Context, p *part) (err error) {
@@ -170,7 +170,7 @@ func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool)
 			c.keepLost(view, p)
 		}
 		if errors.Is(err, ErrUnreadable) {
-			p.Start, p.End, p.Gap, err = c.knownStart(view, p), math.MaxUint64, err.Error(), nil
+			p.Start, p.End, p.Omission, err = c.knownStart(view, p), math.MaxUint64, err.Error(), nil
 		}
 		return p.emptyIfGone(err)
 	})
@@ -236,7 +236,7 @@ func (p *part) emptyIfGone(err error) error {
 }
 
 // match returns one part for each shard of a newer view. A closed shard's part reaches its final
-// offset, because the records of its children must not come before a gap.
+// offset, because the records of its children must not come before an omission.
 func match(view *metadata.View, located []*part, ledgers bool) []*part {
 	known := make(map[stream.ShardID]*part)
 	for _, p := range located {
@@ -269,8 +269,8 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 		if _, reached := p.cover(have[p.dir(c.series)]); reached < p.End {
 			return "", fmt.Errorf("objects below %s have vanished or gone to cold storage during the backup: run the backup again", p.dir(c.series))
 		}
-		if p.Gap != "" {
-			m.Format = formatWithGaps
+		if p.Omission != "" {
+			m.Format = formatWithOmissions
 		}
 	}
 	if o := c.written.Load(); o != nil {

@@ -39,12 +39,12 @@ import (
 
 const (
 	formatVersion = 1
-	// formatWithGaps marks an incomplete backup, which earlier releases would restore without a warning.
-	formatWithGaps = 2
-	seriesDir      = "series/"
-	manifestsDir   = "backups/"
-	recordsDir     = "records/"
-	nameLayout     = "20060102T150405.000Z"
+	// formatWithOmissions marks an incomplete backup, which earlier releases would restore without a warning.
+	formatWithOmissions = 2
+	seriesDir           = "series/"
+	manifestsDir        = "backups/"
+	recordsDir          = "records/"
+	nameLayout          = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
@@ -74,8 +74,8 @@ type part struct {
 	Shard      stream.ShardID
 	Era        uint32
 	Start, End uint64
-	// Gap is why the backup lacks the shard's records from End on. It is empty if the part is complete.
-	Gap string `json:",omitempty"`
+	// Omission is why the backup lacks the shard's records from End on. It is empty if the part is complete.
+	Omission string `json:"Gap,omitempty"`
 	// Pins are the checksums of the newest chunks. They decide between chunks for the same offsets,
 	// which differ if two copies of a cluster have written them at the same time.
 	Pins []uint32 `json:",omitempty"`
@@ -158,7 +158,7 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errDamaged, err)
-	case m.Format > formatWithGaps:
+	case m.Format > formatWithOmissions:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}
 	return &m, nil

@@ -16,8 +16,8 @@ type Deletion struct {
 	Bytes   int64
 }
 
-// Prune deletes a series' backups from before a time. It keeps the newest backup, and for each gap of
-// that backup the last backup without this gap. It then deletes chunks from before that time that no
+// Prune deletes a series' backups from before a time. It keeps the newest backup, and for each omission of
+// that backup the last backup without this omission. It then deletes chunks from before that time that no
 // backup needs; newer chunks may belong to a running backup. A dry run only counts.
 func Prune(ctx context.Context, b bucket.Bucket, series string, before time.Time, dryRun bool) (Deletion, error) {
 	all, err := readCatalog(ctx, b)
@@ -25,7 +25,7 @@ func Prune(ctx context.Context, b bucket.Bucket, series string, before time.Time
 		return Deletion{}, err
 	}
 	var old []string
-	var lacking map[stream.ShardID]bool // the shards with a gap in all backups so far; nil before the newest
+	var lacking map[stream.ShardID]bool // the shards with an omission in all backups so far; nil before the newest
 	needed := make(map[string][]part)
 	for _, name := range slices.Backward(all.names) {
 		id, expired := all.seriesOf[name], TimeOf(name).Before(before)
@@ -41,19 +41,19 @@ func Prune(ctx context.Context, b bucket.Bucket, series string, before time.Time
 			return Deletion{}, err
 		}
 		newest, lacked := lacking == nil, len(lacking)
-		gaps := make(map[stream.ShardID]bool)
+		omitted := make(map[stream.ShardID]bool)
 		for _, p := range m.Parts {
-			if p.Gap != "" && (newest || lacking[p.Shard]) {
-				gaps[p.Shard] = true
+			if p.Omission != "" && (newest || lacking[p.Shard]) {
+				omitted[p.Shard] = true
 			}
 		}
-		if lacking = gaps; expired && !newest && len(lacking) == lacked {
+		if lacking = omitted; expired && !newest && len(lacking) == lacked {
 			old = append(old, name)
 			continue
 		}
 		for _, p := range m.Parts {
 			need := part{Start: p.Start, End: p.End}
-			if p.Gap != "" { // chunks after the gap may be the only copy of their records
+			if p.Omission != "" { // chunks after the omission may be the only copy of their records
 				need.End = math.MaxUint64
 			}
 			needed[p.dir(series)] = append(needed[p.dir(series)], need)

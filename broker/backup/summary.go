@@ -18,8 +18,8 @@ type Summary struct {
 	Shards  int    `json:"shards"`
 	Records uint64 `json:"records"` // without the entries of ledgers
 	// Deleted names the streams that the backup lacks because they were deleted while it ran.
-	Deleted []string `json:"deleted,omitempty"`
-	Gaps    []Gap    `json:"gaps,omitempty"`
+	Deleted   []string   `json:"deleted,omitempty"`
+	Omissions []Omission `json:"gaps,omitempty"`
 }
 
 func summarize(name, series string, m *metadata.View, parts []*part) Summary {
@@ -34,33 +34,33 @@ func summarize(name, series string, m *metadata.View, parts []*part) Summary {
 			s.Shards++
 			s.Records += p.records()
 		}
-		if p.Gap != "" {
-			s.Gaps = append(s.Gaps, Gap{title(m, p.Shard), p.End, p.Gap})
+		if p.Omission != "" {
+			s.Omissions = append(s.Omissions, Omission{title(m, p.Shard), p.End, p.Omission})
 		}
 	}
-	slices.SortFunc(s.Gaps, func(x, y Gap) int { return cmp.Compare(x.Shard, y.Shard) })
+	slices.SortFunc(s.Omissions, func(x, y Omission) int { return cmp.Compare(x.Shard, y.Shard) })
 	return s
 }
 
-// Incomplete returns an error if the backup has gaps.
+// Incomplete returns an error if the backup has omissions.
 func (s Summary) Incomplete() error {
-	switch len(s.Gaps) {
+	switch len(s.Omissions) {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("the backup is incomplete: it lacks %s", s.Gaps[0])
+		return fmt.Errorf("the backup is incomplete: it lacks %s", s.Omissions[0])
 	}
-	return fmt.Errorf("the backup is incomplete: it lacks records of %d shards, such as %s", len(s.Gaps), s.Gaps[0])
+	return fmt.Errorf("the backup is incomplete: it lacks records of %d shards, such as %s", len(s.Omissions), s.Omissions[0])
 }
 
-// Gap names a shard that was unreadable. The backup lacks its records from an offset on.
-type Gap struct {
+// Omission names a shard that was unreadable. The backup lacks its records from an offset on.
+type Omission struct {
 	Shard  string `json:"shard"`
 	From   uint64 `json:"fromOffset"`
 	Reason string `json:"reason"`
 }
 
-func (g Gap) String() string {
+func (g Omission) String() string {
 	return fmt.Sprintf("the records of %s from offset %d on (%s)", g.Shard, g.From, g.Reason)
 }
 

@@ -14,8 +14,8 @@ const (
 	// maxTransitionDelay is the longest time for which a caller can keep a stream in
 	// CREATING, UPDATING or DELETING.
 	maxTransitionDelay = time.Minute
-	// maxClaim is the longest time for which a gateway can claim a channel's round.
-	maxClaim = 10 * time.Minute
+	// maxAssignment is the longest time for which a gateway can take a channel's round.
+	maxAssignment = 10 * time.Minute
 )
 
 // stampCommand adds what only the raft leader can decide: the time, and the brokers of new shards.
@@ -55,12 +55,12 @@ func stampCommand(state *metadata.State, loads *loadCounter, nowMs int64, c *pb.
 			m.TransitionAfterMs = min(m.TransitionAfterMs, latest)
 		}
 	case *pb.Command_ChangeChannel:
-		stampChannel(op.ChangeChannel, latest, nowMs+maxClaim.Milliseconds())
+		stampChannel(op.ChangeChannel, latest, nowMs+maxAssignment.Milliseconds())
 	}
 }
 
 // stampChannel limits the times in a change, so that a gateway with a wrong clock can't stop a channel for long.
-func stampChannel(c *pb.ChangeChannel, latestTransition, latestClaim int64) {
+func stampChannel(c *pb.ChangeChannel, latestTransition, latestAssignment int64) {
 	if u := c.GetUpdate(); u != nil {
 		u.TransitionAfterMs = min(u.TransitionAfterMs, latestTransition)
 	}
@@ -68,10 +68,10 @@ func stampChannel(c *pb.ChangeChannel, latestTransition, latestClaim int64) {
 		d.TransitionAfterMs = min(d.TransitionAfterMs, latestTransition)
 	}
 	if r := c.GetPlan().GetRound(); r != nil {
-		r.ClaimedUntilMs = min(r.ClaimedUntilMs, latestClaim)
+		r.ClaimedUntilMs = min(r.ClaimedUntilMs, latestAssignment)
 	}
-	if claim := c.GetClaim(); claim != nil {
-		claim.ClaimedUntilMs = min(claim.ClaimedUntilMs, latestClaim)
+	if assignment := c.GetClaim(); assignment != nil {
+		assignment.ClaimedUntilMs = min(assignment.ClaimedUntilMs, latestAssignment)
 	}
 }
 

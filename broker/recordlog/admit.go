@@ -103,7 +103,7 @@ func (j *journal) admitted() error {
 // Config.inFlight if no other append is pending.
 func (j *journal) fitsLocked(bytes int64) bool {
 	under := j.pendingBytes + j.gate.admitted
-	return (under == 0 || under+bytes <= j.log.cfg.inFlight) && j.log.tailHasRoom() && j.hasRoomLocked()
+	return (under == 0 || under+bytes <= j.log.cfg.inFlight) && j.log.recentHasRoom() && j.hasRoomLocked()
 }
 
 // hasRoomLocked reports whether the journal is within its budget. Up to two files are always
@@ -116,7 +116,7 @@ func (j *journal) hasRoomLocked() bool {
 // limits. These limits also apply to followers, which do not call Admit.
 func (j *journal) overloadedLocked(bytes int64) error {
 	l := j.log
-	if (j.pendingBytes == 0 || j.pendingBytes+bytes <= 2*l.cfg.inFlight) && l.unspilled.Load() <= l.tailBound()+l.cfg.inFlight {
+	if (j.pendingBytes == 0 || j.pendingBytes+bytes <= 2*l.cfg.inFlight) && l.unspilled.Load() <= l.recentBound()+l.cfg.inFlight {
 		return nil
 	}
 	l.counters.throttled.Add(1)
@@ -143,8 +143,8 @@ func (j *journal) admitWaiting() {
 	j.admitLocked()
 }
 
-func (l *Log) tailBound() int64 { return max(l.cfg.TailCache, 1<<20) }
+func (l *Log) recentBound() int64 { return max(l.cfg.TailCache, 1<<20) }
 
-// tailHasRoom reports whether the unspilled batches are within their memory
+// recentHasRoom reports whether the unspilled batches are within their memory
 // limit.
-func (l *Log) tailHasRoom() bool { return l.unspilled.Load() <= l.tailBound() }
+func (l *Log) recentHasRoom() bool { return l.unspilled.Load() <= l.recentBound() }

@@ -420,11 +420,11 @@ func TestHighWatermarkHint(t *testing.T) {
 	}
 }
 
-func TestTailStartAndBytes(t *testing.T) {
+func TestRecentStartAndBytes(t *testing.T) {
 	l := open(t, small(vfs.NewMem()))
 	r := create(t, l, key(1))
-	if r.TailStart() != 0 || r.Bytes() != 0 {
-		t.Fatal(r.TailStart(), r.Bytes())
+	if r.RecentStart() != 0 || r.Bytes() != 0 {
+		t.Fatal(r.RecentStart(), r.Bytes())
 	}
 	size := int64(0)
 	for i := range 40 {
@@ -440,16 +440,16 @@ func TestTailStartAndBytes(t *testing.T) {
 	must(t, flushNow(r))
 	near(size)
 	r.mu.Lock()
-	r.dropTailLocked(len(r.tail) - 3)
+	r.dropRecentLocked(len(r.recent) - 3)
 	r.mu.Unlock()
-	if r.TailStart() != 37 {
-		t.Fatalf("TailStart %d", r.TailStart())
+	if r.RecentStart() != 37 {
+		t.Fatalf("RecentStart %d", r.RecentStart())
 	}
 	r.TrimTo(20)
 	near(size / 2)
 	r.TrimTo(40)
-	if r.TailStart() != 40 || r.Bytes() != 0 {
-		t.Fatal(r.TailStart(), r.Bytes())
+	if r.RecentStart() != 40 || r.Bytes() != 0 {
+		t.Fatal(r.RecentStart(), r.Bytes())
 	}
 }
 

@@ -85,7 +85,7 @@ func (r *Replica) Restart(at stream.Offset, done func(error)) error {
 		return err
 	}
 	r.gen++
-	r.dropTailLocked(len(r.tail))
+	r.dropRecentLocked(len(r.recent))
 	r.cutAwayLocked(r.segs)
 	r.segs, r.dirty, r.dirtyFile, r.synced, r.overlong, r.beforeCut = nil, false, 0, segment{}, 0, nil
 	r.start, r.end, r.durable, r.spilled, r.logged, r.hw = at, at, at, at, at, at
@@ -136,10 +136,10 @@ type cutPoint struct {
 // cutPointLocked looks up the batch that ends at the offset. It returns false if
 // memory shows that the offset is not a batch boundary.
 func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end >= to })
-	inTail := n < len(r.tail) && r.tail[n].base < to
-	if inTail {
-		t := &r.tail[n]
+	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end >= to })
+	inRecent := n < len(r.recent) && r.recent[n].base < to
+	if inRecent {
+		t := &r.recent[n]
 		if t.end != to {
 			return at, false
 		}
@@ -156,10 +156,10 @@ func (r *Replica) cutPointLocked(to stream.Offset) (at cutPoint, ok bool) {
 			return cutPoint{arrival: s.lastMs, bytes: s.bytes}, true
 		}
 		if at.bytes == 0 {
-			at.unsure, at.inFile = !inTail, true
+			at.unsure, at.inFile = !inRecent, true
 		}
 		return at, true
-	case inTail:
+	case inRecent:
 		return at, true
 	}
 	hole := slices.ContainsFunc(r.holes, func(h stream.OffsetRange) bool { return h.End == to })
@@ -177,8 +177,8 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	if r.start == to {
 		r.startMs = 0
 	}
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > to })
-	r.cutTailLocked(n)
+	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > to })
+	r.cutRecentLocked(n)
 	r.spilled = min(r.spilled, to)
 	for len(r.epochs) > 0 && r.epochs[len(r.epochs)-1].First >= to {
 		r.epochs = r.epochs[:len(r.epochs)-1]
@@ -217,19 +217,19 @@ func (r *Replica) cutLocked(to stream.Offset, at cutPoint) {
 	}
 }
 
-func (r *Replica) cutTailLocked(n int) {
+func (r *Replica) cutRecentLocked(n int) {
 	var bytes int64
-	for i := n; i < len(r.tail); i++ {
-		b := r.tail[i].batch
+	for i := n; i < len(r.recent); i++ {
+		b := r.recent[i].batch
 		bytes += int64(len(b))
 		if b.Base() >= r.spilled {
 			r.unspilled -= int64(len(b))
 			r.log.unspilled.Add(-int64(len(b)))
 		}
 	}
-	r.log.tailBytes.Add(-bytes)
-	clear(r.tail[n:])
-	r.tail = r.tail[:n:n]
+	r.log.recentBytes.Add(-bytes)
+	clear(r.recent[n:])
+	r.recent = r.recent[:n:n]
 }
 
 func (r *Replica) cutAwayLocked(segs []segment) {

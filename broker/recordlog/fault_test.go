@@ -952,10 +952,10 @@ func TestDestroyedCut_I13(t *testing.T) {
 	}
 }
 
-func removeSpares(t *testing.T, fs *vfs.Mem) {
+func removeStandbys(t *testing.T, fs *vfs.Mem) {
 	t.Helper()
 	for name := range fs.Files() {
-		if isSpareName(path.Base(name)) {
+		if isStandbyName(path.Base(name)) {
 			must(t, fs.Remove(name))
 		}
 	}
@@ -975,7 +975,7 @@ func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 	for ; pos < l.journal.pos; pos += pageSize {
 		fs.BreakBlock(journalPath(1), pos)
 	}
-	removeSpares(t, fs)
+	removeStandbys(t, fs)
 	fs.SetCapacity(fs.Used())
 	l = open(t, cfg)
 	fs.SetCapacity(0)
@@ -985,17 +985,17 @@ func TestUnreadableEndOnAFullDisk_I4(t *testing.T) {
 	}
 }
 
-// TestDeletedSpares deletes the spare files of a running log, as an operator may do to free space.
-func TestDeletedSpares(t *testing.T) {
+// TestDeletedStandbys deletes the standby files of a running log, as an operator may do to free space.
+func TestDeletedStandbys(t *testing.T) {
 	fs := vfs.NewMem()
 	l := open(t, small(fs))
 	r := create(t, l, key(1))
 	waitFor(t, func() bool {
 		l.journal.mu.Lock()
 		defer l.journal.mu.Unlock()
-		return len(l.journal.spares) == sparesWanted
+		return len(l.journal.standbys) == standbysWanted
 	})
-	removeSpares(t, fs)
+	removeStandbys(t, fs)
 	for l.journal.active() < 3 {
 		add(t, r, 1, 9000)
 	}

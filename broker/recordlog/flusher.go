@@ -168,7 +168,7 @@ func (l *Log) deleteFiles(r *Replica) {
 		return
 	}
 	r.mu.Lock()
-	r.dropTailLocked(len(r.tail))
+	r.dropRecentLocked(len(r.recent))
 	segs := r.segs
 	r.segs, r.dirty, r.dirtyFile, r.damage = nil, false, 0, nil
 	r.cutAway, r.overlong, r.beforeCut = nil, 0, nil
@@ -280,10 +280,10 @@ func (c cachedRun) evict() bool {
 	r := c.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := r.tailAt(min(c.upto, r.spilled))
-	if n > 0 && r.log.tailBytes.Load() <= r.log.cfg.TailCache {
+	n := r.recentAt(min(c.upto, r.spilled))
+	if n > 0 && r.log.recentBytes.Load() <= r.log.cfg.TailCache {
 		return false
 	}
-	r.dropTailLocked(n)
+	r.dropRecentLocked(n)
 	return true
 }

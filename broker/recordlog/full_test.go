@@ -24,14 +24,14 @@ func starved(l *Log) bool {
 }
 
 // fillUp fills the disk and appends until the log returns DiskFull. It first
-// waits for the spare files, because an append would block without them.
+// waits for the standby files, because an append would block without them.
 func fillUp(t *testing.T, fs *vfs.Mem, r *Replica) {
 	t.Helper()
 	waitFor(t, func() bool {
 		j := r.log.journal
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		return len(j.spares) >= sparesWanted
+		return len(j.standbys) >= standbysWanted
 	})
 	fs.SetCapacity(fs.Used())
 	for {
@@ -78,7 +78,7 @@ func TestNoSpaceAtAll(t *testing.T) {
 	}
 }
 
-// TestNoSpaceForTheJournal fills the last spare file. The writer must wait for space and then
+// TestNoSpaceForTheJournal fills the last standby file. The writer must wait for space and then
 // continue, and Stalled must not count that wait.
 func TestNoSpaceForTheJournal(t *testing.T) {
 	fs := vfs.NewMem()

@@ -178,7 +178,7 @@ func flushNow(r *Replica) error {
 func dropTail(r *Replica) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.dropTailLocked(len(r.tail))
+	r.dropRecentLocked(len(r.recent))
 }
 
 // holdSyncs blocks every sync until the test calls release.

@@ -51,12 +51,12 @@ type journal struct {
 	starved      chan struct{} // closed while the writer waits for disk space; replaced afterwards
 	failed       error         // the first error; all later ops fail with it (I15)
 	files        []journalFile
-	spares       []spareFile
+	standbys     []standbyFile
 	keep         map[uint64]bool // damaged files, which go to trash/ instead of being reused
 
 	wake    chan struct{} // wakes the writer
-	freed   chan struct{} // a spare file or disk space has appeared
-	prepare chan struct{} // wakes prepareSpares
+	freed   chan struct{} // a standby file or disk space has appeared
+	prepare chan struct{} // wakes prepareStandbys
 
 	// After Open, only the writer changes these fields.
 	uuid   [16]byte
@@ -79,7 +79,7 @@ type journalFile struct {
 	first uint64 // number of the file's first frame
 }
 
-type spareFile struct {
+type standbyFile struct {
 	name string
 	size int64
 }

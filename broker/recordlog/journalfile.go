@@ -20,13 +20,13 @@ import (
 // filling it with zeros would keep the disk busy for seconds, and delay every frame.
 
 const (
-	// firstFileSize is the usual size in bytes of a file that roll creates when no spare is ready.
+	// firstFileSize is the usual size in bytes of a file that roll creates when no standby file is ready.
 	// The file is small because Open or the writer may have to wait for zeros: see allocate.
-	firstFileSize = 4 << 20
-	lazyFileSize  = 512 << 10 // replaces firstFileSize for the first file of a lazy log
-	lazyFiles     = 2         // how many files a lazy log fills before it prepares spares
-	minSpareSize  = 64 << 10
-	zeroChunk     = 1 << 20
+	firstFileSize  = 4 << 20
+	lazyFileSize   = 512 << 10 // replaces firstFileSize for the first file of a lazy log
+	lazyFiles      = 2         // how many files a lazy log fills before it prepares standby files
+	minStandbySize = 64 << 10
+	zeroChunk      = 1 << 20
 	// zeroAhead is the number of zeros that follow a small frame in a new file. A larger value makes
 	// that frame slower, and a smaller value makes more frames wait for metadata.
 	zeroAhead = 128 << 10
@@ -76,46 +76,46 @@ func (j *journal) markNewest(seq uint64) error {
 	return err
 }
 
-func isSpareName(name string) bool {
+func isStandbyName(name string) bool {
 	return strings.HasPrefix(name, "spare-") && strings.HasSuffix(name, ".log")
 }
 
-// roll switches to the next journal file, and uses a spare file if possible. If
+// roll switches to the next journal file, and uses a standby file if possible. If
 // wait is set, roll waits for space on a full disk.
 func (j *journal) roll(need int64, wait bool) error {
 	size := min(j.log.cfg.JournalFileSize, firstFileSize)
 	if j.log.cfg.Lazy && j.seq == 0 {
 		size = min(size, lazyFileSize)
 	}
-	spare, ok := j.takeSpare(need, 1)
+	standby, ok := j.takeStandby(need, 1)
 	for !ok {
 		var err error
-		spare, err = j.createSpare(max(roundUp(need), size))
+		standby, err = j.createStandby(max(roundUp(need), size))
 		if err == nil {
 			break
 		}
 		if !vfs.IsNoSpace(err) || !wait {
 			return err
 		}
-		// The disk is full, so refuse new appends. Use the last spare file for the
+		// The disk is full, so refuse new appends. Use the last standby file for the
 		// queued appends and for the ops that free space: checkpoints, trims and
 		// drops.
 		j.log.setFull(err)
 		j.log.wakeFlusher()
-		if spare, ok = j.takeSpare(need, 0); ok {
+		if standby, ok = j.takeStandby(need, 0); ok {
 			break
 		}
-		if j.log.spend("journal", func() (err error) { spare, err = j.createSpare(max(need, minSpareSize)); return err }) == nil {
+		if j.log.spend("journal", func() (err error) { standby, err = j.createStandby(max(need, minStandbySize)); return err }) == nil {
 			break
 		}
 		if err := j.waitForSpace(); err != nil {
 			return err
 		}
-		spare, ok = j.takeSpare(need, 0)
+		standby, ok = j.takeStandby(need, 0)
 	}
 	dir, seq := j.log.journalDir(), j.seq+1
 	name := path.Join(dir, journalName(seq))
-	rename := func() error { return j.log.fs.Rename(path.Join(dir, spare.name), name) }
+	rename := func() error { return j.log.fs.Rename(path.Join(dir, standby.name), name) }
 	var file vfs.File
 	// The new name may need disk space, and the other steps need a file descriptor.
 	for i, step := range []func() error{
@@ -126,7 +126,7 @@ func (j *journal) roll(need int64, wait bool) error {
 	} {
 		for err := step(); err != nil; err = step() {
 			if i == 0 && errors.Is(err, fs.ErrNotExist) {
-				return j.roll(need, wait) // somebody has deleted the spare file
+				return j.roll(need, wait) // somebody has deleted the standby file
 			}
 			if !vfs.IsNoSpace(err) || !wait {
 				return err
@@ -143,9 +143,9 @@ func (j *journal) roll(need int64, wait bool) error {
 			return errors.Join(err, file.Close())
 		}
 	}
-	j.file, j.size, j.pos, j.seq = zeroIfNew(file, spare.size), spare.size, 0, seq
+	j.file, j.size, j.pos, j.seq = zeroIfNew(file, standby.size), standby.size, 0, seq
 	j.mu.Lock()
-	j.files = append(j.files, journalFile{seq, spare.size, j.frame + 1})
+	j.files = append(j.files, journalFile{seq, standby.size, j.frame + 1})
 	j.mu.Unlock()
 	signal(j.prepare)
 	j.log.wakeFlusher()
@@ -176,28 +176,28 @@ func (j *journal) stopped() error {
 	}
 }
 
-// takeSpare removes and returns a spare file of at least need bytes. It returns
-// false if there is none, or if fewer than leave spares would remain.
-func (j *journal) takeSpare(need int64, leave int) (spareFile, bool) {
+// takeStandby removes and returns a standby file of at least need bytes. It returns
+// false if there is none, or if fewer than leave standby files would remain.
+func (j *journal) takeStandby(need int64, leave int) (standbyFile, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.spares) <= leave {
-		return spareFile{}, false
+	if len(j.standbys) <= leave {
+		return standbyFile{}, false
 	}
-	for i, s := range j.spares {
+	for i, s := range j.standbys {
 		if s.size >= need {
-			j.spares = append(j.spares[:i], j.spares[i+1:]...)
+			j.standbys = append(j.standbys[:i], j.standbys[i+1:]...)
 			return s, true
 		}
 	}
-	return spareFile{}, false
+	return standbyFile{}, false
 }
 
-// createSpare creates a spare file and syncs it, but not its directory.
+// createStandby creates a standby file and syncs it, but not its directory.
 // It removes the file after an error.
-func (j *journal) createSpare(size int64) (s spareFile, err error) {
+func (j *journal) createStandby(size int64) (s standbyFile, err error) {
 	size = roundUp(size)
-	s = spareFile{fmt.Sprintf("spare-%d.log", j.log.spareNumber.Add(1)), size}
+	s = standbyFile{fmt.Sprintf("spare-%d.log", j.log.standbyNumber.Add(1)), size}
 	name := path.Join(j.log.journalDir(), s.name)
 	file, err := j.log.fs.Open(name, vfs.Write|vfs.Create|vfs.Direct)
 	if err != nil {
@@ -257,12 +257,12 @@ func (f *newFile) WriteAt(frame []byte, pos int64) (int, error) {
 	return n, err
 }
 
-// sparesWanted is the number of spare files to keep: one for the next roll, and
+// standbysWanted is the number of standby files to keep: one for the next roll, and
 // one for a full disk.
-const sparesWanted = 2
+const standbysWanted = 2
 
-// prepareSpares creates spare files in the background, up to sparesWanted.
-func (j *journal) prepareSpares(stop <-chan struct{}) {
+// prepareStandbys creates standby files in the background, up to standbysWanted.
+func (j *journal) prepareStandbys(stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
@@ -270,8 +270,8 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 		case <-j.prepare:
 		}
 		j.mu.Lock()
-		missing := sparesWanted
-		for _, s := range j.spares {
+		missing := standbysWanted
+		for _, s := range j.standbys {
 			if s.size >= j.log.cfg.JournalFileSize {
 				missing--
 			}
@@ -283,7 +283,7 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 		if missing <= 0 || j.log.spaceLeft() < j.log.cfg.JournalFileSize {
 			continue
 		}
-		s, err := j.createSpare(j.log.cfg.JournalFileSize)
+		s, err := j.createStandby(j.log.cfg.JournalFileSize)
 		if vfs.IsNoSpace(err) {
 			j.log.setFull(err)
 			continue
@@ -293,15 +293,15 @@ func (j *journal) prepareSpares(stop <-chan struct{}) {
 			return
 		}
 		j.mu.Lock()
-		j.spares = append(j.spares, s)
+		j.standbys = append(j.standbys, s)
 		j.mu.Unlock()
 		signal(j.freed)
-		signal(j.prepare) // another spare may be missing
+		signal(j.prepare) // another standby file may be missing
 	}
 }
 
 // retire frees the journal files before first, after a checkpoint. It moves damaged files to trash/,
-// and keeps as many spares as the journal will fill before its next checkpoint. If the disk is almost
+// and keeps as many standby files as the journal will fill before its next checkpoint. If the disk is almost
 // full, it keeps only a few. It deletes the rest.
 func (j *journal) retire(first uint64) error {
 	j.mu.Lock()
@@ -312,7 +312,7 @@ func (j *journal) retire(first uint64) error {
 	old := append([]journalFile(nil), j.files[:n]...)
 	j.files = append([]journalFile(nil), j.files[n:]...)
 	j.mu.Unlock()
-	dir, keep := j.log.journalDir(), sparesWanted+1
+	dir, keep := j.log.journalDir(), standbysWanted+1
 	if cfg := j.log.cfg; j.log.spaceLeft() > cfg.JournalBudget {
 		keep += int(max(0, cfg.JournalBudget/2-j.liveBytes())/cfg.JournalFileSize) + 1
 	}
@@ -327,7 +327,7 @@ func (j *journal) retire(first uint64) error {
 			continue
 		}
 		j.mu.Lock()
-		enough := f.size != j.log.cfg.JournalFileSize || len(j.spares) >= keep || f.seq <= j.log.purges.lastFile
+		enough := f.size != j.log.cfg.JournalFileSize || len(j.standbys) >= keep || f.seq <= j.log.purges.lastFile
 		j.mu.Unlock()
 		if enough {
 			if err := j.log.fs.Remove(name); err != nil {
@@ -335,12 +335,12 @@ func (j *journal) retire(first uint64) error {
 			}
 			continue
 		}
-		s := spareFile{fmt.Sprintf("spare-%d.log", j.log.spareNumber.Add(1)), f.size}
+		s := standbyFile{fmt.Sprintf("spare-%d.log", j.log.standbyNumber.Add(1)), f.size}
 		if err := j.log.fs.Rename(name, path.Join(dir, s.name)); err != nil {
 			return err
 		}
 		j.mu.Lock()
-		j.spares = append(j.spares, s)
+		j.standbys = append(j.standbys, s)
 		j.mu.Unlock()
 	}
 	signal(j.freed)

@@ -45,12 +45,12 @@ func (f allocatingFile) WriteAt(b []byte, pos int64) (int, error) {
 	return f.File.WriteAt(b, pos)
 }
 
-func waitForSpares(t *testing.T, l *Log) {
+func waitForStandbys(t *testing.T, l *Log) {
 	t.Helper()
 	waitFor(t, func() bool {
 		l.journal.mu.Lock()
 		defer l.journal.mu.Unlock()
-		return len(l.journal.spares) >= sparesWanted
+		return len(l.journal.standbys) >= standbysWanted
 	})
 }
 
@@ -60,7 +60,7 @@ func TestZerosOfANewLogFollowItsFrames(t *testing.T) {
 		cfg := Config{Dir: "/data", FS: fs, JournalFileSize: fileSize, DiskReserve: -1}
 		l := open(t, cfg)
 		r := create(t, l, key(1))
-		waitForSpares(t, l)
+		waitForStandbys(t, l)
 		if n := fs.zeros.Load(); n != zeroAhead {
 			t.Errorf("files of %d bytes: the start wrote %d zeros, want %d", fileSize, n, zeroAhead)
 		}
@@ -101,12 +101,12 @@ func TestReusedJournalFileGetsNoZeros(t *testing.T) {
 	}
 }
 
-// TestSparesWithoutAllocate checks that the spare files hold their disk space on every file system.
-func TestSparesWithoutAllocate(t *testing.T) {
+// TestStandbysWithoutAllocate checks that the standby files hold their disk space on every file system.
+func TestStandbysWithoutAllocate(t *testing.T) {
 	fs := &allocatingFS{Mem: vfs.NewMem(), refusal: errors.ErrUnsupported}
 	l := open(t, small(fs))
-	waitForSpares(t, l)
-	if n, want := fs.zeros.Load(), (1+sparesWanted)*l.cfg.JournalFileSize; n < want {
+	waitForStandbys(t, l)
+	if n, want := fs.zeros.Load(), (1+standbysWanted)*l.cfg.JournalFileSize; n < want {
 		t.Errorf("%d zeros, want %d", n, want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"shardstream/broker/recordlog/vfs"
 )
 
-func TestLazyLogPreparesSparesOnceItIsUsed(t *testing.T) {
+func TestLazyLogPreparesStandbysOnceItIsUsed(t *testing.T) {
 	l := open(t, Config{Dir: "/data", FS: vfs.NewMem(), JournalFileSize: 2 * lazyFileSize, DiskReserve: -1, Lazy: true})
 	defer l.Close()
 	r, j := create(t, l, key(0)), l.journal
@@ -14,7 +14,7 @@ func TestLazyLogPreparesSparesOnceItIsUsed(t *testing.T) {
 		t.Errorf("the first file has %d bytes", size)
 	}
 	for j.active() <= lazyFiles {
-		if begun := l.spareNumber.Load(); begun > lazyFiles+1 && j.active() <= lazyFiles {
+		if begun := l.standbyNumber.Load(); begun > lazyFiles+1 && j.active() <= lazyFiles {
 			t.Fatalf("the log has begun %d files", begun)
 		}
 		add(t, r, 1, 64<<10)
@@ -22,6 +22,6 @@ func TestLazyLogPreparesSparesOnceItIsUsed(t *testing.T) {
 	waitFor(t, func() bool {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		return len(j.spares) >= sparesWanted
+		return len(j.standbys) >= standbysWanted
 	})
 }

@@ -44,8 +44,8 @@ type Config struct {
 	// JournalFileSize is the size of one journal file in bytes. The default is an
 	// eighth of the budget, at most 128 MiB.
 	JournalFileSize int64
-	// Lazy makes a new log take little disk space: its first journal file is small, and it prepares spare
-	// files only when it has filled two files. Until then, it has no spare for a full disk.
+	// Lazy makes a new log take little disk space: its first journal file is small, and it prepares standby file
+	// files only when it has filled two files. Until then, it has no standby file for a full disk.
 	Lazy bool
 	// SegmentSize is the size in bytes at which the log seals a segment. The
 	// default is 64 MiB.
@@ -163,11 +163,11 @@ type Log struct {
 	writer     sync.WaitGroup
 
 	counters      counters
-	tailBytes     atomic.Int64 // size of all batches in memory
-	unspilled     atomic.Int64 // part of tailBytes that is not yet in a segment
+	recentBytes   atomic.Int64 // size of all batches in memory
+	unspilled     atomic.Int64 // part of recentBytes that is not yet in a segment
 	gaveUp        atomic.Bool  // damage has ended, so a checkpoint is due
 	onSound       atomic.Pointer[func()]
-	spareNumber   atomic.Int64
+	standbyNumber atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/
 	closed        sync.Once
 	fatalOnce     sync.Once
@@ -243,7 +243,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	l.background.Go(func() { l.runFlusher(l.stop) })
 	l.background.Go(func() { l.runCheckpoints(l.stop) })
 	l.background.Go(func() { l.runMover(l.stop) })
-	l.background.Go(func() { l.journal.prepareSpares(l.stop) })
+	l.background.Go(func() { l.journal.prepareStandbys(l.stop) })
 	l.background.Go(func() { l.runUnlink(l.stop) })
 	if cfg.ScrubInterval > 0 {
 		l.background.Go(func() { l.runScrub(l.stop) })

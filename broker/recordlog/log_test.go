@@ -103,14 +103,14 @@ func TestJournalReusesItsFiles(t *testing.T) {
 			waitFor(t, func() bool {
 				j.mu.Lock()
 				defer j.mu.Unlock()
-				return len(j.spares) >= sparesWanted
+				return len(j.standbys) >= standbysWanted
 			})
 		}
 	}
 	count := func() int {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		return len(j.files) + len(j.spares)
+		return len(j.files) + len(j.standbys)
 	}
 	fill(30)
 	for range 30 {

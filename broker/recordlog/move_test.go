@@ -14,7 +14,7 @@ func manual(c *Config) { c.flushTick, c.spillAt = time.Hour, 1<<30 }
 func TestMoverCountsThePagesOfNewSegments(t *testing.T) {
 	h := newThin(t, 500, manual, func(c *Config) { c.JournalFileSize = 8 << 20 })
 	h.rounds(t, 1)
-	waitForSpares(t, h.Log)
+	waitForStandbys(t, h.Log)
 	h.now.Add(h.cfg.SegmentAge.Milliseconds())
 	const free = 2 << 20
 	h.fs.SetCapacity(h.fs.Used() + free)

@@ -14,7 +14,7 @@ import (
 )
 
 // A drop deletes a replica's segments. Copies of its batches stay in the shared files, the journal and the
-// spare files, on a quiet node for ever. After a purge, the mover replaces all these files. It overwrites
+// standby files, on a quiet node for ever. After a purge, the mover replaces all these files. It overwrites
 // nothing, because a torn write could damage the batches of other replicas.
 
 // purgeName is an empty file in journal/. While it exists, files may have purged records.
@@ -35,7 +35,7 @@ type purges struct {
 	mu    semaphore    // held while a Purge runs, and while the mover removes the file
 	asked atomic.Int64 // number of purges; the file of a previous process counts as one
 
-	lastFile uint64 // the journal files up to this one must not become spares; checkpointMu guards it
+	lastFile uint64 // the journal files up to this one must not become standby files; checkpointMu guards it
 
 	// Only the mover uses these fields.
 	done   int64 // value of asked before the last erasure
@@ -109,7 +109,7 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 }
 
 func (l *Log) erase(stop <-chan struct{}) error {
-	if l.DiskFull() { // the journal needs its spare files
+	if l.DiskFull() { // the journal needs its standby files
 		return errFull
 	}
 	// After a checkpoint, it would no longer help to put the journal's file back (I27).
@@ -146,11 +146,11 @@ func (l *Log) replaceJournal() error {
 	defer l.checkpointMu.Unlock()
 	j := l.journal
 	j.mu.Lock()
-	spares := j.spares
-	j.spares = nil
+	standbys := j.standbys
+	j.standbys = nil
 	j.mu.Unlock()
 	signal(j.prepare)
-	for _, s := range spares {
+	for _, s := range standbys {
 		if err := l.fs.Remove(path.Join(l.journalDir(), s.name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return l.mustNotFail(err)
 		}

@@ -93,8 +93,8 @@ func (r *Replica) readOne(alloc func(int) []byte, from, limit stream.Offset, max
 			r.mu.Unlock()
 			return nil, false, gen, nil
 		}
-		if len(r.tail) > 0 && (from >= r.tail[0].base || from >= r.spilled) {
-			batches := r.readTailLocked(from, limit, maxBytes)
+		if len(r.recent) > 0 && (from >= r.recent[0].base || from >= r.spilled) {
+			batches := r.readRecentLocked(from, limit, maxBytes)
 			r.mu.Unlock()
 			return batches, false, gen, nil
 		}
@@ -141,11 +141,11 @@ func (r *Replica) unchanged(gen uint32, s segment) bool {
 	return found && r.segs[i].shared == s.shared
 }
 
-func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batches []stream.Batch) {
-	i := r.tailAt(from)
+func (r *Replica) readRecentLocked(from, limit stream.Offset, maxBytes int) (batches []stream.Batch) {
+	i := r.recentAt(from)
 	n, size := i, 0
-	for n < len(r.tail) && r.tail[n].end <= limit {
-		size += len(r.tail[n].batch)
+	for n < len(r.recent) && r.recent[n].end <= limit {
+		size += len(r.recent[n].batch)
 		if n > i && size > maxBytes {
 			break
 		}
@@ -156,7 +156,7 @@ func (r *Replica) readTailLocked(from, limit stream.Offset, maxBytes int) (batch
 	}
 	batches = make([]stream.Batch, 0, n-i)
 	for ; i < n; i++ {
-		batches = append(batches, r.tail[i].batch)
+		batches = append(batches, r.recent[i].batch)
 	}
 	return batches
 }
@@ -246,8 +246,8 @@ func ignoreMissing(err error) error {
 func (r *Replica) Arrival(o stream.Offset) (ms int64, exact bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := r.tailAt(o); i < len(r.tail) && r.tail[i].base <= o {
-		return r.tail[i].batch.Arrival(), true
+	if i := r.recentAt(o); i < len(r.recent) && r.recent[i].base <= o {
+		return r.recent[i].batch.Arrival(), true
 	}
 	if o == r.start && r.startMs != 0 {
 		return r.startMs, true
@@ -306,14 +306,14 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 			continue
 		}
 		i := sort.Search(len(r.segs), func(i int) bool { return r.segs[i].lastMs >= ms && r.segs[i].end > r.start })
-		if i == len(r.segs) || len(r.tail) > 0 && r.tail[0].base <= r.start {
-			j := sort.Search(len(r.tail), func(j int) bool {
-				b := r.tail[j].batch
+		if i == len(r.segs) || len(r.recent) > 0 && r.recent[0].base <= r.start {
+			j := sort.Search(len(r.recent), func(j int) bool {
+				b := r.recent[j].batch
 				return b.Arrival() >= ms && b.End() > r.start
 			})
 			o, at := r.end, int64(0)
-			if j < len(r.tail) {
-				o, at = max(r.start, r.tail[j].base), r.tail[j].batch.Arrival()
+			if j < len(r.recent) {
+				o, at = max(r.start, r.recent[j].base), r.recent[j].batch.Arrival()
 			}
 			r.mu.Unlock()
 			return o, at, nil

@@ -79,7 +79,7 @@ func TestFullDiskWithoutHolesIsCurable_I30(t *testing.T) {
 	h := newThin(t, 10, func(c *Config) { c.DiskReserve = 4 << 20 })
 	h.rounds(t, 100)
 	must(t, checkpointNow(h.Log))
-	waitForSpares(t, h.Log)
+	waitForStandbys(t, h.Log)
 	h.fs.SetCapacity(h.fs.Used() + h.cfg.DiskReserve - 300_000)
 	waitFor(t, h.DiskFull)
 	must(t, h.Drop(keysOf(h.Replicas()[:4])))

@@ -67,7 +67,7 @@ func (l *Log) recover() error {
 	if err := mendManifest(l.fs, l.journalDir(), s.manifest.stored); err != nil {
 		return err
 	}
-	if err := l.takeSpares(); err != nil {
+	if err := l.takeStandbys(); err != nil {
 		return err
 	}
 	l.lastLost = s.lastLost
@@ -175,8 +175,8 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 			l.evict()
 		}
 	}
-	if len(r.tail) > 0 && r.tail[0].base == r.start {
-		r.startMs = r.tail[0].batch.Arrival()
+	if len(r.recent) > 0 && r.recent[0].base == r.start {
+		r.startMs = r.recent[0].batch.Arrival()
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ type Replica struct {
 	// shared files. The tail holds the newest batches in memory, including all from spilled to end.
 	segs      []segment
 	spilled   stream.Offset
-	tail      []tailBatch
+	recent    []recentBatch
 	unspilled int64   // bytes in the tail that are not yet in a segment
 	dirty     bool    // the last segment has unsynced bytes; the replica then has no pieces
 	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
@@ -74,7 +74,7 @@ type Replica struct {
 	cutFile   uint64       // oldest journal file that may hold the cut, while beforeCut is set
 }
 
-type tailBatch struct {
+type recentBatch struct {
 	batch     stream.Batch
 	base, end stream.Offset // of batch, whose header is rarely in the processor's cache
 	file      uint64        // oldest journal file that may hold the batch
@@ -267,9 +267,9 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 		r.startMs = b.Arrival()
 	}
 	r.end, r.lastMs, r.lastMsUnsure = b.End(), b.Arrival(), false
-	r.tail = append(r.tail, tailBatch{batch: b, base: b.Base(), end: b.End(), file: file})
+	r.recent = append(r.recent, recentBatch{batch: b, base: b.Base(), end: b.End(), file: file})
 	r.unspilled += int64(len(b))
-	r.log.tailBytes.Add(int64(len(b)))
+	r.log.recentBytes.Add(int64(len(b)))
 	r.log.unspilled.Add(int64(len(b)))
 }
 
@@ -290,30 +290,30 @@ func (r *Replica) appendDurable(o *op) {
 	}
 }
 
-// tailAt returns the index of the first batch in the tail that ends after o.
-func (r *Replica) tailAt(o stream.Offset) int {
-	return sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > o })
+// recentAt returns the index of the first batch in the tail that ends after o.
+func (r *Replica) recentAt(o stream.Offset) int {
+	return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > o })
 }
 
-func (r *Replica) dropTailLocked(n int) {
+func (r *Replica) dropRecentLocked(n int) {
 	var bytes int64
 	for i := range n {
-		b := r.tail[i].batch
+		b := r.recent[i].batch
 		bytes += int64(len(b))
-		if r.tail[i].base >= r.spilled {
+		if r.recent[i].base >= r.spilled {
 			r.unspilled -= int64(len(b))
 			r.log.unspilled.Add(-int64(len(b)))
 		}
 	}
-	r.log.tailBytes.Add(-bytes)
-	switch rest := len(r.tail) - n; {
+	r.log.recentBytes.Add(-bytes)
+	switch rest := len(r.recent) - n; {
 	case rest == 0:
-		r.tail = nil
-	case rest <= 4*n && cap(r.tail) <= 8*len(r.tail): // keep the room for the next appends
-		r.tail = slices.Delete(r.tail, 0, n)
+		r.recent = nil
+	case rest <= 4*n && cap(r.recent) <= 8*len(r.recent): // keep the room for the next appends
+		r.recent = slices.Delete(r.recent, 0, n)
 	default:
-		clear(r.tail[:n])
-		r.tail = r.tail[n:]
+		clear(r.recent[:n])
+		r.recent = r.recent[n:]
 	}
 }
 
@@ -331,22 +331,22 @@ func (r *Replica) pinLocked() uint64 {
 	if r.beforeCut != nil && (pin == 0 || r.cutFile < pin) {
 		pin = r.cutFile
 	}
-	for i := r.tailAt(r.spilled); i < len(r.tail); i++ {
-		if file := r.tail[i].file; pin == 0 || file < pin {
+	for i := r.recentAt(r.spilled); i < len(r.recent); i++ {
+		if file := r.recent[i].file; pin == 0 || file < pin {
 			pin = file
 		}
 	}
 	return pin
 }
 
-// TailStart returns the first offset that Read serves from memory, durable or not.
-func (r *Replica) TailStart() stream.Offset {
+// RecentStart returns the first offset that Read serves from memory, durable or not.
+func (r *Replica) RecentStart() stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.tail) == 0 {
+	if len(r.recent) == 0 {
 		return r.end
 	}
-	return max(r.start, r.tail[0].base)
+	return max(r.start, r.recent[0].base)
 }
 
 // Bytes returns an estimate of the size of the batches in [Start, End).

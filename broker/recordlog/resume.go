@@ -25,15 +25,15 @@ func (l *Log) begin() error {
 	}
 	j := l.journal
 	_, _ = rand.Read(j.uuid[:]) // never fails
-	if err := j.roll(minSpareSize, false); err != nil {
+	if err := j.roll(minStandbySize, false); err != nil {
 		return err
 	}
 	return writeManifest(l.fs, l.journalDir(), &manifest{uuid: j.uuid, firstFile: j.seq, firstFrame: 1})
 }
 
-// takeSpares reuses the previous process's spare files and removes its
+// takeStandbys reuses the previous process's standby files and removes its
 // unfinished files.
-func (l *Log) takeSpares() error {
+func (l *Log) takeStandbys() error {
 	entries, err := l.fs.List(l.journalDir())
 	if err != nil {
 		return err
@@ -41,13 +41,13 @@ func (l *Log) takeSpares() error {
 	for _, e := range entries {
 		name := path.Join(l.journalDir(), e.Name)
 		switch {
-		case isSpareName(e.Name) && e.Size >= minSpareSize:
-			l.journal.spares = append(l.journal.spares, spareFile{e.Name, e.Size / pageSize * pageSize})
+		case isStandbyName(e.Name) && e.Size >= minStandbySize:
+			l.journal.standbys = append(l.journal.standbys, standbyFile{e.Name, e.Size / pageSize * pageSize})
 			var n int64
 			if _, err := fmt.Sscanf(e.Name, "spare-%d.log", &n); err == nil {
-				l.spareNumber.Store(max(l.spareNumber.Load(), n))
+				l.standbyNumber.Store(max(l.standbyNumber.Load(), n))
 			}
-		case isSpareName(e.Name), strings.HasSuffix(e.Name, ".tmp"):
+		case isStandbyName(e.Name), strings.HasSuffix(e.Name, ".tmp"):
 			if err := l.fs.Remove(name); err != nil {
 				return err
 			}
@@ -80,13 +80,13 @@ func (l *Log) continueJournal(s *state) error {
 	for used > 0 && s.fileHas[files[used-1].seq] == 0 {
 		used--
 	}
-	// The marker must not name a surplus file when that file becomes a spare.
+	// The marker must not name a surplus file when that file becomes a standby file.
 	if err := errors.Join(j.markNewest(files[min(used, len(files)-1)].seq), l.fs.SyncDir(l.journalDir())); err != nil {
 		return err
 	}
-	// Turn unneeded files into spares: surplus files after the last frame, and old
+	// Turn unneeded files into standby files: surplus files after the last frame, and old
 	// files that an interrupted checkpoint did not retire.
-	if err := l.spareLeftovers(s, used); err != nil {
+	if err := l.reuseLeftovers(s, used); err != nil {
 		return err
 	}
 	next := s.frame + 1
@@ -103,7 +103,7 @@ func (l *Log) continueJournal(s *state) error {
 		return l.continueIn(s, files[used], 0)
 	}
 	j.seq = files[used-1].seq
-	err := j.roll(minSpareSize, false)
+	err := j.roll(minStandbySize, false)
 	if !vfs.IsNoSpace(err) {
 		return err
 	}
@@ -137,7 +137,7 @@ func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 	return file.Sync()
 }
 
-func (l *Log) spareLeftovers(s *state, used int) error {
+func (l *Log) reuseLeftovers(s *state, used int) error {
 	entries, err := l.fs.List(l.journalDir())
 	if err != nil {
 		return err
@@ -147,11 +147,11 @@ func (l *Log) spareLeftovers(s *state, used int) error {
 		if !ok || seq >= s.manifest.firstFile && seq <= s.manifest.firstFile+uint64(used) {
 			continue
 		}
-		spare := spareFile{fmt.Sprintf("spare-%d.log", l.spareNumber.Add(1)), e.Size / pageSize * pageSize}
-		if err := l.fs.Rename(path.Join(l.journalDir(), e.Name), path.Join(l.journalDir(), spare.name)); err != nil {
+		standby := standbyFile{fmt.Sprintf("spare-%d.log", l.standbyNumber.Add(1)), e.Size / pageSize * pageSize}
+		if err := l.fs.Rename(path.Join(l.journalDir(), e.Name), path.Join(l.journalDir(), standby.name)); err != nil {
 			return err
 		}
-		l.journal.spares = append(l.journal.spares, spare)
+		l.journal.standbys = append(l.journal.standbys, standby)
 	}
 	return nil
 }

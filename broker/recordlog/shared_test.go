@@ -104,7 +104,7 @@ func TestSmallTailsShareOneWriteAndSync(t *testing.T) {
 			must(t, h.journal.do(op{key: key(0), typ: entryCreate}))
 		}
 		waitIdle(t, h.Log)
-		waitForSpares(t, h.Log)
+		waitForStandbys(t, h.Log)
 		before := h.fs.Writes() + h.fs.Syncs()
 		must(t, checkpointNow(h.Log))
 		cost[n] = h.fs.Writes() + h.fs.Syncs() - before
@@ -289,6 +289,6 @@ func TestTrimmedRunsAreForgotten(t *testing.T) {
 	h.queueMu.Lock()
 	defer h.queueMu.Unlock()
 	if len(h.cached) > 200 {
-		t.Errorf("%d entries for %d bytes in memory", len(h.cached), h.tailBytes.Load())
+		t.Errorf("%d entries for %d bytes in memory", len(h.cached), h.recentBytes.Load())
 	}
 }

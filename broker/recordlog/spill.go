@@ -120,8 +120,8 @@ func (r *Replica) unspilledDurableLocked(list []stream.Batch) (run spillRun) {
 		return run
 	}
 	run.gen, run.batches = r.gen, list[:0]
-	for i := r.tailAt(r.spilled); i < len(r.tail); i++ {
-		t := r.tail[i]
+	for i := r.recentAt(r.spilled); i < len(r.recent); i++ {
+		t := r.recent[i]
 		n := len(run.batches)
 		if t.end > r.durable || n > 0 && run.size+int64(len(t.batch)) > spillChunk {
 			break
@@ -246,12 +246,12 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 	}
 	r.dirty = true
 	i := 0
-	for j := r.tailAt(r.spilled); j < len(r.tail) && i < len(run.batches); j++ {
-		for i < len(run.batches) && run.batches[i].Base() < r.tail[j].base {
+	for j := r.recentAt(r.spilled); j < len(r.recent) && i < len(run.batches); j++ {
+		for i < len(run.batches) && run.batches[i].Base() < r.recent[j].base {
 			i++ // a trim removed this batch during the write
 		}
 		if i < len(run.batches) {
-			r.tail[j].pos = positions[i]
+			r.recent[j].pos = positions[i]
 			i++
 		}
 	}
@@ -260,8 +260,8 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, positions []int6
 }
 
 func (r *Replica) spilledToLocked(to stream.Offset) {
-	for i := r.tailAt(r.spilled); i < len(r.tail) && r.tail[i].end <= to; i++ {
-		n := int64(len(r.tail[i].batch))
+	for i := r.recentAt(r.spilled); i < len(r.recent) && r.recent[i].end <= to; i++ {
+		n := int64(len(r.recent[i].batch))
 		r.unspilled -= n
 		r.log.unspilled.Add(-n)
 	}

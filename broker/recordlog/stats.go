@@ -17,7 +17,7 @@ type Stats struct {
 
 	Replicas     int64
 	OpenSegments int64
-	TailBytes    int64 // size of all batches in memory
+	RecentBytes  int64 // size of all batches in memory
 	JournalSize  int64 // bytes in the files that recovery would read
 	SharedBytes  int64 // size of the shared files
 	DiskFree     int64
@@ -38,7 +38,7 @@ func (l *Log) Stats() Stats {
 		Appends: c.appends.Load(), AppendBytes: c.appendBytes.Load(), Throttled: c.throttled.Load(),
 		Frames: c.frames.Load(), Fdatasyncs: c.fdatasyncs.Load(), Checkpoints: c.checkpoints.Load(), Spills: c.spills.Load(),
 		ScrubbedBytes: c.scrubbedBytes.Load(), ScrubRounds: c.scrubRounds.Load(), Damage: c.damage.Load(),
-		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), TailBytes: l.tailBytes.Load(),
+		Replicas: int64(replicas), OpenSegments: int64(l.cache.size()), RecentBytes: l.recentBytes.Load(),
 		JournalSize: l.journal.liveBytes(), SharedBytes: l.shared.bytes.Load(), DiskFree: l.free.Load(), DiskFull: l.DiskFull(),
 	}
 }

@@ -341,7 +341,7 @@ func TestBusyReplicas(t *testing.T) {
 					return
 				}
 				r := l.Replica(key(int(writes.Add(1) % n)))
-				most.Store(max(most.Load(), l.tailBytes.Load()))
+				most.Store(max(most.Load(), l.recentBytes.Load()))
 				if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 10_000)); err != nil {
 					t.Error(err)
 				}

@@ -53,10 +53,10 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 		return
 	}
 	r.start, r.startMs = o, arrival
-	n := sort.Search(len(r.tail), func(i int) bool { return r.tail[i].end > o })
+	n := sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > o })
 	if n > 0 {
-		last := r.tail[n-1].end
-		r.dropTailLocked(n)
+		last := r.recent[n-1].end
+		r.dropRecentLocked(n)
 		r.spilled = max(r.spilled, last)
 	}
 	for len(r.holes) > 0 && r.holes[0].End <= o {

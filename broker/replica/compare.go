@@ -58,7 +58,7 @@ func (r *Replica) compare() {
 		return
 	}
 	source.sendFetch, source.fetching = true, true
-	r.env.PushReady(source.node, Tail, r)
+	r.env.PushReady(source.node, Recent, r)
 }
 
 // otherSource reports whether a leader with an unconfirmed log must keep comparing, although no member offers

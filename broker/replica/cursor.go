@@ -88,8 +88,8 @@ func (c *cursor) shakeHands(r *Replica) {
 	c.sendHand, c.sendFetch, c.sendCut = true, false, false
 	c.handAt = r.env.Elapsed()
 	c.stopPushing()
-	c.lane = Tail
-	r.env.PushReady(c.node, Tail, r)
+	c.lane = Recent
+	r.env.PushReady(c.node, Recent, r)
 }
 
 // stopPushing forgets which batches are on their way.
@@ -180,7 +180,7 @@ func (r *Replica) cut(c *cursor) {
 	}
 	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendCut = cutting, nil, to, restart, false, true
 	c.handAt = r.env.Elapsed()
-	r.env.PushReady(c.node, Tail, r)
+	r.env.PushReady(c.node, Recent, r)
 }
 
 // cursorFor returns the cursor of the follower that sent an answer. It returns nil if the
@@ -223,9 +223,9 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	c.inFlight = slices.Delete(c.inFlight, 0, i)
 	// Fill would change the lane too, but only after the old batches of all other shards. By then
 	// the follower may be in the in-sync set, and puts wait for it.
-	caughtUp := c.lane == CatchUp && len(c.inFlight) == 0 && c.next >= r.log.TailStart()
+	caughtUp := c.lane == CatchUp && len(c.inFlight) == 0 && c.next >= r.log.RecentStart()
 	if caughtUp {
-		c.lane = Tail
+		c.lane = Recent
 	}
 	if begins || caughtUp {
 		r.env.PushReady(c.node, c.lane, r)
@@ -281,7 +281,7 @@ func (r *Replica) Fill(to stream.NodeID, lane Lane, f *pb.PushFrame, budget int)
 		if c.node != to {
 			continue
 		}
-		if lane == Tail {
+		if lane == Recent {
 			r.fillHandshake(c, f)
 		}
 		if c.state == pushing && c.lane == lane {
@@ -324,11 +324,11 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 		c.shakeHands(r)
 		return 0, false
 	}
-	if far := c.next < r.log.TailStart(); c.next < end && far != (c.lane == CatchUp) {
+	if far := c.next < r.log.RecentStart(); c.next < end && far != (c.lane == CatchUp) {
 		if len(c.inFlight) > 0 {
 			return 0, false // batches on two lanes could arrive in the wrong order
 		}
-		c.lane = Tail
+		c.lane = Recent
 		if far {
 			c.lane = CatchUp
 		}
@@ -369,7 +369,7 @@ func (r *Replica) fillAppends(c *cursor, f *pb.PushFrame, budget int) (used int,
 // readFor reads the next batches for a follower. To read from the disk, it releases the lock. It
 // returns false if the read fails, or if the cursor or the leadership has changed meanwhile.
 func (r *Replica) readFor(c *cursor, end stream.Offset, room int) ([]stream.Batch, bool) {
-	if c.lane == Tail {
+	if c.lane == Recent {
 		batches, err := r.log.Read(c.next, end, room)
 		return batches, err == nil
 	}

@@ -25,11 +25,11 @@ func (l *leadership) chooseLate() {
 
 // pushOrDelay has new batches sent to a follower: at once, or late if the other members keep up.
 func (r *Replica) pushOrDelay(c *cursor) {
-	if c != r.lead.late || c.lane != Tail || !r.promptKeepUp() {
+	if c != r.lead.late || c.lane != Recent || !r.promptKeepUp() {
 		r.env.PushReady(c.node, c.lane, r)
 		return
 	}
-	r.env.MarkReady(c.node, Tail, r)
+	r.env.MarkReady(c.node, Recent, r)
 	if !r.hedging {
 		r.hedging = true
 		r.env.NeedHedge(r)

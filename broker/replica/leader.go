@@ -364,7 +364,7 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
-	if r.repeats.claimedAfter(b.InvocationID(), b.Attempt()) { // the SDK no longer waits for b
+	if r.repeats.takenOverAfter(b.InvocationID(), b.Attempt()) { // the SDK no longer waits for b
 		return 0, 0, errThrottled(op, r.key.Shard, 0, b)
 	}
 	if o.Refusal != nil {

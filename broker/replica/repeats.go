@@ -61,7 +61,7 @@ type remembered struct {
 	since               time.Duration // when the table got the batch, by Env.Elapsed
 	length              uint32        // bytes of the records before encryption
 	attempt             uint16        // see stream.Batch.Attempt
-	claim               bool          // the entry is a claim, and request is its claimant
+	takeover            bool          // the entry is a takeover, and request is its taker
 	ordinals
 }
 
@@ -69,14 +69,14 @@ type remembered struct {
 // requests (I22). Leaders and followers add each batch when they append it, and remove it when
 // they cut it. So a follower that is elected has the table already.
 type repeats struct {
-	memory  *Memory
-	list    []remembered  // in the order of their offsets; their numbers are consecutive
-	first   uint32        // number of list[0]; numbers wrap around
-	slots   []slot        // finds the newest entry with an id
-	claimed bool          // the table has had a claim
-	taken   int           // slots that are not empty
-	oldest  time.Duration // no entry has an earlier since
-	peak    int           // the greatest length of list since rebuild
+	memory      *Memory
+	list        []remembered  // in the order of their offsets; their numbers are consecutive
+	first       uint32        // number of list[0]; numbers wrap around
+	slots       []slot        // finds the newest entry with an id
+	hadTakeover bool          // the table has had a takeover
+	taken       int           // slots that are not empty
+	oldest      time.Duration // no entry has an earlier since
+	peak        int           // the greatest length of list since rebuild
 	// The table lacks the batches below this offset until Restore has read them from the log. The
 	// offset is 0 if the table is complete.
 	from stream.Offset
@@ -331,7 +331,7 @@ func (t *repeats) findRequest(request, invocation [16]byte, attempt uint16) (rem
 
 // FindRepeat returns the batch that the shard has stored for a request. Kinds: NotLeader; NotFound
 // if there is none; Unavailable if that is not known before Restore has ended, or if the batch is
-// not committed yet; AlreadyExists if a later attempt has claimed the call; and those of the log.
+// not committed yet; AlreadyExists if a later attempt has taken over the call; and those of the log.
 func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stream.Batch, error) {
 	const op = "replica.FindRepeat"
 	s, err := r.findCommitted(op, request, invocation, attempt)
@@ -348,7 +348,7 @@ func (r *Replica) FindRepeat(request, invocation [16]byte, attempt uint16) (stre
 	return batches[0], nil
 }
 
-// Retried returns the ids of the SDK invocations for which the shard has a retry's batch or claim,
+// Retried returns the ids of the SDK invocations for which the shard has a retry's batch or takeover,
 // 16 bytes each. Kinds: NotLeader; Unavailable before Restore has ended.
 func (r *Replica) Retried() (ids []byte, err error) {
 	const op = "replica.Retried"
@@ -361,7 +361,7 @@ func (r *Replica) Retried() (ids []byte, err error) {
 		return nil, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
 	for i := range r.repeats.list {
-		if s := &r.repeats.list[i]; s.attempt > 1 && s.invocation != [16]byte{} && (s.claim || !s.refused()) {
+		if s := &r.repeats.list[i]; s.attempt > 1 && s.invocation != [16]byte{} && (s.takeover || !s.refused()) {
 			ids = append(ids, s.invocation[:]...)
 		}
 	}
@@ -377,8 +377,8 @@ func (r *Replica) findCommitted(op string, request, invocation [16]byte, attempt
 	}
 	s, found := r.repeats.findRequest(request, invocation, attempt)
 	switch {
-	case r.repeats.claimedAfter(invocation, attempt):
-		return s, errClaimed(op, r.key.Shard)
+	case r.repeats.takenOverAfter(invocation, attempt):
+		return s, errTakenOver(op, r.key.Shard)
 	case r.view.Stranded: // only one disk has the batch
 		return s, stream.Errorf(stream.NotFound, op, "shard %s has a single replica, which has a hole", r.key.Shard)
 	case !found && r.repeats.from > 0:

@@ -27,8 +27,8 @@ func home(tag uint32, slots []slot) int { return int(uint64(tag) * uint64(len(sl
 // keys yields the keys by which the table finds s.
 func (s *remembered) keys(yield func(uint64) bool) {
 	switch {
-	case s.claim:
-		yield(claimKey(s.invocation))
+	case s.takeover:
+		yield(takeoverKey(s.invocation))
 	case s.request != [16]byte{} && !yield(requestKey(s.request)):
 	case s.invocation != [16]byte{}:
 		yield(invocationKey(s.invocation))

@@ -385,11 +385,11 @@ func TestSignedBatchesStayWhileTheirSignatureIsValid(t *testing.T) {
 	}
 }
 
-// TestClaimNeedsTheChildren_I22 checks that a closed shard refuses a claimant that takes it for open.
-// That claimant would miss the records in the shard's children.
-func TestClaimNeedsTheChildren_I22(t *testing.T) {
+// TestTakeoverNeedsTheChildren_I22 checks that a closed shard refuses a taker that takes it for open.
+// That taker would miss the records in the shard's children.
+func TestTakeoverNeedsTheChildren_I22(t *testing.T) {
 	r := &Replica{role: leading}
-	if err := r.Claim([16]byte{1}, [16]byte{2}, 2, false); stream.KindOf(err) != stream.Unavailable {
+	if err := r.TakeOver([16]byte{1}, [16]byte{2}, 2, false); stream.KindOf(err) != stream.Unavailable {
 		t.Error(err)
 	}
 }

@@ -46,7 +46,7 @@ type Log interface {
 	EpochOf(stream.Offset) stream.Epoch // of the record before the offset; 0 if there is none
 	HW() stream.Offset                  // the high watermark; may be too low after a process restart
 	SetHW(stream.Offset)
-	TailStart() stream.Offset // batches from this offset on are in memory
+	RecentStart() stream.Offset // batches from this offset on are in memory
 	Read(from, limit stream.Offset, maxBytes int) ([]stream.Batch, error)
 	FindTime(ms int64) (stream.Offset, error)
 	// TrimBefore moves the log's start to the first batch that arrived at or after ms, but not
@@ -61,7 +61,7 @@ type Lane uint8
 // Batches that are no longer in memory use a lane of their own, so that a replica which is
 // far behind does not delay the others.
 const (
-	Tail    Lane = iota // new batches, and all other messages
+	Recent  Lane = iota // new batches, and all other messages
 	CatchUp             // old batches
 )
 

@@ -238,7 +238,7 @@ func (m *machine) send() (sent bool) {
 		}
 		f := new(pb.PushFrame)
 		for more := true; more; {
-			_, more = m.replica.Fill(to, Tail, f, 1<<20)
+			_, more = m.replica.Fill(to, Recent, f, 1<<20)
 		}
 		say := func(format string, args ...any) {
 			sent = true
@@ -406,14 +406,14 @@ func (l *memoryLog) CutAsync(to stream.Offset, done func(error)) error {
 	}, done)
 }
 
-func (l *memoryLog) Epoch() stream.Epoch       { return l.now.epoch }
-func (l *memoryLog) Start() stream.Offset      { return 0 }
-func (l *memoryLog) DurableEnd() stream.Offset { return l.durableEnd }
-func (l *memoryLog) End() stream.Offset        { return l.now.end() }
-func (l *memoryLog) LastArrival() int64        { return 0 }
-func (l *memoryLog) HW() stream.Offset         { return l.hw }
-func (l *memoryLog) SetHW(o stream.Offset)     { l.hw = o }
-func (l *memoryLog) TailStart() stream.Offset  { return 0 }
+func (l *memoryLog) Epoch() stream.Epoch        { return l.now.epoch }
+func (l *memoryLog) Start() stream.Offset       { return 0 }
+func (l *memoryLog) DurableEnd() stream.Offset  { return l.durableEnd }
+func (l *memoryLog) End() stream.Offset         { return l.now.end() }
+func (l *memoryLog) LastArrival() int64         { return 0 }
+func (l *memoryLog) HW() stream.Offset          { return l.hw }
+func (l *memoryLog) SetHW(o stream.Offset)      { l.hw = o }
+func (l *memoryLog) RecentStart() stream.Offset { return 0 }
 
 func (l *memoryLog) EpochTable() (table []recordlog.EpochStart) {
 	for _, b := range l.now.batches {

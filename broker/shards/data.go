@@ -340,8 +340,8 @@ func (s *Data) findRepeat(req *pb.FindRepeatRequest) (stream.Batch, error) {
 	h, err := s.Host.serving(shardOf(req.Shard))
 	if len(req.Claimant) == len(request) {
 		if err == nil {
-			err = h.Claim(invocation, [16]byte(req.Claimant), uint16(req.Attempt), req.Closed)
-		} else if stream.KindOf(err) == stream.NotFound && !req.Closed { // NotFound would confirm the claim
+			err = h.TakeOver(invocation, [16]byte(req.Claimant), uint16(req.Attempt), req.Closed)
+		} else if stream.KindOf(err) == stream.NotFound && !req.Closed { // NotFound would confirm the takeover
 			err = stream.Errorf(stream.Stale, "broker.FindRepeat", "this node does not know shard %s", shardOf(req.Shard))
 		}
 	}

@@ -269,7 +269,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		case <-queue.wake:
 		case <-pinging.C:
 			pinging.Reset(link.UntilBeat())
-			if lane != replica.Tail || !p.needsPings() {
+			if lane != replica.Recent || !p.needsPings() {
 				continue
 			}
 			f.Ping = uint64(p.elapsed())
@@ -313,7 +313,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 		if err != nil {
 			return rpc.FromStatus("broker.push", err)
 		}
-		if lane != replica.Tail {
+		if lane != replica.Recent {
 			continue
 		}
 		deliver(p.host, q.node, f.Replies, (*replica.Replica).HandleReply)

@@ -277,7 +277,7 @@ func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), link.BeatEvery+time.Millisecond)
 			defer cancel()
 			s := &pingCounter{}
-			_ = p.push(ctx, p.peer("n2"), replica.Tail, s)
+			_ = p.push(ctx, p.peer("n2"), replica.Recent, s)
 			if (s.pings > 0) != want {
 				t.Errorf("%d pings, %v after the raft leader's answer", s.pings, answered)
 			}
@@ -300,7 +300,7 @@ func TestBusyStreamPings_I12(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		s := &busyLink{ctx: ctx, leader: r}
-		if err := e.peers.push(ctx, e.peers.peer("n2"), replica.Tail, s); err != context.DeadlineExceeded {
+		if err := e.peers.push(ctx, e.peers.peer("n2"), replica.Recent, s); err != context.DeadlineExceeded {
 			t.Error(err)
 		}
 		if s.pings < 50 {

@@ -39,13 +39,13 @@ type accessCheckResult struct {
 func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []string) {
 	text, err := os.ReadFile(path)
 	if err == nil {
-		s, err = credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience}.ParseWithGaps(text)
+		s, err = credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience}.ParseIncomplete(text)
 	}
 	if err != nil {
 		return nil, []string{err.Error()}
 	}
-	for _, gap := range s.Gaps {
-		mistakes = append(mistakes, gap.Error())
+	for _, value := range s.Missing {
+		mistakes = append(mistakes, value.Error())
 	}
 	return s, mistakes
 }

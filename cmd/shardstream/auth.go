@@ -45,7 +45,7 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 	}
 	file.Outdated = (*credentials.Set).Outdated
 	warn := func(s *credentials.Set) {
-		logGaps(e, f.Credentials, s.Gaps)
+		logMissing(e, f.Credentials, s.Missing)
 		for _, change := range s.Changes {
 			logGains(e, f.Credentials, change.Who, change.Gained())
 		}
@@ -61,7 +61,7 @@ func (f *authFlags) open(e *env) (func() *credentials.Set, error) {
 		Name: "shardstream_credentials_file_faulty",
 		Help: "1 if the gateway can't use the changed file of --credentials, or has disabled entries of it.",
 	}, func() float64 {
-		if file.Stale() || len(file.Current().Gaps) > 0 {
+		if file.Stale() || len(file.Current().Missing) > 0 {
 			return 1
 		}
 		return 0
@@ -90,10 +90,10 @@ func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credent
 	}
 }
 
-// logGaps logs what a changed file of keys or roles lacks.
-func logGaps(e *env, path string, gaps []error) {
-	for _, gap := range gaps {
-		e.log.Error("a changed file is incomplete, and applies only in part; correct it before the next start", "file", path, "error", gap)
+// logMissing logs what a changed file of keys or roles lacks.
+func logMissing(e *env, path string, missing []error) {
+	for _, value := range missing {
+		e.log.Error("a changed file is incomplete, and applies only in part; correct it before the next start", "file", path, "error", value)
 	}
 }
 

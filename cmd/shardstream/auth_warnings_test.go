@@ -54,8 +54,8 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			s := current()
-			if free := s.Find([]byte("K")).IsFree(""); free != complete || (s.Gaps == nil) != complete || s.HasOwner("GONE") {
-				t.Errorf("complete %v: %d keys, K is free: %v, gaps %v", complete, s.Len(), free, s.Gaps)
+			if free := s.Find([]byte("K")).IsFree(""); free != complete || (s.Missing == nil) != complete || s.HasOwner("GONE") {
+				t.Errorf("complete %v: %d keys, K is free: %v, missing values %v", complete, s.Len(), free, s.Missing)
 			}
 		}
 		writeFile(t, path+".new", "issuers: [{url: i, audience: a, jwks-file: keys.jwks}]\n"+key)

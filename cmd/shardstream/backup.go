@@ -258,8 +258,8 @@ func (c *backupCmd) drop(e *env, b bucket.Bucket, id string) (backup.Deletion, e
 
 // describeGaps returns a line for each shard of which a backup lacks records.
 func describeGaps(s backup.Summary) (lines []string) {
-	for _, gap := range s.Gaps {
-		lines = append(lines, "INCOMPLETE: the backup lacks "+gap.String())
+	for _, omission := range s.Omissions {
+		lines = append(lines, "INCOMPLETE: the backup lacks "+omission.String())
 	}
 	return lines
 }

@@ -84,7 +84,7 @@ func (f *deliveryFlags) destinations(e *env, ownBuckets string) (func() *destina
 		}
 		e.background(func(ctx context.Context) {
 			file.Watch(ctx, e.log, func(s *destination.Set) {
-				logGaps(e, f.DeliveryRoles, s.Gaps)
+				logMissing(e, f.DeliveryRoles, s.Missing)
 				for role, gains := range s.Gains {
 					logGains(e, f.DeliveryRoles, role, gains)
 				}

@@ -193,7 +193,7 @@ func source(m *metadata.View, ch operation.Channel) *pb.Stream {
 
 func change(c *operation.Call, ch operation.Channel, command *pb.ChangeChannel) *kinesis.Error {
 	command.StreamId, command.ChannelId = ch.Source.Id, ch.Id
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: command}})
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: command}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: ch.Source.Name, Account: ch.Metadata.Cluster.AccountId})
 	}

@@ -266,11 +266,11 @@ func locateCursors(c *operation.Call, ch operation.Channel) (map[uint32]*pb.Chan
 func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kinesis.Error) {
 	s := operation.Subject{Name: ch.Source.Name, Account: ch.Metadata.Cluster.AccountId}
 	streamARN := ch.Source.ARN(c.Region(), s.Account)
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateChannel{CreateChannel: &pb.CreateChannel{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateChannel{CreateChannel: &pb.CreateChannel{
 		StreamId: ch.Source.Id, Channel: ch.Channel, Limit: c.ChannelLimit(), LikeAws: c.Config.AccountLimits,
 	}}})
 	switch {
-	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) && metadata.Lacking(c.Mirror.Load().Brokers, metadata.FeatureChannels) != nil:
+	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) && metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
 		return 0, kinesis.ChannelsNeedUpdate()
 	case err != nil:
 		return 0, c.Fail(err, s)

@@ -33,7 +33,7 @@ func API(now func() time.Time) (*operation.API, prometheus.Collector) {
 	s := &server{newCollector(now), transport.NewBudget(maxDecoders)}
 	return &operation.API{
 		Prefix: "cloudwatch:", Service: service, Operations: map[string]operation.Class{putMetricData: operation.Data},
-		Claims: claims, Operation: operationOf, Serve: s.serve, Reply: reply,
+		Serves: serves, Operation: operationOf, Serve: s.serve, Reply: reply,
 	}, s.collector
 }
 
@@ -47,7 +47,7 @@ func protocolOf(r *transport.Request) protocol {
 	return query
 }
 
-func claims(r *transport.Request) bool {
+func serves(r *transport.Request) bool {
 	return protocolOf(r) != query || awsquery.IsFor(r, service, version) || awsquery.IsForm(r) && isCompressed(r)
 }
 

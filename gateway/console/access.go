@@ -30,7 +30,7 @@ type sessionAnswer struct {
 }
 
 func (s *Console) getSession(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	cluster := c.Mirror.Load().Cluster
+	cluster := c.Metacache.Load().Cluster
 	key, user, _ := c.Caller(cluster.GetAccountId())
 	return sessionAnswer{
 		AccessKey: key, User: user, Account: cluster.GetAccountId(), Region: c.Region(), Version: c.Config.Version,

@@ -44,8 +44,8 @@ type Console struct {
 // New returns the console of a gateway.
 func New(service *operation.Service) *Console {
 	s := &Console{service: service, searches: search.NewBudget()}
-	s.survey = overview.New(overview.Config{Meta: service.Mirror.Load, Node: service.Config.Node, Data: service.Broker})
-	s.traffic = traffic.New(traffic.Config{View: service.Mirror.Load, Broker: service.Broker, Metrics: service.Metrics})
+	s.survey = overview.New(overview.Config{Meta: service.Metacache.Load, Node: service.Config.Node, Data: service.Broker})
+	s.traffic = traffic.New(traffic.Config{View: service.Metacache.Load, Broker: service.Broker, Metrics: service.Metrics})
 	s.table = s.routes()
 	return s
 }
@@ -80,8 +80,8 @@ func (r Request) Decode(v any) *kinesis.Error {
 	return nil
 }
 
-// Claims reports whether a request is for the console.
-func (s *Console) Claims(r *http.Request) bool {
+// Serves reports whether a request is for the console.
+func (s *Console) Serves(r *http.Request) bool {
 	if r.Method == http.MethodGet && r.RequestURI == "/" {
 		// A browser is led to the page. Other clients get AWS's error.
 		return strings.HasPrefix(r.Header.Get("Accept"), "text/html") && r.Header.Get("Authorization") == ""
@@ -89,7 +89,7 @@ func (s *Console) Claims(r *http.Request) bool {
 	return strings.HasPrefix(r.URL.Path, apiPath) || strings.HasPrefix(r.URL.Path+"/", PagePath)
 }
 
-// Answer answers a request that the console has claimed.
+// Answer answers a request that the console serves.
 func (s *Console) Answer(r *transport.Request) (reply transport.Reply) {
 	if path, ok := strings.CutPrefix(r.Path, apiPath); ok {
 		reply = s.answerAPI(r, path)

@@ -52,7 +52,7 @@ func (s *Console) listConsumers(c *operation.Call, r Request) (any, *kinesis.Err
 		return nil, c.Fail(err, operation.Subject{})
 	}
 	list, only := []shownConsumer{}, r.Query.Get("stream")
-	if only != "" && c.Mirror.Load().StreamByName(only) == nil && c.May(kinesis.ListShards, only) {
+	if only != "" && c.Metacache.Load().StreamByName(only) == nil && c.May(kinesis.ListShards, only) {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", only)
 	}
 	for _, n := range all.List {
@@ -205,7 +205,7 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 	case lag.FanOut:
 		return n.Stream != "" && c.May(kinesis.ListStreamConsumers, n.Stream)
 	case lag.Mapping:
-		m := c.Mirror.Load()
+		m := c.Metacache.Load()
 		source := m.StreamByName(n.Stream)
 		return source != nil && slices.ContainsFunc(source.Mappings, func(mapping *pb.Mapping) bool {
 			return mapping.Id == n.Name && c.MayOnMapping(seeMapping, m, source, mapping)
@@ -223,7 +223,7 @@ func revealTo(c *operation.Call, n *lag.Consumer) *lag.Consumer {
 	if n.Mapping == nil || n.Mapping.Progress == nil || n.Mapping.Progress.Error == "" {
 		return n
 	}
-	if source, m := c.Mirror.Load().Mapping(n.Name); m != nil && (c.May(kinesis.GetRecords, source.Name) || c.MayReadThrough(source, m)) {
+	if source, m := c.Metacache.Load().Mapping(n.Name); m != nil && (c.May(kinesis.GetRecords, source.Name) || c.MayReadThrough(source, m)) {
 		return n.Reveal()
 	}
 	return n
@@ -245,7 +245,7 @@ func showProblem(c *operation.Call, problem string) string {
 
 // queueARNOf returns "" unless the consumer is an existing queue.
 func queueARNOf(c *operation.Call, n *lag.Consumer) string {
-	m := c.Mirror.Load()
+	m := c.Metacache.Load()
 	source := m.StreamByName(n.Stream)
 	if n.Kind != lag.Queue || source == nil {
 		return ""

@@ -24,7 +24,7 @@ func injectFault(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	if spec.Stream != "" {
-		if v, account := (operation.Address{Name: spec.Stream}).Find(c.Mirror.Load()); v == nil {
+		if v, account := (operation.Address{Name: spec.Stream}).Find(c.Metacache.Load()); v == nil {
 			return nil, kinesis.StreamNotFound(spec.Stream, account)
 		}
 	}

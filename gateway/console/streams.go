@@ -162,11 +162,11 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, kinesis.InvalidArgument("Protection is not available until all brokers of this Shardstream cluster are updated.")
 	}
 	subject := operation.Subject{Name: name, Account: account}
-	survey := overview.New(overview.Config{Meta: c.Mirror.Load, Node: c.Config.Node})
+	survey := overview.New(overview.Config{Meta: c.Metacache.Load, Node: c.Config.Node})
 	if !*in.Protected && c.Config.Credentials != nil || survey.MayHaveCertificates(c.Context()) {
 		return nil, refuse(http.StatusForbidden, "OperatorNeeded", "Only an operator can do this, with: shardstream stream %s %s", verb, name)
 	}
-	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: *in.Protected}}})
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: *in.Protected}}})
 	if err != nil {
 		return nil, c.Fail(err, subject)
 	}

@@ -17,13 +17,13 @@ const trafficRight = kinesis.DescribeStreamSummary
 
 // SampleTraffic records the history of all traffic until ctx ends.
 func (s *Console) SampleTraffic(ctx context.Context) {
-	if _, err := s.service.Mirror.Await(ctx, func(m *metadata.View) bool { return len(m.Brokers) > 0 }); err == nil {
+	if _, err := s.service.Metacache.Await(ctx, func(m *metadata.View) bool { return len(m.Brokers) > 0 }); err == nil {
 		s.traffic.Run(ctx)
 	}
 }
 
 func (s *Console) getLoad(c *operation.Call, _ Request) (any, *kinesis.Error) {
-	sample, view := s.traffic.Latest(), c.Mirror.Load()
+	sample, view := s.traffic.Latest(), c.Metacache.Load()
 	loads := make(map[string]traffic.StreamLoad)
 	for _, name := range view.StreamNames() {
 		if load := sample.StreamLoad(view.StreamByName(name).Id); load != (traffic.StreamLoad{}) && c.May(trafficRight, name) {
@@ -83,7 +83,7 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 // measuredStream returns the request's stream.
 func measuredStream(c *operation.Call, r Request) (*metadata.Stream, *kinesis.Error) {
 	name := r.Path["stream"]
-	v := c.Mirror.Load().StreamByName(name)
+	v := c.Metacache.Load().StreamByName(name)
 	if v == nil || metadata.IsLedger(v.Stream) {
 		return nil, refuse(http.StatusNotFound, kinesis.CodeResourceNotFound, "Stream %s does not exist.", name)
 	}

@@ -40,7 +40,7 @@ func registerStreamConsumer(c *operation.Call, in *kinesis.RegisterStreamConsume
 		return nil, kinesis.TooManyTags(v.Name, account)
 	}
 	limits := limitsOf(c, m)
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_RegisterConsumer{RegisterConsumer: &pb.RegisterConsumer{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RegisterConsumer{RegisterConsumer: &pb.RegisterConsumer{
 		StreamId: v.Id, Name: name, Tags: in.Tags, TransitionAfterMs: c.TransitionEnd(),
 		Limit: limits.all, CreatingLimit: limits.creating,
 	}}})
@@ -68,7 +68,7 @@ func deregisterStreamConsumer(c *operation.Call, in *kinesis.DeregisterStreamCon
 	if failure != nil {
 		return nil, failure
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeregisterConsumer{DeregisterConsumer: &pb.DeregisterConsumer{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeregisterConsumer{DeregisterConsumer: &pb.DeregisterConsumer{
 		StreamId: t.Stream.Id, Consumer: t.Ref(), TransitionAfterMs: c.TransitionEnd(),
 	}}})
 	if err != nil {

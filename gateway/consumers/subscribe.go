@@ -167,7 +167,7 @@ func (s *subscription) start() *kinesis.Error {
 	c := s.c
 	patience := operation.Patience{Call: c, Stream: s.t.Stream.Id}
 	for {
-		m := c.Mirror.Load()
+		m := c.Metacache.Load()
 		e, err := s.receive(c.Deadline)
 		if err == nil {
 			s.began = time.Now()
@@ -264,7 +264,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 // look updates s.t from the current metadata. It returns an error if the
 // stream, the consumer or the shard is gone.
 func (s *subscription) look() (*metadata.View, *kinesis.Error) {
-	m := s.c.Mirror.Load()
+	m := s.c.Metacache.Load()
 	if m == s.t.Metadata {
 		return m, nil
 	}
@@ -289,7 +289,7 @@ func (s *subscription) stays(v *metadata.Stream) bool {
 
 // gone returns the error for a stream, consumer or shard that no longer exists.
 func (s *subscription) gone() *kinesis.Error {
-	v := s.c.Mirror.Load().Stream(s.t.Stream.Id)
+	v := s.c.Metacache.Load().Stream(s.t.Stream.Id)
 	if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 		return kinesis.StreamNotFound(s.t.Stream.Name, s.t.Account)
 	}
@@ -413,7 +413,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 	ctx, cancel := context.WithDeadline(s.ctx, until)
 	defer cancel()
 	id, number := s.t.Stream.Id, s.t.Shard.Number
-	m, err := s.c.Mirror.Await(ctx, func(m *metadata.View) bool {
+	m, err := s.c.Metacache.Await(ctx, func(m *metadata.View) bool {
 		v := m.Stream(id)
 		if v == nil || !s.stays(v) {
 			return true
@@ -489,7 +489,7 @@ func (s *subscription) receive(until time.Time) (*pb.TailEvent, error) {
 // cancels the call if the leader changes or the consumer is gone.
 func (s *subscription) connect(until time.Time) error {
 	g := s.c
-	m := g.Mirror.Load()
+	m := g.Metacache.Load()
 	v, shard, node, err := operation.LeaderOf(m, s.t.ID())
 	if err != nil {
 		return err
@@ -504,7 +504,7 @@ func (s *subscription) connect(until time.Time) error {
 		Cancel: func() { cancel(operation.ErrMoved) },
 	}
 	s.tail = &tailCall{note: note, silent: time.AfterFunc(time.Until(until), func() { cancel(errSilent) })}
-	g.Inflight.Begin(g.Mirror.Load, m, note)
+	g.Inflight.Begin(g.Metacache.Load, m, note)
 	in := &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: v.Id, Shard: shard.Number}, Offset: uint64(s.next),
 		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()),

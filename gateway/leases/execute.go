@@ -6,8 +6,8 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
-	"shardstream/internal/checkpoints"
 	"shardstream/internal/leasestore"
+	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -27,7 +27,7 @@ var (
 )
 
 // Checkpoints returns the store of event source mappings.
-func Checkpoints(s *operation.Service) checkpoints.Store {
+func Checkpoints(s *operation.Service) mappingstate.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		c := s.OwnCall(ctx, "lambda:Checkpoint")
 		defer c.StopWaiting()
@@ -42,7 +42,7 @@ func Checkpoints(s *operation.Service) checkpoints.Store {
 // execute runs a request in the store. The first valid CreateTable creates the store's ledger. changed
 // is a table that the request changes, or empty if the request may be repeated.
 func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
-	m := c.Mirror.Load()
+	m := c.Metacache.Load()
 	var failure *kinesis.Error
 	if request.GetUpdateTable().GetTimeToLive() != nil {
 		if failure = requireLevel(m, metadata.FeatureCopies, "Time to live"); failure != nil {
@@ -72,14 +72,14 @@ func createLedger(c *operation.Call, m *metadata.View) (*metadata.View, *kinesis
 		return nil, failure
 	}
 	create := &pb.CreateStream{Name: metadata.LeaseLedger, ShardCount: 1, LeaseStore: true}
-	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_CreateStream{CreateStream: create}})
 	if err != nil {
 		return nil, c.Fail(err, subject)
 	}
 	if failure := c.Refused(result, subject); failure != nil {
 		return nil, failure
 	}
-	m, err = c.Mirror.Await(c.Context(), func(m *metadata.View) bool { return m.StreamByName(metadata.LeaseLedger) != nil })
+	m, err = c.Metacache.Await(c.Context(), func(m *metadata.View) bool { return m.StreamByName(metadata.LeaseLedger) != nil })
 	if err != nil {
 		return nil, c.Fail(err, subject)
 	}

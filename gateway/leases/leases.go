@@ -14,7 +14,7 @@ import (
 	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -47,7 +47,7 @@ func API() *operation.API {
 	b := budgets{transport.NewBudget(maxParsed), transport.NewBudget(maxRendering)}
 	return &operation.API{
 		Prefix: "dynamodb:", Service: "dynamodb", Operations: classes, Routine: "ConditionalCheckFailedException",
-		Claims: claims, Operation: operationOf, Reply: reply, Serve: b.serve,
+		Serves: serves, Operation: operationOf, Reply: reply, Serve: b.serve,
 	}
 }
 
@@ -63,8 +63,8 @@ func classOf(op string) operation.Class {
 	return operation.Change
 }
 
-// claims leaves requests with a content type of Kinesis to that API, which has an error for them.
-func claims(r *transport.Request) bool {
+// serves leaves requests with a content type of Kinesis to that API, which has an error for them.
+func serves(r *transport.Request) bool {
 	if !strings.HasPrefix(r.Header.Get("X-Amz-Target"), targetPrefix) {
 		return false
 	}
@@ -146,7 +146,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
 	own := &pb.LeaseResponse{}
 	for _, t := range all {
-		if !strings.HasPrefix(t.Name, checkpoints.Prefix) && c.MayOnApplication(c.Op, t.Name) {
+		if !strings.HasPrefix(t.Name, mappingstate.Prefix) && c.MayOnApplication(c.Op, t.Name) {
 			own.Tables = append(own.Tables, t)
 		}
 	}

@@ -66,7 +66,7 @@ func API(functions func() *destination.Set) *operation.API {
 	}
 	return &operation.API{
 		Prefix: "lambda:", Service: "lambda", Operations: classes, Reply: reply,
-		Claims:    func(r *transport.Request) bool { return transport.IsLambda(r.Path, r.Header) },
+		Serves:    func(r *transport.Request) bool { return transport.IsLambda(r.Path, r.Header) },
 		Operation: func(r *transport.Request) string { return routeOf(r).name },
 		Serve:     func(c *operation.Call) *kinesis.Error { return serve(call{Call: c, functions: functions()}) },
 	}

@@ -248,7 +248,7 @@ func (c call) transit(f found, t pb.MappingTransition) (any, *kinesis.Error) {
 func (c call) put(f found) *kinesis.Error {
 	next := proto.CloneOf(f.Mapping) // a broker in this process keeps the command's messages
 	next.Version++
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: f.source.Id, Mapping: next}}})
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: f.source.Id, Mapping: next}}})
 	subject := operation.Subject{Name: f.source.Name, Account: f.view.Cluster.AccountId}
 	if err != nil {
 		return c.Fail(err, subject)

@@ -14,7 +14,7 @@ import (
 // Run delivers the records of mappings with a gateway's service, until ctx ends.
 func Run(ctx context.Context, s *operation.Service, functions func() *destination.Set) {
 	pump.Run(ctx, pump.Config{
-		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Mirror, Pages: s.Pages(), Store: leases.Checkpoints(s),
+		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.Checkpoints(s),
 		Function:   func(name string) *function.Function { return functions().Function(name) },
 		ChargeRead: s.ChargeMapping,
 		PutRecord:  s.PutFailureRecord,

@@ -90,21 +90,21 @@ func (c *Call) Locate(name, arn *string) (*metadata.View, *metadata.Stream, *kin
 // Linearizable returns up-to-date metadata, which includes every change
 // committed before the call.
 func (c *Call) Linearizable() (*metadata.View, *kinesis.Error) {
-	m, err := c.Mirror.Linearizable(c.Context())
+	m, err := c.Metacache.Linearizable(c.Context())
 	if err != nil {
 		return nil, c.Fail(err, Subject{})
 	}
 	return m, nil
 }
 
-// Cached returns the mirror's current metadata, which may be stale. Puts and
+// Cached returns the metacache's current metadata, which may be stale. Puts and
 // gets use it. Cached waits only if the gateway has no metadata yet.
 func (c *Call) Cached() (*metadata.View, *kinesis.Error) {
-	m := c.Mirror.Load()
+	m := c.Metacache.Load()
 	if m.Cluster != nil {
 		return m, nil
 	}
-	m, err := c.Mirror.Await(c.Context(), func(m *metadata.View) bool { return m.Cluster != nil })
+	m, err := c.Metacache.Await(c.Context(), func(m *metadata.View) bool { return m.Cluster != nil })
 	if err != nil {
 		return nil, c.Fail(err, Subject{})
 	}
@@ -245,7 +245,7 @@ func (c *Call) AwaitView(done func(*metadata.View) bool) {
 	ctx, cancel := context.WithCancel(c.Context())
 	defer cancel()
 	defer context.AfterFunc(c.Draining, cancel)()
-	_, _ = c.Mirror.Await(ctx, done)
+	_, _ = c.Metacache.Await(ctx, done)
 }
 
 // Filtered returns the stream that an entry of a StreamFilter matches, or nil. It compares creation times

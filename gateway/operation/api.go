@@ -21,8 +21,8 @@ type API struct {
 	Operations map[string]Class
 	// Unsigned names an operation that needs no signature. Serve must authenticate its caller.
 	Unsigned string
-	// Claims reports whether a request is for this API. The body may not have arrived yet.
-	Claims func(*transport.Request) bool
+	// Serves reports whether a request is for this API. The body may not have arrived yet.
+	Serves func(*transport.Request) bool
 	// Operation returns the name of a request's operation. The caller is not authenticated yet.
 	Operation func(*transport.Request) string
 	// Serve runs a call. It must authorize the caller, and refuse unknown operations.
@@ -59,13 +59,13 @@ func classOf(op kinesis.Op) Class {
 	return Change
 }
 
-// apiOf returns the API that claims a request, or nil for Kinesis.
+// apiOf returns the API that serves a request, or nil for Kinesis.
 func (s *Service) apiOf(r *transport.Request) *API {
 	if r.ForSite {
 		return consoleAPI
 	}
 	for _, api := range s.apis {
-		if api.Claims(r) {
+		if api.Serves(r) {
 			return api
 		}
 	}
@@ -140,12 +140,12 @@ func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
 // ARN returns the ARN of a resource of the call's API, such as a table.
 func (c *Call) ARN(kind, name string) string {
 	region := c.Region()
-	return "arn:" + stream.Partition(region) + ":" + c.api.Prefix + region + ":" + c.Mirror.Load().Cluster.GetAccountId() + ":" + kind + "/" + name
+	return "arn:" + stream.Partition(region) + ":" + c.api.Prefix + region + ":" + c.Metacache.Load().Cluster.GetAccountId() + ":" + kind + "/" + name
 }
 
 // MayOnApplication reports whether the caller may use an action on an application's lease table or metrics.
 func (c *Call) MayOnApplication(op kinesis.Op, name string) bool {
-	return c.decide(op, c.Mirror.Load(), mention{other: name}).allows()
+	return c.decide(op, c.Metacache.Load(), mention{other: name}).allows()
 }
 
 // Served returns the actions of all operations of Kinesis and of the other APIs.

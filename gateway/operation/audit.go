@@ -60,12 +60,12 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	if c.From.IsValid() {
 		line.Address = netip.AddrPortFrom(c.From.Addr().Unmap(), c.From.Port()).String()
 	}
-	m := c.Mirror.Load()
+	m := c.Metacache.Load()
 	if c.who != nil {
 		line.Key = c.who.AccessKey
 		line.User, _ = c.who.Principal(m.Cluster.GetAccountId())
 	} else {
-		line.Key = c.claimedKey()
+		line.Key = c.unverifiedKey()
 	}
 	if line.Subject = c.subject; c.RoleSession() != nil {
 		line.Subject = c.RoleSession().Subject
@@ -102,10 +102,10 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	return line
 }
 
-// claimedKey returns the access key that the request names. If the key is unknown, it returns only
+// unverifiedKey returns the access key that the request names. If the key is unknown, it returns only
 // the end, because a client may have swapped its access key and its secret.
-func (c *Call) claimedKey() string {
-	key := sigv4.ClaimOf(c.Query, c.Header).AccessKey
+func (c *Call) unverifiedKey() string {
+	key := sigv4.UnverifiedOf(c.Query, c.Header).AccessKey
 	if key == "" || c.Config.Credentials != nil && c.Config.Credentials().Find([]byte(key)) != nil {
 		return key
 	}

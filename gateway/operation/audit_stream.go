@@ -64,7 +64,7 @@ func (a *auditStream) write(ctx context.Context, lines [][]byte) (stored int, er
 func (a *auditStream) awaitStream(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, a.Config.RequestTimeout)
 	defer cancel()
-	_, _ = a.Mirror.Await(ctx, func(m *metadata.View) bool {
+	_, _ = a.Metacache.Await(ctx, func(m *metadata.View) bool {
 		v := m.StreamByName(a.Config.AuditStream)
 		return v != nil && MustBeActive(v, "") == nil
 	})

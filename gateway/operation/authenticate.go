@@ -28,7 +28,7 @@ func (c *Call) authenticate() *kinesis.Error {
 	r := sigv4.Request{Method: c.Method, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
 	refusal := scope.Verify(&r, func(accessKey, token []byte) *sigv4.Secret {
 		if c.who = c.find(accessKey, token); c.who == nil {
-			tooEarly = credentials.MayBeSession(accessKey, token) && c.Config.Credentials().HasRoles() && c.Mirror.SessionKeys() == nil
+			tooEarly = credentials.MayBeSession(accessKey, token) && c.Config.Credentials().HasRoles() && c.Metacache.SessionKeys() == nil
 			return nil
 		}
 		return &c.who.Secret

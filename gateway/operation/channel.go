@@ -70,7 +70,7 @@ func (c *Call) MayListChannel(ch Channel) bool {
 
 // PassRole refuses the call unless the caller may give a role to a channel.
 func (c *Call) PassRole(role, account string) *kinesis.Error {
-	if c.decide(passRole, c.Mirror.Load(), mention{other: role}).allows() {
+	if c.decide(passRole, c.Metacache.Load(), mention{other: role}).allows() {
 		return nil
 	}
 	user, _ := c.who.Principal(account)

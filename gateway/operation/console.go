@@ -66,7 +66,7 @@ func (c *Call) May(op kinesis.Op, streamName string) bool {
 
 // MayARN is like May for the ARN of a consumer or a queue.
 func (c *Call) MayARN(op kinesis.Op, arn string) bool {
-	return c.denial(op, resourceMention(c.Mirror.Load(), arn)) == nil
+	return c.denial(op, resourceMention(c.Metacache.Load(), arn)) == nil
 }
 
 func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
@@ -87,4 +87,4 @@ func (c *Call) IsUnrestricted() bool {
 }
 
 // Has reports whether the caller may use an action on itself or on the cluster.
-func (c *Call) Has(op kinesis.Op) bool { return c.decide(op, c.Mirror.Load(), mention{}).allows() }
+func (c *Call) Has(op kinesis.Op) bool { return c.decide(op, c.Metacache.Load(), mention{}).allows() }

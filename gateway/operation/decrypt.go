@@ -28,7 +28,7 @@ func (s *Service) OpenKey(ctx func() context.Context, m *metadata.View, v *metad
 func (s *Service) Decrypt(ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
 	k := v.FindDataKey(b.DataKey())
 	if k == nil {
-		newer, err := s.Mirror.Linearizable(ctx)
+		newer, err := s.Metacache.Linearizable(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -113,7 +113,7 @@ func deliveriesOf(v *metadata.Stream) (all []mention) {
 // WarnOfDeliveries logs the channels and mappings that keep delivering, although the new policy of their
 // source could refuse their creation. The cluster does not know who has created them.
 func (c *Call) WarnOfDeliveries(arn string, d *policy.Document) {
-	m := c.Mirror.Load()
+	m := c.Metacache.Load()
 	source := resourceMention(m, arn)
 	denies := func(op kinesis.Op) bool { return d.HasDenyOf(policy.Request{Action: actionName(op), Reads: true}) }
 	var names []string

@@ -70,7 +70,7 @@ func (p *Patience) Wait(m *metadata.View, why stream.Kind) bool {
 	soon, cancel := context.WithTimeout(p.Call.Context(), limit)
 	defer cancel()
 	before := m.Stream(p.Stream)
-	if _, err := p.Call.Mirror.Await(soon, func(now *metadata.View) bool { return now.Stream(p.Stream) != before }); err == nil {
+	if _, err := p.Call.Metacache.Await(soon, func(now *metadata.View) bool { return now.Stream(p.Stream) != before }); err == nil {
 		p.pause = 0 // the leader may have changed, so reset the backoff
 	}
 	return p.Call.Context().Err() == nil
@@ -91,7 +91,7 @@ func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.Err
 	p := Patience{Call: c, Stream: t.Stream.Id}
 	var previous error
 	for {
-		m := c.Mirror.Load()
+		m := c.Metacache.Load()
 		var err error
 		if t.Stream.IsSame(m.Stream(t.Stream.Id)) {
 			err = c.OnceAtLeader(m, t.ID(), f)
@@ -122,7 +122,7 @@ func (c *Call) AtLeader(t Target, f func(context.Context, pb.DataClient) (pb.Err
 // returns err if the shard is gone, and Kind Stale if the leader only lags. A
 // false NotFound would make consumers assume that they have finished the shard.
 func (c *Call) ConfirmMissing(t Target, err error) error {
-	m, failure := c.Mirror.Linearizable(c.Context())
+	m, failure := c.Metacache.Linearizable(c.Context())
 	if failure != nil {
 		return failure
 	}
@@ -140,7 +140,7 @@ func (c *Call) ConfirmMissing(t Target, err error) error {
 // IsDeleted reports whether up-to-date metadata confirms that the stream is
 // gone.
 func (c *Call) IsDeleted(v *metadata.Stream) bool {
-	m, err := c.Mirror.Linearizable(c.Context())
+	m, err := c.Metacache.Linearizable(c.Context())
 	return err == nil && !v.IsSame(m.Stream(v.Id))
 }
 
@@ -209,7 +209,7 @@ var ErrMoved = stream.Errorf(stream.NotLeader, "gateway.leader", "canceled becau
 func (c *Call) Begin(m *metadata.View, n *NodeCall) context.Context {
 	ctx, cancel := context.WithDeadline(c.Client, c.Deadline)
 	n.Cancel = cancel
-	c.Inflight.Begin(c.Mirror.Load, m, n)
+	c.Inflight.Begin(c.Metacache.Load, m, n)
 	return ctx
 }
 

@@ -16,7 +16,7 @@ import (
 
 // AuthorizeAction refuses the call unless the caller's list of actions has its operation.
 func (c *Call) AuthorizeAction() *kinesis.Error {
-	return c.authorizeOp(c.Op, c.Mirror.Load(), mention{anywhere: true})
+	return c.authorizeOp(c.Op, c.Metacache.Load(), mention{anywhere: true})
 }
 
 func MappingARN(region, account, id string) string {

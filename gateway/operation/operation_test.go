@@ -78,7 +78,7 @@ func fuzzCall(f *testing.F) (*Call, *metadata.View) {
 		f.Fatal(err)
 	}
 	s := New(Config{Cluster: silentCluster{}}.WithDefaults(), m, f.Context(), nil)
-	f.Cleanup(s.Mirror.Close)
+	f.Cleanup(s.Metacache.Close)
 	return &Call{Request: &transport.Request{}, Service: s}, &metadata.View{Cluster: &pb.ClusterInfo{TokenKey: make([]byte, 32)}}
 }
 

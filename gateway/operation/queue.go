@@ -75,7 +75,7 @@ func (c *Call) LocateQueue(arn string) (Queue, *kinesis.Error) {
 // refuses a call only if up-to-date metadata shows that the queue does not serve.
 func (c *Call) ServingQueue(arn string) (Queue, *kinesis.Error) {
 	if a, ok := ParseQueueARN(arn); ok {
-		if q, ok := a.Find(c.Mirror.Load()); ok && q.Serves() {
+		if q, ok := a.Find(c.Metacache.Load()); ok && q.Serves() {
 			return q, nil
 		}
 	}

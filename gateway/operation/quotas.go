@@ -181,7 +181,7 @@ func (c *Call) CheckRetentionQuota(stream string, hours int32) *kinesis.Error {
 // the current quotas, so that the command cannot overtake them. It returns an error for a refusal by
 // a tenant's quota, and leaves other refusals to the caller.
 func (c *Call) ProposeWithinQuota(command *pb.Command, s Subject) (*pb.CommandResult, *kinesis.Error) {
-	if !c.decide(addShards, c.Mirror.Load(), mention{Address: Address{Name: s.Name}}).allows() {
+	if !c.decide(addShards, c.Metacache.Load(), mention{Address: Address{Name: s.Name}}).allows() {
 		return nil, kinesis.NotOfTenant(s.Name, c.who.Tenant)
 	}
 	if owner := c.tenants().Owner(s.Name); owner != nil && limitsShards(owner) {
@@ -189,7 +189,7 @@ func (c *Call) ProposeWithinQuota(command *pb.Command, s Subject) (*pb.CommandRe
 			return nil, c.Fail(err, s)
 		}
 	}
-	r, err := c.Mirror.Propose(c.Context(), command)
+	r, err := c.Metacache.Propose(c.Context(), command)
 	switch {
 	case err != nil:
 		return nil, c.Fail(err, s)

@@ -19,10 +19,10 @@ import (
 
 // isUnique reports whether no other call or retry of the client can have this signature. A
 // presigned request is meant to be used many times.
-func (c *Call) isUnique(claim sigv4.Claim) bool {
+func (c *Call) isUnique(signed sigv4.Unverified) bool {
 	// The signature does not cover blanks around the value, so an attacker can add them.
 	_, ok := ParseID(strings.TrimSpace(c.Header.Get("Amz-Sdk-Invocation-Id")))
-	return ok && claim.SignsAttempt && !claim.Presigned
+	return ok && signed.SignsAttempt && !signed.Presigned
 }
 
 // BatchID returns the request id for a put's batches. If the signature is unique, all gateways
@@ -31,11 +31,11 @@ func (c *Call) BatchID() [16]byte {
 	if c.who == nil || c.inSession {
 		return c.ID
 	}
-	claim := sigv4.ClaimOf(c.Query, c.Header)
-	if !c.isUnique(claim) {
+	signed := sigv4.UnverifiedOf(c.Query, c.Header)
+	if !c.isUnique(signed) {
 		return c.ID
 	}
-	sum := sha256.Sum256(claim.Signature[:])
+	sum := sha256.Sum256(signed.Signature[:])
 	return stream.SignedID([16]byte(sum[:]))
 }
 
@@ -56,13 +56,13 @@ func (c *Call) refuseReplay() *kinesis.Error {
 	if c.who == nil || c.inSession || c.class != Change && c.class != DataOnce {
 		return nil
 	}
-	claim := sigv4.ClaimOf(c.Query, c.Header)
-	if claim.Presigned {
+	signed := sigv4.UnverifiedOf(c.Query, c.Header)
+	if signed.Presigned {
 		return nil
 	}
 	now := time.Duration(c.Clock.NowMs()) * time.Millisecond
-	first, seen := c.signatures.note(signer{c.who.Owner, c.Op}, xxhash.Sum64(claim.Signature[:]), now)
-	if seen && (c.isUnique(claim) || now-first > twinDelay) {
+	first, seen := c.signatures.note(signer{c.who.Owner, c.Op}, xxhash.Sum64(signed.Signature[:]), now)
+	if seen && (c.isUnique(signed) || now-first > twinDelay) {
 		c.who, c.isReplay = nil, true // a replay does not prove who sent it
 		return replayed
 	}

@@ -18,7 +18,7 @@ func (s *Service) find(accessKey, token []byte) *credentials.Credential {
 	if who := set.Find(accessKey); who != nil {
 		return who
 	}
-	return set.FindSession(accessKey, token, s.Mirror.SessionKeys())
+	return set.FindSession(accessKey, token, s.Metacache.SessionKeys())
 }
 
 // noSessionKeys is an error that SDKs retry.
@@ -47,7 +47,7 @@ func (c *Call) Assume(a Assumption) (session *credentials.Credential, id issuer.
 		session.Secret.Key, session.Secret.Token = rand.Text(), rand.Text()
 		return session, id, nil
 	}
-	set, keys := c.Config.Credentials(), c.Mirror.SessionKeys()
+	set, keys := c.Config.Credentials(), c.Metacache.SessionKeys()
 	if len(keys) == 0 {
 		return nil, id, noSessionKeys
 	}

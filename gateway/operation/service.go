@@ -17,8 +17,8 @@ import (
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
+	"shardstream/gateway/metacache"
 	"shardstream/gateway/metrics"
-	"shardstream/gateway/mirror"
 	"shardstream/gateway/transport"
 	"shardstream/internal/openfiles"
 	"shardstream/internal/tracing"
@@ -205,13 +205,13 @@ func (c Config) Validate() error {
 
 // Service holds the state that all calls of a gateway share.
 type Service struct {
-	Config  Config
-	Log     *slog.Logger
-	Mirror  *mirror.Mirror
-	Clock   *mirror.Clock // the cluster's time
-	Metrics *metrics.Metrics
-	Keys    *kms.Keys
-	Issuers *issuer.Verifier // nil without Config.Credentials
+	Config    Config
+	Log       *slog.Logger
+	Metacache *metacache.Cache
+	Clock     *metacache.Clock // the cluster's time
+	Metrics   *metrics.Metrics
+	Keys      *kms.Keys
+	Issuers   *issuer.Verifier // nil without Config.Credentials
 	// Draining is canceled when the gateway starts to shut down or to reset. That ends all
 	// subscriptions.
 	Draining context.Context
@@ -240,7 +240,7 @@ type Service struct {
 }
 
 // New returns a service for the given operations. The caller must close its
-// Audit, Mirror and Keys.
+// Audit, Metacache and Keys.
 func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
 	cfg = cfg.withTracedClients()
 	s := &Service{
@@ -260,11 +260,11 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 	s.Keys = kms.NewKeys(cfg.KeyProvider, cfg.Now, func(call, outcome string) {
 		m.KeyCalls.WithLabelValues(call, outcome).Inc()
 	})
-	s.Mirror = mirror.Start(mirror.Config{
+	s.Metacache = metacache.Start(metacache.Config{
 		Cluster: cfg.Cluster, Log: s.Log, Metrics: m, Now: cfg.Now,
 		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
 	})
-	s.Clock = &s.Mirror.Clock
+	s.Clock = &s.Metacache.Clock
 	m.ExportAccessWarnings(s.countWarnings)
 	m.ExportSkew(s.Clock.Skew)
 	if cfg.Credentials != nil {

@@ -46,7 +46,7 @@ func SessionCookie(r *transport.Request) string {
 // StartSession returns the value of a cookie for the caller. proofHash is a SHA-256 in hexadecimal.
 // A session cannot start another session, because it would then never expire.
 func (c *Call) StartSession(proofHash string) (string, *kinesis.Error) {
-	if c.who == nil || c.inSession || !c.isUnique(sigv4.ClaimOf(c.Query, c.Header)) {
+	if c.who == nil || c.inSession || !c.isUnique(sigv4.UnverifiedOf(c.Query, c.Header)) {
 		return "", kinesis.InvalidArgument("A sign-in needs --auth sigv4, and a signature that covers Amz-Sdk-Invocation-Id and Amz-Sdk-Request.")
 	}
 	m, failure := c.Cached()
@@ -83,7 +83,7 @@ func (s *Service) sessionOf(r *transport.Request) *credentials.Credential {
 		return nil
 	}
 	proofHash := fmt.Sprintf("%x", sha256.Sum256([]byte(r.Header.Get(proofHeader))))
-	if !hmac.Equal([]byte(cookie.Value), []byte(sessionValue(who, s.Mirror.Load().Cluster.GetTokenKey(), expiry, proofHash))) {
+	if !hmac.Equal([]byte(cookie.Value), []byte(sessionValue(who, s.Metacache.Load().Cluster.GetTokenKey(), expiry, proofHash))) {
 		return nil
 	}
 	return who
@@ -91,7 +91,7 @@ func (s *Service) sessionOf(r *transport.Request) *credentials.Credential {
 
 // resumeSession authenticates a call of the console that has no signature.
 func (c *Call) resumeSession() *kinesis.Error {
-	if c.Mirror.Load().Cluster == nil {
+	if c.Metacache.Load().Cluster == nil {
 		return unavailable("The gateway has not reached a broker yet.") // the page must keep its session
 	}
 	if c.who = c.sessionOf(c.Request); c.who == nil {

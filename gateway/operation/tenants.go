@@ -41,7 +41,7 @@ func (s *Service) FollowTenants(ctx context.Context) {
 	if s.Config.Credentials == nil {
 		return
 	}
-	if _, err := s.Mirror.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil }); err != nil {
+	if _, err := s.Metacache.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil }); err != nil {
 		return
 	}
 	var stored storedBytes
@@ -76,11 +76,11 @@ func (s *Service) publishQuotas(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(set.Quotas, func(a, b *pb.Quota) int { return cmp.Compare(a.Tenant, b.Tenant) })
-	m := s.Mirror.Load()
+	m := s.Metacache.Load()
 	if proto.Equal(set, &pb.SetQuotas{Quotas: m.Cluster.GetQuotas()}) {
 		return nil
 	}
-	r, err := s.Mirror.Propose(ctx, &pb.Command{Op: &pb.Command_SetQuotas{SetQuotas: set}})
+	r, err := s.Metacache.Propose(ctx, &pb.Command{Op: &pb.Command_SetQuotas{SetQuotas: set}})
 	if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
 		err = resultError(r.Error, r.Detail)
 	}
@@ -97,7 +97,7 @@ func (s *Service) publishQuotas(ctx context.Context) error {
 // measureTenants updates the meters with what the tenants' streams use. It returns the number of
 // shards whose size it asked for.
 func (s *Service) measureTenants(ctx context.Context, stored *storedBytes) (shards int, err error) {
-	tenants, m := s.tenants(), s.Mirror.Load()
+	tenants, m := s.tenants(), s.Metacache.Load()
 	s.meters.Keep(tenants)
 	if len(tenants.ByName) == 0 {
 		return 0, nil

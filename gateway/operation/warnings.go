@@ -82,7 +82,7 @@ func (s *Service) reviewPolicies() (warned []*review) {
 	all := &s.reviews
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	m := s.Mirror.Load()
+	m := s.Metacache.Load()
 	if m.Cluster == nil {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (s *Service) LogPolicyWarnings() { s.reviewPolicies() }
 
 // FollowPolicies logs new warnings of policies until ctx ends.
 func (s *Service) FollowPolicies(ctx context.Context) {
-	_, err := s.Mirror.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
+	_, err := s.Metacache.Await(ctx, func(m *metadata.View) bool { return m.Cluster != nil })
 	for ; err == nil; err = wait.For(ctx, reviewEvery) {
 		s.LogPolicyWarnings()
 	}

@@ -48,7 +48,7 @@ func (c chunk) find(o stream.Offset) (record, bool) {
 	return c.records[i], true
 }
 
-// cacheKey identifies one shard of one queue. The mirror replaces a shard's metadata with each change.
+// cacheKey identifies one shard of one queue. The metacache replaces a shard's metadata with each change.
 // So after a recovery or a restore, which can reuse offsets, the shard has another key.
 type cacheKey struct {
 	ledger uint64

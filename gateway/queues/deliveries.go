@@ -26,10 +26,10 @@ func newQueueCall(c *operation.Call, q operation.Queue) queueCall {
 
 var errDeleted = stream.Errorf(stream.NotFound, "gateway.queue", "the queue was deleted")
 
-// current returns the queue from the mirror, or errDeleted. The mirror has already shown that the
+// current returns the queue from the metacache, or errDeleted. The metacache has already shown that the
 // queue serves, so lag cannot cause the error.
 func (c queueCall) current() (operation.Queue, error) {
-	q, ok := c.address.Find(c.Mirror.Load())
+	q, ok := c.address.Find(c.Metacache.Load())
 	if !ok || !q.Serves() {
 		return q, errDeleted
 	}
@@ -47,11 +47,11 @@ func (c queueCall) atQueueLeader(f func(context.Context, pb.DataClient) (pb.Erro
 		err = c.OnceAtLeader(q.Metadata, stream.ShardID{Stream: stream.StreamID(c.ledger)}, f)
 		if operation.KindOf(err) == stream.NotFound {
 			// Either the leader's or the gateway's metadata lags.
-			if _, err = c.Mirror.Linearizable(c.Context()); err == nil {
+			if _, err = c.Metacache.Linearizable(c.Context()); err == nil {
 				err = stream.Errorf(stream.Stale, "gateway.queue", "the leader does not know queue %s", c.address.ID)
 			}
 		}
-		if kind := operation.KindOf(err); !operation.MayRetry(kind) || c.Client.Err() != nil || !patience.Wait(c.Mirror.Load(), kind) {
+		if kind := operation.KindOf(err); !operation.MayRetry(kind) || c.Client.Err() != nil || !patience.Wait(c.Metacache.Load(), kind) {
 			return err
 		}
 	}

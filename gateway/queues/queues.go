@@ -101,7 +101,7 @@ func updateQueue(c *operation.Call, in *kinesis.UpdateQueueInput) (*kinesis.Upda
 	if failure != nil {
 		return nil, failure
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: &pb.UpdateStream{
 		StreamId: q.Ledger.Id, TransitionAfterMs: c.TransitionEnd(), Change: &pb.UpdateStream_SetQueue{SetQueue: set},
 	}}})
 	if err != nil {
@@ -139,7 +139,7 @@ func deleteQueue(c *operation.Call, in *kinesis.DeleteQueueInput) (*operation.Em
 	if failure != nil {
 		return nil, failure
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
 		StreamId: q.Ledger.Id, TransitionAfterMs: c.TransitionEnd(),
 	}}})
 	if err != nil {

@@ -57,12 +57,12 @@ func (r *reader) find(d *pb.Delivery) (_ record, goneTo stream.Offset, _ error) 
 }
 
 // shard returns a delivery's shard, or nil if the shard has expired. The queue leader may know a new
-// shard or a recovery before the mirror does.
+// shard or a recovery before the metacache does.
 func (r *reader) shard(d *pb.Delivery) (*pb.Shard, error) {
 	if s := r.queue.Source.Shard(d.Receipt.Shard); s != nil && len(s.Recoveries) >= int(d.Recoveries) {
 		return s, nil
 	}
-	if _, err := r.Mirror.Linearizable(r.Context()); err != nil {
+	if _, err := r.Metacache.Linearizable(r.Context()); err != nil {
 		return nil, err
 	}
 	q, err := r.current()

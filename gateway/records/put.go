@@ -117,7 +117,7 @@ type put struct {
 	placed    bool             // all records have their hash keys
 	places    []stream.HashKey // the hash keys that spread has chosen, by record
 	survey    survey
-	overtaken bool // another attempt has claimed the call, so this attempt stops
+	overtaken bool // another attempt has taken over the call, so this attempt stops
 
 	faults    faults.Rates // nil unless a user has injected faults
 	faultSeed uint64       // selects the records that fail

@@ -47,7 +47,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 			return true
 		}
 		waited := patience.Wait(m, again)
-		m = c.Mirror.Load()
+		m = c.Metacache.Load()
 		next := m.Stream(v.Id)
 		gone := !v.IsSame(next)
 		if !waited || gone {

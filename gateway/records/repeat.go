@@ -117,7 +117,7 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 }
 
 // findRepeat calls FindRepeat at a shard's leader. It returns nil and 0 if the shard has no records
-// of the request, and AlreadyExists if another attempt has claimed the call.
+// of the request, and AlreadyExists if another attempt has taken over the call.
 func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request *pb.FindRepeatRequest) (*pb.FindRepeatResponse, stream.Kind) {
 	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: request.Shard.Shard}
 	var found *pb.FindRepeatResponse

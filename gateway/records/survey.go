@@ -16,7 +16,7 @@ import (
 // shards the earlier attempts chose. So the retry surveys the stream: it asks every shard for the
 // call's records, and sends only the records that no shard has.
 //
-// With its question, the retry claims the call at the shard. The leader then refuses earlier attempts
+// With its question, the retry takes over the call at the shard. The leader then refuses earlier attempts
 // that are still on their way, so its answer stays true. gateway/DESIGN.md lists the limits.
 
 // survey is what a retry knows about the other attempts of its call.
@@ -40,7 +40,7 @@ func needsSurvey(c *operation.Call, v *metadata.Stream) bool {
 	return v.AutoDistribution || v.AutoEndedMs != 0 && v.AutoEndedMs >= forgotten(c) || c.Config.Faults.IsRecent(v.Name)
 }
 
-// mayRemember reports whether a closed shard may remember a batch or a claim. The shards between
+// mayRemember reports whether a closed shard may remember a batch or a takeover. The shards between
 // the parents and the children of a reshard have no replicas to ask.
 func mayRemember(c *operation.Call, v *metadata.Stream, s *pb.Shard) bool {
 	return s.FinalOffset > 0 || s.Leader != 0 && needsSurvey(c, v)
@@ -51,7 +51,7 @@ func mayRemember(c *operation.Call, v *metadata.Stream, s *pb.Shard) bool {
 func refresh(c *operation.Call) {
 	ctx, cancel := context.WithTimeout(c.Context(), refreshWait)
 	defer cancel()
-	_, _ = c.Mirror.Linearizable(ctx)
+	_, _ = c.Metacache.Linearizable(ctx)
 }
 
 // place prepares a round of store. It returns 0 if the records have their hash keys and may be sent.
@@ -61,7 +61,7 @@ func (p *put) place(c *operation.Call, m *metadata.View, v *metadata.Stream, acc
 	case p.survey.needed:
 		again = p.askAll(c, m, v)
 	case p.auto && !p.placed && p.request != c.ID:
-		again = p.claimSignature(c, m, v)
+		again = p.takeOverSignature(c, m, v)
 	}
 	if again != 0 || p.placed || p.overtaken {
 		return again
@@ -86,10 +86,10 @@ func (p *put) refuseTaken(v *metadata.Stream, account string) {
 	}
 }
 
-// askAll claims the call at all open and recently closed shards, and marks the records that they have
+// askAll takes over the call at all open and recently closed shards, and marks the records that they have
 // as stored. It returns 0 if all shards have answered, or if no record is left.
 func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
-	if p.survey.of != v { // new leaders and new shards lack the claim
+	if p.survey.of != v { // new leaders and new shards lack the takeover
 		since := forgotten(c)
 		p.survey.of, p.survey.pending = v, nil
 		for _, r := range v.Routes {
@@ -107,7 +107,7 @@ func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (a
 	for first := range min(surveyWidth, len(shards)) {
 		wg.Go(func() {
 			for i := first; i < len(shards); i += surveyWidth {
-				answers[i], kinds[i] = findRepeat(c, m, v, p.claim(c, shards[i], p.invocation))
+				answers[i], kinds[i] = findRepeat(c, m, v, p.takeover(c, shards[i], p.invocation))
 			}
 		})
 	}
@@ -133,26 +133,26 @@ func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (a
 	return again
 }
 
-// claimSignature keeps a replay of a signed first attempt from being stored in other shards. All
-// copies of the request claim its id at the same shard, and only the first copy succeeds.
-func (p *put) claimSignature(c *operation.Call, m *metadata.View, v *metadata.Stream) stream.Kind {
+// takeOverSignature keeps a replay of a signed first attempt from being stored in other shards. All
+// copies of the request take over its id at the same shard, and only the first copy succeeds.
+func (p *put) takeOverSignature(c *operation.Call, m *metadata.View, v *metadata.Stream) stream.Kind {
 	to := v.Route(stream.HashPartitionKey(p.request[:]))
 	if to == nil || to.Node == "" {
 		return 0 // the other shards must continue to take records
 	}
-	_, kind := findRepeat(c, m, v, p.claim(c, to.Shard, p.request))
+	_, kind := findRepeat(c, m, v, p.takeover(c, to.Shard, p.request))
 	p.overtaken = kind == stream.AlreadyExists
 	return kind
 }
 
-// claim returns a request that claims an id at a shard for this attempt.
-func (p *put) claim(c *operation.Call, s *pb.Shard, id [16]byte) *pb.FindRepeatRequest {
-	claimant := c.ID
+// takeover returns a request that takes over an id at a shard for this attempt.
+func (p *put) takeover(c *operation.Call, s *pb.Shard, id [16]byte) *pb.FindRepeatRequest {
+	taker := c.ID
 	if p.request != c.ID {
-		claimant = stream.SignedID(claimant) // the leader keeps the claim while a replay is possible
+		taker = stream.SignedID(taker) // the leader keeps the takeover while a replay is possible
 	}
 	return &pb.FindRepeatRequest{
 		Shard: &pb.ShardRef{StreamId: s.StreamId, Shard: s.Number}, RequestId: p.request[:], InvocationId: id[:],
-		Attempt: uint32(p.attempt), Claimant: claimant[:], Closed: s.State == pb.ShardState_SHARD_STATE_CLOSED,
+		Attempt: uint32(p.attempt), Claimant: taker[:], Closed: s.State == pb.ShardState_SHARD_STATE_CLOSED,
 	}
 }

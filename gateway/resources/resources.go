@@ -172,7 +172,7 @@ func deleteResourcePolicy(c *operation.Call, in *kinesis.DeleteResourcePolicyInp
 }
 
 func setPolicy(c *operation.Call, r resource, text string) *kinesis.Error {
-	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetPolicy{SetPolicy: &pb.SetPolicy{
 		StreamId: r.v.Id, Consumer: r.ref, Policy: text,
 	}}})
 	if err != nil {
@@ -291,7 +291,7 @@ func addTags(c *operation.Call, r resource, tags map[string]string) *kinesis.Err
 	if failure := CheckTags(tags, r.streamName(), r.account); failure != nil {
 		return failure
 	}
-	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{
 		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Tags: tags, Limit: MaxTags,
 	}}})
 	if err != nil {
@@ -319,7 +319,7 @@ func removeTags(c *operation.Call, r resource, keys []string) *kinesis.Error {
 	case tagIllegal:
 		return kinesis.IllegalTagsRemoved(r.streamName(), r.account)
 	}
-	result, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_RemoveTags{RemoveTags: &pb.RemoveTags{
 		StreamId: r.v.Id, Consumer: r.ref, ChannelId: r.channel.GetId(), Keys: keys,
 	}}})
 	if err != nil {

@@ -28,7 +28,7 @@ func describeAccountSettings(c *operation.Call, _ *kinesis.DescribeAccountSettin
 
 func updateAccountSettings(c *operation.Call, in *kinesis.UpdateAccountSettingsInput) (*kinesis.UpdateAccountSettingsOutput, *kinesis.Error) {
 	enabled := operation.Deref(in.MinimumThroughputBillingCommitment.Status) == kinesis.MinimumThroughputBillingCommitmentInputStatusEnabled
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetCommitment{SetCommitment: &pb.SetCommitment{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetCommitment{SetCommitment: &pb.SetCommitment{
 		Enabled: enabled, MinimumMs: minimumCommitment.Milliseconds(),
 	}}})
 	if err != nil {
@@ -37,7 +37,7 @@ func updateAccountSettings(c *operation.Call, in *kinesis.UpdateAccountSettingsI
 	if failure := c.Refused(r, operation.Subject{}); failure != nil {
 		return nil, failure
 	}
-	return &kinesis.UpdateAccountSettingsOutput{MinimumThroughputBillingCommitment: commitment(c, c.Mirror.Load())}, nil
+	return &kinesis.UpdateAccountSettingsOutput{MinimumThroughputBillingCommitment: commitment(c, c.Metacache.Load())}, nil
 }
 
 func commitment(c *operation.Call, m *metadata.View) *kinesis.MinimumThroughputBillingCommitmentOutput {

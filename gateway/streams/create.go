@@ -102,7 +102,7 @@ func deleteStream(c *operation.Call, in *kinesis.DeleteStreamInput) (*operation.
 	if failure != nil {
 		return nil, failure
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{
 		Name: v.Name, StreamId: v.Id, TransitionAfterMs: c.TransitionEnd(), WithConsumers: operation.Deref(in.EnforceConsumerDeletion),
 	}}})
 	if err != nil {

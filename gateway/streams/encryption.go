@@ -27,7 +27,7 @@ func startStreamEncryption(c *operation.Call, in *kinesis.StartStreamEncryptionI
 		return nil, failure
 	}
 	wrapped, err := c.Keys.Generate(c.Context(), *in.KeyId, kms.Context{
-		Cluster: t.cluster, Stream: t.v.Name, First: !c.Mirror.Load().HasDataKeys(),
+		Cluster: t.cluster, Stream: t.v.Name, First: !c.Metacache.Load().HasDataKeys(),
 	})
 	if err != nil {
 		return nil, c.Fail(err, operation.Subject{Name: t.v.Name, Account: t.account})

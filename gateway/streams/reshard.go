@@ -114,7 +114,7 @@ func reshardRefused(c *operation.Call, t updateTarget, command *pb.Reshard, r *p
 		return kinesis.ShardsNotAdjacent(stream.ShardName(command.Shard), stream.ShardName(command.AdjacentShard), name, account)
 	case pb.Refusal_REFUSAL_SPLIT_POINT:
 		// Use the latest metadata, because the shard may be newer than t.v.
-		v := c.Mirror.Load().Stream(t.v.Id)
+		v := c.Metacache.Load().Stream(t.v.Id)
 		if command.Kind != pb.ReshardKind_RESHARD_KIND_SPLIT || v == nil || v.Shard(r.Shard) == nil {
 			return kinesis.ShardNotDivisible(shard, name, account)
 		}

@@ -185,7 +185,7 @@ func update(c *operation.Call, t updateTarget, update *pb.UpdateStream) *kinesis
 		return kinesis.WarmThroughputTooHigh(warm, maxWarmMibps)
 	}
 	update.StreamId, update.TransitionAfterMs = v.Id, c.TransitionEnd()
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: update}})
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_UpdateStream{UpdateStream: update}})
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: t.account})
 	}
@@ -239,7 +239,7 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 			return failure
 		}
 	}
-	r, err := c.Mirror.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{
+	r, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{
 		StreamId: v.Id, Hours: uint32(hours), Increase: increase, TransitionAfterMs: c.TransitionEnd(),
 	}}})
 	if err != nil {

@@ -27,7 +27,7 @@ func API() *operation.API {
 	return &operation.API{
 		Prefix: "sts:", Service: service, Unsigned: assumeWithWebIdentity,
 		Operations: map[string]operation.Class{getCallerIdentity: operation.Control, assumeRole: operation.Change, assumeWithWebIdentity: operation.Control},
-		Claims:     func(r *transport.Request) bool { return awsquery.IsFor(r, service, version) },
+		Serves:     func(r *transport.Request) bool { return awsquery.IsFor(r, service, version) },
 		Operation:  operationOf,
 		Serve:      serve,
 		Reply: func(c *operation.Call, failure *kinesis.Error) transport.Reply {

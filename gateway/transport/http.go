@@ -50,7 +50,7 @@ type Request struct {
 	Query   string // the URL's raw query
 	Body    []byte
 	ID      [16]byte // the request id
-	ForSite bool     // Config.Site has claimed the request
+	ForSite bool     // Config.Site serves the request
 
 	// DroppedHash is the SHA-256 of a body that got no memory, or nil. If it is set, Body is nil, and
 	// Config.Serve must refuse the request.

@@ -48,7 +48,7 @@ type Config struct {
 // Site is a web site on the API's port. Its requests have the same limits as all others. They may
 // have any method, and Config.CORSOrigins does not apply to them.
 type Site interface {
-	Claims(*http.Request) bool
+	Serves(*http.Request) bool
 	Answer(*Request) Reply
 }
 
@@ -256,7 +256,7 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request) *Events {
 	if r.ProtoMajor == 1 { // the meter counts HTTP/2 requests
 		p.charge(0, requestCost)
 	}
-	forSite := s.cfg.Site != nil && s.cfg.Site.Claims(r)
+	forSite := s.cfg.Site != nil && s.cfg.Site.Serves(r)
 	if path, own := strings.CutPrefix(r.URL.Path, "/_shardstream/"); own && !forSite {
 		s.serveOwn(w, path)
 		return nil

@@ -218,7 +218,7 @@ func (l *lakeLab) faults(t *testing.T, random *rand.Rand) []lakeFault {
 			return nil
 		}
 	}
-	const short, long = 4 * time.Second, 15 * time.Second // long outlasts a claim
+	const short, long = 4 * time.Second, 15 * time.Second // long outlasts an assignment
 	cut, slow := network.Rule{Cut: true}, network.Rule{Delay: 100 * time.Millisecond, Loss: 0.02}
 	store, catalog := l.proxies[0], l.proxies[1]
 	faults := []lakeFault{

@@ -184,7 +184,7 @@ func TestMappingsUnderFaults(t *testing.T) {
 			c.awaitHealthy(t)
 		},
 		func() {
-			for _, g := range gateways { // one of them has the claims
+			for _, g := range gateways { // one of them has the assignments
 				g.awaitReady(t)
 				g.Kill(t)
 				g.startAndWait(t)

@@ -235,9 +235,9 @@ func (l *log) SetHW(o stream.Offset) {
 	}
 }
 
-// TailStart pretends that memory holds only the last four batches, so that small
+// RecentStart pretends that memory holds only the last four batches, so that small
 // logs use the catch-up lane too.
-func (l *log) TailStart() stream.Offset {
+func (l *log) RecentStart() stream.Offset {
 	if n := len(l.mem.batches); n > 4 {
 		return max(l.evicted, l.mem.batches[n-4].Base())
 	}

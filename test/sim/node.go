@@ -286,7 +286,7 @@ func (n *node) ping(to *node) {
 		return
 	}
 	for _, p := range sortedPushes(n.pushes) {
-		if p.to == to.id && p.lane == replica.Tail {
+		if p.to == to.id && p.lane == replica.Recent {
 			n.sendPush(p)
 		}
 	}

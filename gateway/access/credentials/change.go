@@ -14,8 +14,8 @@ import (
 )
 
 // Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
-// fails because something was removed. It disables the entries that lack a value, and lists them in Gaps.
-// A file with gaps gives nobody a new right.
+// fails because something was removed. It disables the entries that lack a value, and lists them in Missing.
+// A file with missing values gives nobody a new right.
 //
 // inPlace means that the file was overwritten instead of replaced, so its writer may not have finished.
 func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
@@ -43,7 +43,7 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 		return nil, err
 	}
 	if s.text != nil {
-		if len(next.Gaps) > 0 || len(kept) > 0 && !s.settings.starts(text) { // a kept limit can fill a gap
+		if len(next.Missing) > 0 || len(kept) > 0 && !s.settings.starts(text) { // a kept limit can supply a missing value
 			next.withholdGains(s)
 			for id, now := range limits { // the correction may be cut off
 				now.inherit(s.limits[id])
@@ -53,7 +53,7 @@ func (s *Set) Next(text []byte, inPlace bool) (*Set, error) {
 	}
 	next.text, next.previous, next.inPlace, next.limits = text, previous, inPlace, make(map[entryID]members)
 	if len(kept) > 0 {
-		next.Gaps = append(next.Gaps, fmt.Errorf("the file may be cut off, so its last entry does not get the default for %s; if the file is complete, end it with a comment",
+		next.Missing = append(next.Missing, fmt.Errorf("the file may be cut off, so its last entry does not get the default for %s; if the file is complete, end it with a comment",
 			strings.Join(kept, " and ")))
 	}
 	if inPlace { // a slow writer may reach the other entries later

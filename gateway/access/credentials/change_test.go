@@ -136,8 +136,8 @@ func TestCutOffFileGivesNoRight(t *testing.T) {
 				}
 			}
 		}
-		if rightsOf(slow) != rightsOf(whole) || len(slow.Gaps) > 0 {
-			t.Errorf("the finished file gives %q, %v", rightsOf(slow), slow.Gaps)
+		if rightsOf(slow) != rightsOf(whole) || len(slow.Missing) > 0 {
+			t.Errorf("the finished file gives %q, %v", rightsOf(slow), slow.Missing)
 		}
 		if s, err := whole.Next([]byte(keyK+"# complete\n"), true); err != nil || !s.Find([]byte("k")).IsUnrestricted(account) {
 			t.Errorf("a comment at the end does not lift the limits: %v", err)

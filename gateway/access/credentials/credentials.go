@@ -15,8 +15,8 @@ import (
 type Set struct {
 	Tenants quota.Tenants
 	Issuers []issuer.Config
-	// Gaps lists what the file lacks. A key, an issuer or a role that lacks a value is disabled.
-	Gaps []error
+	// Missing lists what the file lacks. A key, an issuer or a role that lacks a value is disabled.
+	Missing []error
 	// Warnings lists what is valid, but probably a mistake. Each begins with its line, and has no secret.
 	Warnings []string
 	// Changes compares the set with the one that it has replaced. It is nil for the first set.
@@ -26,7 +26,7 @@ type Set struct {
 	roles    map[string]*role // by name
 	sessions sessionCache
 	settings Settings
-	unusable []issuer.Config // the issuers whose files are gaps
+	unusable []issuer.Config // the issuers whose files count as missing values
 
 	// Next compares a changed file with these.
 	text     []byte

@@ -50,9 +50,9 @@ func TestFaultyFileOnlyRemovesRights(t *testing.T) {
 		if rightsOf(s) != want || s.HasOwner("gone") || s.HasOwner("new") {
 			t.Errorf("%s: %d keys, and k has %q; want %q", rest, s.Len(), rightsOf(s), want)
 		}
-		said := fmt.Sprint(s.Gaps)
+		said := fmt.Sprint(s.Missing)
 		if strings.Contains(said, "k would gain") == strings.HasPrefix(rest, limit) || strings.Contains(said, "hush") {
-			t.Errorf("%s: gaps %v", rest, s.Gaps)
+			t.Errorf("%s: missing values %v", rest, s.Missing)
 		}
 		if cut, err := s.Next([]byte(keyK), true); err != nil || strings.Contains(rightsOf(cut), "other") {
 			t.Errorf("%s: a correction that is cut off lifts the limit: %v", rest, err)
@@ -63,7 +63,7 @@ func TestFaultyFileOnlyRemovesRights(t *testing.T) {
 	}
 }
 
-func TestKeptLimitsHideNoGap(t *testing.T) {
+func TestKeptLimitsHideNoMissingValue(t *testing.T) {
 	const cut = "issuers:\n- url: name\n  audience: a\n"
 	s, err := mustParse(t, cut+"  jwks-file: f\ntenants: [{name: t, streams: [a], quotas: {shards: 1}}]\n").Next([]byte(cut), true)
 	if err != nil || s.Tenants.Owner("a") == nil {

@@ -89,14 +89,14 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 		}
 		if err == nil {
 			s.Issuers = append(s.Issuers, c)
-		} else if err := s.noteGap(e.Place.Wrap(fmt.Errorf("issuer %d: %w", i+1, err))); err != nil {
+		} else if err := s.noteMissing(e.Place.Wrap(fmt.Errorf("issuer %d: %w", i+1, err))); err != nil {
 			return err
 		}
 	}
 	if s.settings.CheckFiles {
 		for _, c := range s.Issuers {
 			if err := c.CheckFiles(); err != nil {
-				s.Gaps, s.unusable = append(s.Gaps, fmt.Errorf("issuer %s: %w", c.URL, err)), append(s.unusable, c)
+				s.Missing, s.unusable = append(s.Missing, fmt.Errorf("issuer %s: %w", c.URL, err)), append(s.unusable, c)
 			}
 		}
 	}
@@ -108,7 +108,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 	return nil
 }
 
-// Outdated reports whether an issuer's files have become usable. Next then finds fewer gaps in the same text.
+// Outdated reports whether an issuer's files have become usable. Next then finds fewer missing values in the same text.
 func (s *Set) Outdated() bool {
 	return slices.ContainsFunc(s.unusable, func(c issuer.Config) bool { return c.CheckFiles() == nil })
 }
@@ -119,11 +119,11 @@ func (e *issuerEntry) config(dir string) (issuer.Config, error) {
 	case err != nil:
 		return c, err
 	case e.URL == "":
-		return c, gapf("url is missing")
+		return c, missingf("url is missing")
 	case len(c.Audiences) == 0:
-		return c, gapf("audience is missing: give the value that tokens for this cluster have in their claim aud")
+		return c, missingf("audience is missing: give the value that tokens for this cluster have in their claim aud")
 	case yamlfile.IsBlank(e.CAFile) || yamlfile.IsBlank(e.JWKSFile):
-		return c, gapf("ca-file or jwks-file has no value: give it one, or remove the member")
+		return c, missingf("ca-file or jwks-file has no value: give it one, or remove the member")
 	}
 	if err := cmp.Or(yamlfile.Value("ca-file", e.CAFile, &c.CAFile), yamlfile.Value("jwks-file", e.JWKSFile, &c.JWKSFile)); err != nil {
 		return c, err
@@ -134,7 +134,7 @@ func (e *issuerEntry) config(dir string) (issuer.Config, error) {
 		}
 	}
 	if err := c.Check(); err != nil {
-		return c, gap{err} // the removal of jwks-file can cause it
+		return c, missingValue{err} // the removal of jwks-file can cause it
 	}
 	return c, nil
 }
@@ -159,7 +159,7 @@ func (s *Set) setRoles(entries []identityEntry) error {
 			}
 		}
 		if err != nil {
-			if err := s.noteGap(e.Place.Wrap(fmt.Errorf("identity %d: %w", i+1, err))); err != nil {
+			if err := s.noteMissing(e.Place.Wrap(fmt.Errorf("identity %d: %w", i+1, err))); err != nil {
 				return err
 			}
 		}
@@ -171,11 +171,11 @@ func (e *identityEntry) role(s *Set) (*role, error) {
 	r := &role{rights: rights{Owner: rolePrefix + e.Role}, maxSession: defaultSession}
 	switch {
 	case e.Role == "":
-		return nil, gapf("role is missing")
+		return nil, missingf("role is missing")
 	case !roleNameForm.MatchString(e.Role):
 		return nil, errors.New("role must be a name of 1 to 64 letters, digits and _+=,.@-, not an ARN")
 	case yamlfile.IsBlank(e.MaxSession):
-		return nil, gapf("max-session of %s has no value: give it one, or remove the member", r.Owner)
+		return nil, missingf("max-session of %s has no value: give it one, or remove the member", r.Owner)
 	}
 	if err := cmp.Or(
 		yamlfile.List("subjects", e.Subjects, &r.subjects), yamlfile.List("keys", e.Keys, &r.keys),
@@ -206,15 +206,15 @@ func (r *role) trust(e *identityEntry, s *Set) error {
 	hasRule := r.subjects != nil || r.claims != nil
 	switch unknown := slices.IndexFunc(r.keys, func(key string) bool { return s.byKey[key] == nil }); {
 	case len(urls) == 0 && (hasRule || r.keys == nil):
-		return gapf("%s needs an issuer with subjects or claims, or keys", r.Owner)
+		return missingf("%s needs an issuer with subjects or claims, or keys", r.Owner)
 	case unlisted != nil:
-		return gapf("issuer %q of %s is not in the list \"issuers\"", unlisted[0], r.Owner)
+		return missingf("issuer %q of %s is not in the list \"issuers\"", unlisted[0], r.Owner)
 	case len(urls) > 0 && !hasRule:
-		return gapf("%s needs subjects or claims, which say whose tokens may assume it", r.Owner)
+		return missingf("%s needs subjects or claims, which say whose tokens may assume it", r.Owner)
 	case r.claims != nil && len(r.claims) == 0:
-		return gapf("claims of %s has no value: give it one, such as {groups: [support]}", r.Owner)
+		return missingf("claims of %s has no value: give it one, such as {groups: [support]}", r.Owner)
 	case unknown >= 0: // the entry may be a secret, so don't quote it
-		return gapf("entry %d in keys of %s is no access key of the list \"keys\"", unknown+1, r.Owner)
+		return missingf("entry %d in keys of %s is no access key of the list \"keys\"", unknown+1, r.Owner)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func assumed(s *Set) *Set {
 func TestMistakesInIdentities(t *testing.T) {
 	for _, c := range []struct {
 		old, new, want string
-		isGap          bool // a running gateway takes the file
+		isMissing      bool // a running gateway takes the file
 	}{
 		{"    audience: a\n", "", "audience is missing", true},
 		{"audience: a", "audience: a\n    ca-file:", "ca-file or jwks-file has no value", true},
@@ -51,7 +51,7 @@ func TestMistakesInIdentities(t *testing.T) {
 		if _, err := Parse(text); !strings.Contains(fmt.Sprint(err), c.want) || strings.Contains(err.Error(), "password") || strings.Contains(err.Error(), "ByMistake") {
 			t.Errorf("%s: %v, want %s", text, err, c.want)
 		}
-		if s, err := mustParse(t, roleR).Next(text, false); (err == nil) != c.isGap || c.isGap && rightsOf(assumed(s)) != "no key" {
+		if s, err := mustParse(t, roleR).Next(text, false); (err == nil) != c.isMissing || c.isMissing && rightsOf(assumed(s)) != "no key" {
 			t.Errorf("%s: a running gateway has the error %v, or keeps the role", text, err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestAnIssuerKeepsItsKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, want := range map[string]string{cut: "[{" + issuer.OwnCluster + " [a]  /remote.json}]", cut + "    jwks-file:\n": "[]"} {
-		if s, err := whole.Next([]byte(text), true); err != nil || fmt.Sprint(s.Issuers) != want || len(s.Gaps) == 0 {
+		if s, err := whole.Next([]byte(text), true); err != nil || fmt.Sprint(s.Issuers) != want || len(s.Missing) == 0 {
 			t.Errorf("%s: %+v, %v", text, s, err)
 		}
 	}
@@ -106,7 +106,7 @@ func TestSettings(t *testing.T) {
 		if err == nil {
 			s, err = s.Next([]byte(text), false)
 		}
-		if err != nil || len(s.Gaps) > 0 || len(s.Issuers) != 1 || fmt.Sprint(s.Issuers[0]) != fmt.Sprint(want) {
+		if err != nil || len(s.Missing) > 0 || len(s.Issuers) != 1 || fmt.Sprint(s.Issuers[0]) != fmt.Sprint(want) {
 			t.Errorf("%s: %+v, %v", text, s, err)
 		}
 	}

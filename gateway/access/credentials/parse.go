@@ -40,7 +40,7 @@ import (
 //	    streams: [orders]                # and the other rights of a key
 //
 // streams can also give each pattern its actions: {orders: [Get*], invoices: [PutRecord*]}.
-// A member without a value never gets its default. A list is then empty, and any other member is a gap.
+// A member without a value never gets its default. A list is then empty, and any other member is a missing value.
 type file struct {
 	Keys       []entry         `yaml:"keys"`
 	Tenants    []tenantEntry   `yaml:"tenants"`
@@ -70,10 +70,10 @@ type tenantEntry struct {
 	Place   yamlfile.Place
 }
 
-// gap is a mistake that an operator can make by removing something from a valid file.
-type gap struct{ error }
+// missingValue is a mistake that an operator can make by removing something from a valid file.
+type missingValue struct{ error }
 
-func gapf(format string, args ...any) error { return gap{fmt.Errorf(format, args...)} }
+func missingf(format string, args ...any) error { return missingValue{fmt.Errorf(format, args...)} }
 
 var (
 	accessKeyForm = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
@@ -86,25 +86,25 @@ type Settings struct {
 	Dir string // relative paths begin here
 	// KubernetesAudience adds issuer.OwnCluster with this audience to a file that lacks that issuer.
 	KubernetesAudience string
-	// CheckFiles makes an unusable ca-file or jwks-file a gap. Its issuer stays trusted, with the keys that the gateway has.
+	// CheckFiles makes an unusable ca-file or jwks-file a missing value. Its issuer stays trusted, with the keys that the gateway has.
 	CheckFiles bool
 }
 
 // Parse is Settings.Parse without settings.
 func Parse(text []byte) (*Set, error) { return Settings{}.Parse(text) }
 
-// Parse parses the credentials file with which a gateway starts. Unlike Set.Next, it refuses gaps.
+// Parse parses the credentials file with which a gateway starts. Unlike Set.Next, it refuses missing values.
 // Its errors have one line and contain no secrets.
 func (settings Settings) Parse(text []byte) (*Set, error) {
-	s, err := settings.ParseWithGaps(text)
-	if err == nil && len(s.Gaps) > 0 {
-		return nil, s.Gaps[0]
+	s, err := settings.ParseIncomplete(text)
+	if err == nil && len(s.Missing) > 0 {
+		return nil, s.Missing[0]
 	}
 	return s, err
 }
 
-// ParseWithGaps is like Parse, but lists all gaps in the set. Such a set must not serve requests.
-func (settings Settings) ParseWithGaps(text []byte) (*Set, error) {
+// ParseIncomplete is like Parse, but lists all missing values in the set. Such a set must not serve requests.
+func (settings Settings) ParseIncomplete(text []byte) (*Set, error) {
 	return (&Set{settings: settings}).Next(text, false)
 }
 
@@ -127,7 +127,7 @@ func (f *file) set(settings Settings) (*Set, error) {
 			err = c.checkUnused()
 		}
 		if err != nil {
-			if err := s.noteGap(e.Place.Wrap(fmt.Errorf("key %d: %w", i+1, err))); err != nil {
+			if err := s.noteMissing(e.Place.Wrap(fmt.Errorf("key %d: %w", i+1, err))); err != nil {
 				return nil, err
 			}
 		}
@@ -138,12 +138,12 @@ func (f *file) set(settings Settings) (*Set, error) {
 	return s, nil
 }
 
-// noteGap adds a gap to s.Gaps. It returns any other error.
-func (s *Set) noteGap(err error) error {
-	if !errors.As(err, new(gap)) {
+// noteMissing adds a missing value to s.Missing. It returns any other error.
+func (s *Set) noteMissing(err error) error {
+	if !errors.As(err, new(missingValue)) {
 		return err
 	}
-	s.Gaps = append(s.Gaps, err)
+	s.Missing = append(s.Missing, err)
 	return nil
 }
 
@@ -151,7 +151,7 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 	var all []quota.Entry
 	for i, e := range entries {
 		if e.Name == "" {
-			s.Gaps = append(s.Gaps, e.Place.Wrap(fmt.Errorf("tenant %d: name is missing", i+1)))
+			s.Missing = append(s.Missing, e.Place.Wrap(fmt.Errorf("tenant %d: name is missing", i+1)))
 			continue
 		}
 		t := quota.Entry{Name: e.Name}
@@ -162,7 +162,7 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 			return err
 		}
 		if err := t.CheckStreams(); err != nil {
-			s.Gaps, t.Streams = append(s.Gaps, e.Place.Wrap(fmt.Errorf("tenant %q: %w", e.Name, err))), []string{}
+			s.Missing, t.Streams = append(s.Missing, e.Place.Wrap(fmt.Errorf("tenant %q: %w", e.Name, err))), []string{}
 		}
 		if _, err := quota.Parse([]quota.Entry{t}); err != nil {
 			return e.Place.Wrap(err)
@@ -176,15 +176,15 @@ func (s *Set) setTenants(entries []tenantEntry) (err error) {
 func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	switch {
 	case e.AccessKey == "":
-		return nil, gapf("access-key is missing")
+		return nil, missingf("access-key is missing")
 	case !accessKeyForm.MatchString(e.AccessKey):
 		return nil, errors.New("access-key must be 1 to 128 letters, digits, '_', '.' or '-'")
 	case e.SecretKey == "":
-		return nil, gapf("secret-key of %s is missing", e.AccessKey)
+		return nil, missingf("secret-key of %s is missing", e.AccessKey)
 	}
 	for _, name := range []string{"session-token", "expires", "user"} {
 		if yamlfile.IsBlank(*e.limits()[name]) {
-			return nil, e.Place.WrapAt(name, "", gapf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey))
+			return nil, e.Place.WrapAt(name, "", missingf("%s of %s has no value: give it one, or remove the member", name, e.AccessKey))
 		}
 	}
 	c := &Credential{AccessKey: e.AccessKey, user: e.AccessKey, rights: rights{Owner: e.AccessKey}}
@@ -207,7 +207,7 @@ func (c *Credential) setExpires(text string, line int) (err error) {
 		return fmt.Errorf("line %d: expires of %s: %w", line, c.AccessKey, err)
 	}
 	if c.Secret.Expires.IsZero() { // templates write this for an unset time, and sigv4 reads it as "never"
-		return gapf("line %d: expires of %s is the zero time: give it a value, or remove the member", line, c.AccessKey)
+		return missingf("line %d: expires of %s is the zero time: give it a value, or remove the member", line, c.AccessKey)
 	}
 	return nil
 }

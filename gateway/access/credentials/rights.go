@@ -42,7 +42,7 @@ var (
 func (c *rights) set(e *rightsEntry, tenants *quota.Tenants) error {
 	c.place = e.Place
 	if yamlfile.IsBlank(e.Tenant) {
-		return c.place.WrapAt("tenant", "", gapf(
+		return c.place.WrapAt("tenant", "", missingf(
 			"tenant of %s has no value: give it one, or remove the member", c.Owner))
 	}
 	if err := cmp.Or(
@@ -96,9 +96,9 @@ func (c *rights) joinTenant(tenants *quota.Tenants) error {
 	switch t := tenants.ByName[c.Tenant]; {
 	case c.Tenant == "":
 	case t == nil:
-		return gapf("tenant %q of %s is not in the list \"tenants\"", c.Tenant, c.Owner)
+		return missingf("tenant %q of %s is not in the list \"tenants\"", c.Tenant, c.Owner)
 	case c.streams == nil && t.Patterns == nil:
-		return gapf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", c.Owner, t.Name)
+		return missingf("%s or its tenant %q needs a list of streams; for all streams, give the key streams: [\"*\"]", c.Owner, t.Name)
 	case c.streams == nil:
 		c.streams, c.ofTenant = t.Patterns, true
 	}
@@ -110,11 +110,11 @@ func (c *rights) checkUnused() error {
 	switch {
 	case len(c.actions) == 0:
 	case len(c.leases) > 0 && !slices.ContainsFunc(leaseActions, c.AllowsAction):
-		return c.place.WrapAt("leases", "", gapf(
+		return c.place.WrapAt("leases", "", missingf(
 			"%s has leases but no action for them; add dynamodb:* and cloudwatch:PutMetricData to its actions, or remove its leases",
 			c.Owner))
 	case len(c.roles) > 0 && !c.AllowsAction(passRole):
-		return c.place.WrapAt("roles", "", gapf(
+		return c.place.WrapAt("roles", "", missingf(
 			"%s has roles but no action for them; add %s to its actions, or remove its roles", c.Owner, passRole))
 	}
 	return nil

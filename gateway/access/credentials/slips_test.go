@@ -168,7 +168,7 @@ func TestSingleSlips(t *testing.T) {
 			for _, inPlace := range []bool{false, true} {
 				if next, err := old.Next([]byte(text), inPlace); err == nil {
 					check(fmt.Sprint("a reload with inPlace=", inPlace), next, next.Changes)
-					said += fmt.Sprint(next.Changes, next.Gaps, next.Warnings)
+					said += fmt.Sprint(next.Changes, next.Missing, next.Warnings)
 					if refusal != nil && !inPlace {
 						faulty++
 					}

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// withholdGains takes back all that s allows and old does not, and adds a gap for each entry that it changes.
-// A file with a gap can't be trusted to widen anything: a stray dash moves an entry's limits into a
+// withholdGains takes back all that s allows and old does not, and adds a missing value for each entry that it changes.
+// A file with a missing value can't be trusted to widen anything: a stray dash moves an entry's limits into a
 // new entry, and leaves a valid entry without them.
 //
 // An entry that only gains stays as it was. An entry that also loses a right is disabled, so that the
@@ -35,14 +35,14 @@ func (s *Set) withholdGains(old *Set) {
 			delete(s.roles, name)
 			outcome = "it is disabled"
 		}
-		s.Gaps = append(s.Gaps, fmt.Errorf("%s would gain rights, so %s until the file is correct: %s",
+		s.Missing = append(s.Missing, fmt.Errorf("%s would gain rights, so %s until the file is correct: %s",
 			c.Who, outcome, strings.Join(c.Gained(), "; ")))
 	}
 	lacksTenant := func(r *rights) bool {
 		if r.Tenant == "" || s.Tenants.ByName[r.Tenant] != nil {
 			return false
 		}
-		s.Gaps = append(s.Gaps, fmt.Errorf("%s is disabled until the file is correct, because its tenant %s is not in use",
+		s.Missing = append(s.Missing, fmt.Errorf("%s is disabled until the file is correct, because its tenant %s is not in use",
 			r.Owner, r.Tenant))
 		return true
 	}

@@ -9,16 +9,16 @@ import (
 	"strings"
 )
 
-// follow compares s with the set that it replaces. A file with gaps can only remove roles, buckets, catalogs
+// follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs
 // and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
 func (s *Set) follow(old *Set) {
 	gains := s.gainsOver(old)
-	if len(s.Gaps) == 0 {
+	if len(s.Missing) == 0 {
 		s.Gains = gains
 		return
 	}
 	for _, arn := range slices.Sorted(maps.Keys(gains)) {
-		s.Gaps = append(s.Gaps, fmt.Errorf("until the file is correct, %s does not get: %s", arn, strings.Join(gains[arn], "; ")))
+		s.Missing = append(s.Missing, fmt.Errorf("until the file is correct, %s does not get: %s", arn, strings.Join(gains[arn], "; ")))
 	}
 	for arn, r := range s.roles {
 		if old.roles[arn] == nil {

@@ -25,8 +25,8 @@ var ErrRole = errors.New("the gateway does not know the role")
 
 // Set is an immutable set of roles. The zero value has none.
 type Set struct {
-	// Gaps lists what the roles file lacks. A role or a function that lacks a value is not in the set.
-	Gaps []error
+	// Missing lists what the roles file lacks. A role or a function that lacks a value is not in the set.
+	Missing []error
 	// Gains lists what each role may do that it could not do with the previous file.
 	Gains map[string][]string
 

@@ -92,7 +92,7 @@ type functionEntry struct {
 	Place       yamlfile.Place
 }
 
-// addFunctions adds the functions of a valid role, and lists those that lack a value in s.Gaps.
+// addFunctions adds the functions of a valid role, and lists those that lack a value in s.Missing.
 func (s *Set) addFunctions(ctx context.Context, e entry, role string) (err error) {
 	var signing aws.Config
 	if len(e.Functions) > 0 && (e.AccessKey != "" || e.AWSCredentials) {
@@ -108,10 +108,10 @@ func (s *Set) addFunctions(ctx context.Context, e entry, role string) (err error
 		if err == nil {
 			continue
 		}
-		if err = item.Place.Wrap(fmt.Errorf("%s: function %d: %w", role, i+1, err)); !errors.As(err, new(gap)) {
+		if err = item.Place.Wrap(fmt.Errorf("%s: function %d: %w", role, i+1, err)); !errors.As(err, new(missingValue)) {
 			return err
 		}
-		s.Gaps = append(s.Gaps, err)
+		s.Missing = append(s.Missing, err)
 	}
 	return nil
 }
@@ -127,21 +127,21 @@ func (e functionEntry) parse(role string, signing aws.Config) (*function.Functio
 	c.Protocol, c.Concurrency, c.Unordered = values.Word(c.Protocol), int(concurrency), !ordered
 	switch {
 	case e.Name == "":
-		return nil, gap("name is missing")
+		return nil, missingValue("name is missing")
 	case e.URL == "":
-		return nil, gap("url is missing")
+		return nil, missingValue("url is missing")
 	case yamlfile.IsBlank(e.Protocol):
-		return nil, gap("protocol has no value: give invoke, http, rie or kinesis")
+		return nil, missingValue("protocol has no value: give invoke, http, rie or kinesis")
 	case yamlfile.IsBlank(e.Concurrency):
-		return nil, gap("concurrency has no value: give a number, or remove the member")
+		return nil, missingValue("concurrency has no value: give a number, or remove the member")
 	case !e.Concurrency.IsZero() && (concurrency < 1 || concurrency > 1000):
 		return nil, errors.New("concurrency must be 1 to 1000")
 	case c.Protocol == "kinesis" && e.Stream == "":
-		return nil, gap("stream is missing")
+		return nil, missingValue("stream is missing")
 	case c.Protocol != "kinesis" && (e.Stream != "" || !e.Ordered.IsZero()):
-		return nil, gap("stream and ordered need protocol: kinesis")
+		return nil, missingValue("stream and ordered need protocol: kinesis")
 	case c.URL == "aws" && c.Keys == nil:
-		return nil, gap("url: aws needs keys in the role: " + wantKeys)
+		return nil, missingValue("url: aws needs keys in the role: " + wantKeys)
 	}
 	if e.Timeout != "" {
 		var err error

@@ -47,7 +47,7 @@ func TestMistakesInFunctions(t *testing.T) {
 	}
 	for _, c := range []struct {
 		old, new, want string
-		isGap          bool
+		isMissing      bool
 	}{
 		{"name: charge, ", "", "role 2: function 1: name is missing", true},
 		{`url: "http://charge:9100", `, "", "url is missing", true},
@@ -73,7 +73,7 @@ func TestMistakesInFunctions(t *testing.T) {
 		if _, err := Parse(t.Context(), text, ""); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("with %q: got %v, want %q", c.new, err, c.want)
 		}
-		if s, err := previous.Next(t.Context(), text); (err == nil) != c.isGap || c.isGap && (s.Function("charge") != nil || s.Function("refund") == nil) {
+		if s, err := previous.Next(t.Context(), text); (err == nil) != c.isMissing || c.isMissing && (s.Function("charge") != nil || s.Function("refund") == nil) {
 			t.Errorf("after a change to %q: got %+v, %v", c.new, s, err)
 		}
 	}

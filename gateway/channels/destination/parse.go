@@ -68,26 +68,26 @@ type catalogEntry struct {
 	SigV4Region      string    `yaml:"sigv4-region"`
 }
 
-// gap is a mistake that an operator can make by removing something from a valid file.
-type gap string
+// missingValue is a mistake that an operator can make by removing something from a valid file.
+type missingValue string
 
-func (g gap) Error() string { return string(g) }
+func (g missingValue) Error() string { return string(g) }
 
 var roleARN = regexp.MustCompile(`^arn:aws[-a-z]*:iam::\d{12}:role/\S+$`)
 
-// Parse parses the roles file with which a gateway starts. Unlike Set.Next, it refuses gaps. schemas is
+// Parse parses the roles file with which a gateway starts. Unlike Set.Next, it refuses missing values. schemas is
 // the directory of schemas, or empty. Errors have one line and contain no secrets.
 func Parse(ctx context.Context, text []byte, schemas string) (*Set, error) {
 	s, err := (&Set{schemas: schemas}).Next(ctx, text)
-	if err == nil && len(s.Gaps) > 0 {
-		return nil, s.Gaps[0]
+	if err == nil && len(s.Missing) > 0 {
+		return nil, s.Missing[0]
 	}
 	return s, err
 }
 
 // Next parses the file that replaces the file of s. A gateway keeps s if Next fails, so Next never
-// fails because something was removed. It omits the roles that lack a value, and lists them in Gaps.
-// A file with gaps gives no role a new right.
+// fails because something was removed. It omits the roles that lack a value, and lists them in Missing.
+// A file with missing values gives no role a new right.
 func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 	var f file
 	if err := yamlfile.Decode(text, "roles", &f); err != nil {
@@ -103,7 +103,7 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 		r, err := e.parse(ctx)
 		switch {
 		case e.ARN == "":
-			err = gap("arn is missing")
+			err = missingValue("arn is missing")
 		case !roleARN.MatchString(e.ARN):
 			err = errors.New("arn must look like arn:aws:iam::000000000000:role/NAME")
 		case next.roles[e.ARN] != nil:
@@ -116,10 +116,10 @@ func (s *Set) Next(ctx context.Context, text []byte) (*Set, error) {
 			}
 			continue
 		}
-		if err = e.Place.Wrap(fmt.Errorf("role %d: %w", i+1, err)); !errors.As(err, new(gap)) {
+		if err = e.Place.Wrap(fmt.Errorf("role %d: %w", i+1, err)); !errors.As(err, new(missingValue)) {
 			return nil, err
 		}
-		next.Gaps = append(next.Gaps, err)
+		next.Missing = append(next.Missing, err)
 	}
 	if s.roles != nil {
 		next.follow(s)
@@ -140,11 +140,11 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 	case err != nil:
 		return nil, err
 	case yamlfile.IsBlank(e.CheckOwner):
-		return nil, gap("check-owner has no value: give true or false, or remove the member")
+		return nil, missingValue("check-owner has no value: give true or false, or remove the member")
 	case yamlfile.IsBlank(c.Warehouse) && c.URL != "":
-		return nil, gap("warehouse has no value: give it one, or remove the member to let channels choose, or give default-warehouse: true")
+		return nil, missingValue("warehouse has no value: give it one, or remove the member to let channels choose, or give default-warehouse: true")
 	case yamlfile.IsBlank(c.DefaultWarehouse):
-		return nil, gap("default-warehouse has no value: give true or false, or remove the member")
+		return nil, missingValue("default-warehouse has no value: give true or false, or remove the member")
 	}
 	return r, e.connect(ctx, r)
 }
@@ -166,21 +166,21 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 	onlyFunctions := e.Functions != nil && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
 	switch hasKeys := e.AccessKey != ""; {
 	case onlyFunctions && hasKeys != (e.SecretKey != ""):
-		return gap(wantKeys)
+		return missingValue(wantKeys)
 	case onlyFunctions && hasKeys && e.AWSCredentials:
 		return errors.New(wantKeys)
 	case onlyFunctions:
 		return nil
 	case e.Endpoint == "":
-		return gap(wantEndpoint)
+		return missingValue(wantEndpoint)
 	case !isDir && e.Endpoint != "aws" && !isServer(e.Endpoint):
 		return errors.New(wantEndpoint)
 	case hasKeys != (e.SecretKey != "") || needsKeys && !hasKeys && !e.AWSCredentials:
-		return gap(wantKeys)
+		return missingValue(wantKeys)
 	case needsKeys && hasKeys && e.AWSCredentials:
 		return errors.New(wantKeys)
 	case r.buckets == nil:
-		return gap(`list the allowed buckets, or give buckets: ["*"]`)
+		return missingValue(`list the allowed buckets, or give buckets: ["*"]`)
 	}
 	if err := r.catalog.check(); err != nil {
 		return err
@@ -221,13 +221,13 @@ func (c Catalog) check() error {
 	switch {
 	case c == Catalog{}:
 	case c.URL == "":
-		return gap(wantURLs)
+		return missingValue(wantURLs)
 	case !isServer(c.URL) || c.TokenURL != "" && !isServer(c.TokenURL):
 		return errors.New(wantURLs)
 	case c.DefaultWarehouse && c.Warehouse != "":
 		return errors.New("give either warehouse or default-warehouse")
 	case c.SigningName == "" && c.SigningRegion != "":
-		return gap("sigv4-region needs sigv4, such as s3tables or glue")
+		return missingValue("sigv4-region needs sigv4, such as s3tables or glue")
 	case c.SigningName != "" && c.Token+c.Credential != "":
 		return errors.New("give either sigv4, or a token or credential")
 	case c.SigningName == "true" || c.SigningName == "false" || !scopePart.MatchString(c.SigningName+c.SigningRegion):

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	renewEvery = claimTime / 3
+	renewEvery = assignmentTime / 3
 	// maxStall is how long an attempt may go without reading records or storing a file.
 	maxStall = 5 * time.Minute
 	// releaseTimeout limits how long a shutdown waits for the raft leader.
@@ -30,19 +30,19 @@ var (
 	errStalled = fmt.Errorf("the delivery has made no progress for %v", maxStall)
 )
 
-// attempt is one run of a planned round. Its stream and channel are as they were at its claim.
+// attempt is one run of a planned round. Its stream and channel are as they were at its assignment.
 type attempt struct {
-	*follower
+	*runner
 	cluster string
 	stream  *metadata.Stream
 	channel *pb.Channel
 	steps   atomic.Uint64 // reads and stored files
 }
 
-// run delivers the round and records the outcome. It returns the time until the follower's next step.
+// run delivers the round and records the outcome. It returns the time until the runner's next step.
 func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Duration {
 	c, began := a.channel, time.Now()
-	result, err := a.deliverClaimed(ctx, m, jobs)
+	result, err := a.deliverAssigned(ctx, m, jobs)
 	fatal, isFatal := errors.AsType[*delivery.Fatal](err)
 	switch {
 	case err == nil:
@@ -54,7 +54,7 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 		if _, now := a.find(a.Metadata.Load()); a.holds(now, c.Rounds+1) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 			defer cancel()
-			_ = a.hold(ctx, 0, "") // otherwise the claim lapses
+			_ = a.hold(ctx, 0, "") // otherwise the assignment lapses
 		}
 		return 0
 	case isFatal && c.DeliveredMs == 0:
@@ -63,12 +63,12 @@ func (a *attempt) run(ctx context.Context, m *metadata.View, jobs int) time.Dura
 	}
 	failures := c.Error.GetFailures() + 1
 	a.Log.Warn("a channel can't deliver; trying again", "channel", c.Name, "round", c.Rounds+1, "failures", failures, "pause", backoff(failures), "error", describe(err))
-	_ = a.hold(ctx, backoff(failures), a.forReaders(c, err)) // otherwise the claim lapses
+	_ = a.hold(ctx, backoff(failures), a.forReaders(c, err)) // otherwise the assignment lapses
 	return maxJitter
 }
 
-// deliverClaimed runs the sink while it renews the claim, and then finishes the round (D3).
-func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int) (delivery.Result, error) {
+// deliverAssigned runs the sink while it renews the assignment, and then finishes the round (D3).
+func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs int) (delivery.Result, error) {
 	sink, _, err := a.sink(m, a.stream, a.channel)
 	if err != nil {
 		return delivery.Result{}, err
@@ -97,7 +97,7 @@ func (a *attempt) deliverClaimed(ctx context.Context, m *metadata.View, jobs int
 func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
 	if t := result.Totals; result.Reason != "" && t.GetDeadLetters() > 0 {
 		note := delivery.LetterNote{Round: a.channel.Rounds + 1, DeadLetters: t.DeadLetters, Records: t.Records + t.DeadLetters, Reason: result.Reason}
-		_ = a.hold(ctx, claimTime, describe(errors.New(note.String()))) // the dead letters have their reasons too
+		_ = a.hold(ctx, assignmentTime, describe(errors.New(note.String()))) // the dead letters have their reasons too
 	}
 }
 
@@ -115,7 +115,7 @@ func (a *attempt) finish(ctx, work context.Context, result delivery.Result) erro
 	}
 }
 
-// renew keeps the claim, and returns why the attempt must stop. If a renewal fails, the attempt goes
+// renew keeps the assignment, and returns why the attempt must stop. If a renewal fails, the attempt goes
 // on, because a second attempt does no harm.
 func (a *attempt) renew(ctx context.Context) error {
 	steps, progressed := a.steps.Load(), time.Now()
@@ -137,19 +137,19 @@ func (a *attempt) renew(ctx context.Context) error {
 		case time.Since(progressed) > maxStall:
 			return errStalled
 		}
-		_ = a.hold(ctx, claimTime, "")
+		_ = a.hold(ctx, assignmentTime, "")
 	}
 }
 
 // hold keeps all gateways away from the round for d, and records a failure unless it is empty.
 func (a *attempt) hold(ctx context.Context, d time.Duration, failure string) error {
-	return a.propose(ctx, a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, a.NowMs()+d.Milliseconds(), failure))
+	return a.propose(ctx, a.assignment(a.channel.Rounds+1, a.channel.Round.Attempt, a.NowMs()+d.Milliseconds(), failure))
 }
 
-// warn is delivery.Round.Warn. The metadata refuses the claim of a finished round.
+// warn is delivery.Round.Warn. The metadata refuses the assignment of a finished round.
 func (a *attempt) warn(ctx context.Context, text string, forked bool) error {
 	now := a.NowMs()
-	change := a.claim(a.channel.Rounds+1, a.channel.Round.Attempt, now+claimTime.Milliseconds(), "")
+	change := a.assignment(a.channel.Rounds+1, a.channel.Round.Attempt, now+assignmentTime.Milliseconds(), "")
 	change.GetClaim().Warning = time.UnixMilli(now).UTC().Format(time.RFC3339) + ": " + describe(errors.New(text))
 	if err := a.propose(ctx, change); errors.Is(err, errRefused) {
 		return errLost
@@ -186,9 +186,9 @@ func offsets(ranges []*pb.ChannelRange) (list []string) {
 
 // forReaders returns the text of a failure for the metadata. It logs the destination's own words at the debug level, because
 // the metadata can lack them.
-func (f *follower) forReaders(c *pb.Channel, err error) string {
-	f.Log.Debug("the whole error of a channel", "channel", c.Name, "error", foreign.ForOperator(err))
-	v, _ := f.find(f.Metadata.Load())
+func (r *runner) forReaders(c *pb.Channel, err error) string {
+	r.Log.Debug("the whole error of a channel", "channel", c.Name, "error", foreign.ForOperator(err))
+	v, _ := r.find(r.Metadata.Load())
 	return describe(errors.New(operation.StoredError(v, err)))
 }
 

@@ -13,11 +13,11 @@ import (
 // The rule of each mutant is the invariant that TestEachRecordOnce or a test of copies must report.
 var allMutants = []mutants.Mutant{
 	{Name: "upload-before-plan", Rule: "D2", Edits: []mutants.Edit{{
-		"gateway/channels/rounds/follower.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
-		m := f.Metadata.Load()
-		v, _ := f.find(m)
-		sink, _, _ := f.sink(m, v, c)
-		_, _ = sink.Deliver(ctx, delivery.Round{Plan: round, Read: (&attempt{follower: f, cluster: m.Cluster.Id, stream: v}).records,
+		"gateway/channels/rounds/runner.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
+		m := r.Metadata.Load()
+		v, _ := r.find(m)
+		sink, _, _ := r.sink(m, v, c)
+		_, _ = sink.Deliver(ctx, delivery.Round{Plan: round, Read: (&attempt{runner: r, cluster: m.Cluster.Id, stream: v}).records,
 			Warn: func(context.Context, string, bool) error { return nil }})
 `,
 	}}},

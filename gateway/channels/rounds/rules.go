@@ -20,7 +20,7 @@ const (
 	// maxLook is the longest time between two looks at a channel's shards.
 	maxLook = 5 * time.Second
 
-	claimTime = 10 * time.Second
+	assignmentTime = 10 * time.Second
 	// yieldTime is how long a worker leaves a failed round to the others, whose settings or network may be better.
 	yieldTime  = 2 * maxJitter
 	minBackoff = time.Second
@@ -76,7 +76,7 @@ func freshnessOf(c *pb.Channel) time.Duration {
 func lookEvery(freshness time.Duration) time.Duration { return min(freshness, maxLook) }
 
 // pause returns how long a worker must leave a channel alone. It is not positive if the worker may
-// check the destination, claim the planned round, or plan a round.
+// check the destination, take the planned round, or plan a round.
 func pause(c *pb.Channel, worker string, nowMs int64) time.Duration {
 	failures := c.Error.GetFailures()
 	switch {

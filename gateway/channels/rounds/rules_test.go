@@ -79,20 +79,20 @@ func TestBacklogOf(t *testing.T) {
 
 func TestPause(t *testing.T) {
 	const creating = pb.ChannelStatus_CHANNEL_STATUS_CREATING
-	claim := func(worker string) *pb.ChannelRound { return &pb.ChannelRound{Worker: worker, ClaimedUntilMs: 3000} }
+	assignment := func(worker string) *pb.ChannelRound { return &pb.ChannelRound{Worker: worker, ClaimedUntilMs: 3000} }
 	failed := &pb.ChannelError{AtMs: 1000, Failures: 3}
 	for name, c := range map[string]struct {
 		channel *pb.Channel
 		want    time.Duration
 	}{
-		"no round":          {&pb.Channel{}, 0},
-		"another's claim":   {&pb.Channel{Round: claim("other")}, 2 * time.Second},
-		"own claim":         {&pb.Channel{Round: claim("me")}, 2 * time.Second},
-		"another's failure": {&pb.Channel{Round: claim("other"), Error: failed}, 2 * time.Second},
-		"own failure":       {&pb.Channel{Round: claim("me"), Error: failed}, 2*time.Second + yieldTime},
-		"released":          {&pb.Channel{Round: &pb.ChannelRound{ClaimedUntilMs: 1000}}, 0},
-		"new":               {&pb.Channel{Status: creating, TransitionAfterMs: 2000}, time.Second},
-		"failed check":      {&pb.Channel{Status: creating, Error: failed}, 4 * time.Second},
+		"no round":             {&pb.Channel{}, 0},
+		"another's assignment": {&pb.Channel{Round: assignment("other")}, 2 * time.Second},
+		"own assignment":       {&pb.Channel{Round: assignment("me")}, 2 * time.Second},
+		"another's failure":    {&pb.Channel{Round: assignment("other"), Error: failed}, 2 * time.Second},
+		"own failure":          {&pb.Channel{Round: assignment("me"), Error: failed}, 2*time.Second + yieldTime},
+		"released":             {&pb.Channel{Round: &pb.ChannelRound{ClaimedUntilMs: 1000}}, 0},
+		"new":                  {&pb.Channel{Status: creating, TransitionAfterMs: 2000}, time.Second},
+		"failed check":         {&pb.Channel{Status: creating, Error: failed}, 4 * time.Second},
 	} {
 		if got := pause(c.channel, "me", 1000); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

@@ -187,7 +187,7 @@ func TestUnrelatedChangeVisitsNoChannel(t *testing.T) {
 	}
 }
 
-func TestDeletedChannelLosesItsFollower(t *testing.T) {
+func TestDeletedChannelLosesItsRunner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		w.create("lake", 1)

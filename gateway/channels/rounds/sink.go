@@ -16,15 +16,15 @@ import (
 )
 
 // sink returns a channel's sink and the writer of its dead letters, by the current configuration (D9).
-func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ delivery.Sink, letters objects.Letters, err error) {
-	role, err := f.Destinations().Role(c.Settings)
+func (r *runner) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ delivery.Sink, letters objects.Letters, err error) {
+	role, err := r.Destinations().Role(c.Settings)
 	if err != nil {
 		return nil, letters, fmt.Errorf("%s: %w", c.Settings.RoleArn, err)
 	}
 	letters = objects.Letters{
 		Keys:          keys.Namer{Cluster: m.Cluster.GetId(), Stream: v.Name, Channel: c, Version: cmp.Or(c.Round.GetKeyVersion(), keys.Version)},
-		StreamARN:     v.ARN(f.Region, m.Cluster.GetAccountId()),
-		Bucket:        objects.Bucket{Memory: &f.store},
+		StreamARN:     v.ARN(r.Region, m.Cluster.GetAccountId()),
+		Bucket:        objects.Bucket{Memory: &r.store},
 		CreatedSecond: func(shard uint32) int64 { return metadata.CreatedSecond(v.Shard(shard)) },
 	}
 	target := c.Settings.GetObjects().GetBucket()
@@ -35,7 +35,7 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 	if target == nil {
 		cat := role.Catalog(c.Settings.GetTable())
 		s, err := iceberg.New(iceberg.Config{
-			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: f.store.TestName(),
+			Channel: c, Stream: v.Name, DeadLetters: letters.Write, TestName: r.store.TestName(),
 			Catalog: catalog.Config{
 				URL: cat.URL, Warehouse: cat.Warehouse, Token: cat.Token, Credential: cat.Credential, TokenURL: cat.TokenURL, Scope: cat.Scope,
 				SigningName: cat.SigningName, SigningRegion: cat.SigningRegion, Keys: cat.Keys,
@@ -45,5 +45,5 @@ func (f *follower) sink(m *metadata.View, v *metadata.Stream, c *pb.Channel) (_ 
 		return s, letters, err
 	}
 	store, err := role.Bucket(target.GetName(), target.GetOwner())
-	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, Memory: &f.store}, DeadLetters: letters.Write}, letters, err
+	return objects.Sink{Keys: letters.Keys, Bucket: objects.Bucket{Store: store, Memory: &r.store}, DeadLetters: letters.Write}, letters, err
 }

@@ -19,8 +19,8 @@ import (
 	"shardstream/stream"
 )
 
-// mirror is the part of the gateway's mirror that a worker uses.
-type mirror interface {
+// metacache is the part of the gateway's metacache that a worker uses.
+type metacache interface {
 	Load() *metadata.View
 	Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
 	Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error)
@@ -32,7 +32,7 @@ type worker struct {
 	Region       string // for the ARNs in dead letters
 	Timeout      time.Duration
 	Log          *slog.Logger
-	Metadata     mirror
+	Metadata     metacache
 	NowMs        func() int64
 	Broker       func(m *metadata.View, node string) (pb.DataClient, error)
 	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
@@ -43,11 +43,11 @@ type worker struct {
 	channels atomic.Int32 // how many channels the worker follows
 }
 
-// Run delivers until ctx ends, and then releases its claims.
+// Run delivers until ctx ends, and then releases its assignments.
 func Run(ctx context.Context, s *operation.Service, destinations func() *destination.Set) {
 	w := &worker{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
-		Log: s.Log, Metadata: s.Mirror, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
+		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
 		Decrypt: s.Decrypt,
 	}
 	w.run(ctx)
@@ -55,9 +55,9 @@ func Run(ctx context.Context, s *operation.Service, destinations func() *destina
 
 // run keeps one goroutine for each channel that needs a gateway.
 func (w *worker) run(ctx context.Context) {
-	var followers sync.WaitGroup
-	defer followers.Wait()
-	followers.Go(func() { w.runScout(ctx) })
+	var runners sync.WaitGroup
+	defer runners.Wait()
+	runners.Go(func() { w.runScout(ctx) })
 	type key struct {
 		stream  uint64
 		channel string
@@ -80,7 +80,7 @@ func (w *worker) run(ctx context.Context) {
 				if k := (key{after.Id, id}); stops[k] == nil {
 					ctx, stop := context.WithCancel(ctx)
 					stops[k] = stop
-					followers.Go(func() { (&follower{worker: w, streamID: k.stream, id: k.channel}).run(ctx) })
+					runners.Go(func() { (&runner{worker: w, streamID: k.stream, id: k.channel}).run(ctx) })
 				}
 			}
 		}

@@ -218,7 +218,7 @@ func TestHangingStoresDoNotStarveOtherChannels(t *testing.T) {
 	})
 }
 
-func TestSlowAttemptKeepsItsClaimUntilShutdown(t *testing.T) {
+func TestSlowAttemptKeepsItsAssignmentUntilShutdown(t *testing.T) {
 	scenario(t, 1, func(w *world, first *process) {
 		w.do(func() {
 			w.hanging = "lake"

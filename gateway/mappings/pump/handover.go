@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/wait"
 )
 
-// This file keeps the calls of a shard apart when a claim changes hands (E9).
+// This file keeps the calls of a shard apart when an assignment changes hands (E9).
 
 // activity has a worker's running calls, and its calls in a row that have not reached the function.
 type activity struct {
@@ -79,7 +79,7 @@ func (a *activity) times() (missing, oldest time.Duration) {
 	return a.lastMiss.Sub(a.firstMiss), oldest
 }
 
-// handOver gives up the claim after the shards were told to stop. It posts a notice of the calls that outlast the grace,
+// handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the grace,
 // so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
 func (w *worker) handOver(epoch string) {
 	idle := w.whenIdle()
@@ -92,7 +92,7 @@ func (w *worker) handOver(epoch string) {
 		return idle.Err() == nil && ctx.Err() == nil
 	}
 	for await(w.calling, grace) && hasOlder(w.roster.Load().Gateways) && !w.deleted() {
-		// Release 1.0.0 ignores notices, so only the claim keeps it away.
+		// Release 1.0.0 ignores notices, so only the assignment keeps it away.
 	}
 	if len(w.activity.left()) == 0 {
 		w.release(epoch)
@@ -113,8 +113,8 @@ func (w *worker) handOver(epoch string) {
 // post stores the notice of the running calls. It fails only if the gateway must exit first.
 func (w *worker) post(epoch string) bool {
 	for failures := 0; w.leaving.Err() == nil; failures++ {
-		n := checkpoints.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
-		if err := w.Store.Post(w.leaving, epoch, n); err == nil || errors.Is(err, checkpoints.ErrNoTable) {
+		n := mappingstate.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
+		if err := w.Store.Post(w.leaving, epoch, n); err == nil || errors.Is(err, mappingstate.ErrNoTable) {
 			return true
 		}
 		pause(w.leaving, failures, firstRetry, time.Second)
@@ -122,7 +122,7 @@ func (w *worker) post(epoch string) bool {
 	return false
 }
 
-// release passes the claim to the heir, or frees it. After a failure, the pump's next round does that.
+// release passes the assignment to the heir, or frees it. After a failure, the pump's next round does that.
 func (w *worker) release(epoch string) {
 	defer w.ended.Store(true)
 	ctx, cancel := context.WithTimeout(w.leaving, time.Second)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/checkpoints"
 	"shardstream/internal/leasestore"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -29,7 +29,7 @@ type fleet struct {
 	fails     func(*pb.LeaseRequest) bool     // decides which calls don't reach the lease store
 	timeout   time.Duration
 	slots     int
-	moves     int // how often a gateway has passed a claim to another
+	moves     int // how often a gateway has passed an assignment to another
 }
 
 type member struct {
@@ -58,7 +58,7 @@ func (f *fleet) join() *member {
 			f.do(func() {
 				if f.fails(r) {
 					err = errFault
-				} else if owner, _ := claimIn(r); owner != "" && owner != g.name {
+				} else if owner, _ := assignmentIn(r); owner != "" && owner != g.name {
 					f.moves++
 				}
 			})
@@ -81,8 +81,8 @@ func (f *fleet) join() *member {
 	return g
 }
 
-// claimIn reports whether a request writes a claim, and returns its new owner.
-func claimIn(r *pb.LeaseRequest) (owner string, ok bool) {
+// assignmentIn reports whether a request writes an assignment, and returns its new owner.
+func assignmentIn(r *pb.LeaseRequest) (owner string, ok bool) {
 	if w := r.GetWrite().GetWrites(); len(w) == 1 && leasestore.Get(w[0].Item, "epoch") != nil {
 		return string(leasestore.Get(w[0].Item, "value").GetScalar()), true
 	}
@@ -114,7 +114,7 @@ func (f *fleet) invoke(ctx context.Context, g *member, quick *function.Function,
 }
 
 // timedStore is the lease store with the ages of its items.
-func (f *fleet) timedStore() checkpoints.Store {
+func (f *fleet) timedStore() mappingstate.Store {
 	return func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, err := f.store()(ctx, r)
 		response.NowMs = time.Now().UnixMilli()
@@ -122,17 +122,17 @@ func (f *fleet) timedStore() checkpoints.Store {
 	}
 }
 
-func (f *fleet) claims() map[string]checkpoints.Claim {
-	claims, err := f.timedStore().Claims(f.t.Context())
+func (f *fleet) assignments() map[string]mappingstate.Assignment {
+	assignments, err := f.timedStore().Assignments(f.t.Context())
 	if err != nil {
 		f.t.Error(err)
 	}
-	return claims
+	return assignments
 }
 
 func (f *fleet) expectOwner(name string) {
-	if f.t.Helper(); f.claims()[mappingID].Owner != name {
-		f.t.Errorf("the claim is %+v, want the owner %q", f.claims()[mappingID], name)
+	if f.t.Helper(); f.assignments()[mappingID].Owner != name {
+		f.t.Errorf("the assignment is %+v, want the owner %q", f.assignments()[mappingID], name)
 	}
 }
 
@@ -153,7 +153,7 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 	f.takes = func(string) time.Duration { return time.Duration(f.rng.IntN(2)*f.rng.IntN(30)) * time.Second }
 	failedAt := time.Now()
 	f.fails = func(*pb.LeaseRequest) bool {
-		if time.Since(failedAt) < checkpoints.BeatLife || !f.chance(20) { // a lapsed beat is no planned change
+		if time.Since(failedAt) < mappingstate.BeatLife || !f.chance(20) { // a lapsed beat is no planned change
 			return false
 		}
 		failedAt = time.Now()
@@ -252,7 +252,7 @@ func TestAllShardsAwaitANoticeIfTheFunctionTakesOneCall(t *testing.T) {
 	})
 }
 
-func TestClaimWithoutAWorkerIsFreed(t *testing.T) {
+func TestAssignmentWithoutAWorkerIsFreed(t *testing.T) {
 	scenario(t, defaults, nil, func(w *world) {
 		f := newFleet(w)
 		f.putMapping("other", func(*pb.Mapping) {})
@@ -265,14 +265,14 @@ func TestClaimWithoutAWorkerIsFreed(t *testing.T) {
 		f.after(4*time.Second, func() { f.expectOwner(g.name) })
 		f.after(2*beatEvery, func() { f.expectOwner(""); f.replace("other", "new") })
 		f.after(time.Second, func() {
-			if c, exists := f.claims()["other"]; exists {
-				t.Errorf("a deleted mapping has the claim %v", c)
+			if c, exists := f.assignments()["other"]; exists {
+				t.Errorf("a deleted mapping has the assignment %v", c)
 			}
 		})
 	})
 }
 
-func TestOutageOfTheStoreMovesNoClaim_E9(t *testing.T) {
+func TestOutageOfTheStoreMovesNoAssignment_E9(t *testing.T) {
 	scenario(t, defaults, []string{"slow"}, func(w *world) {
 		f := newFleet(w)
 		g := f.join()
@@ -296,7 +296,7 @@ func TestMappingsSpreadToGatewaysThatHaveTheirFunction(t *testing.T) {
 		for _, d := range []time.Duration{30 * time.Second, 10 * time.Minute} {
 			f.after(d, func() {
 				load := map[string]int{}
-				for _, c := range f.claims() {
+				for _, c := range f.assignments() {
 					load[c.Owner]++
 				}
 				if got := slices.Sorted(maps.Values(load)); !slices.Equal(got, []int{1, 3, 3, 3}) || load[""] > 0 || f.moves > 9 {
@@ -336,15 +336,15 @@ func TestGatewaysTakeSlowTurnsWhileNoneReachesTheFunction(t *testing.T) {
 			if f.moves > 7 {
 				t.Errorf("%d moves in 10 minutes", f.moves)
 			}
-			all[slices.IndexFunc(all, func(g *member) bool { return g.name != f.claims()[mappingID].Owner })].cutOff = false
+			all[slices.IndexFunc(all, func(g *member) bool { return g.name != f.assignments()[mappingID].Owner })].cutOff = false
 		})
 		f.after(5*time.Minute, func() { f.expectCalls("1") })
 	})
 }
 
-// besideOlder lets time pass beside a gateway of release 1.0.0, which beats without an offer and takes a free claim.
+// besideOlder lets time pass beside a gateway of release 1.0.0, which beats without an offer and takes a free assignment.
 func (f *fleet) besideOlder(d time.Duration) {
-	s := checkpoints.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	s := mappingstate.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		item := r.GetWrite().Writes[0].Item
 		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return a.Name == "json" })
 		return f.store()(ctx, r)
@@ -352,7 +352,7 @@ func (f *fleet) besideOlder(d time.Duration) {
 	for range d / beatEvery {
 		f.after(beatEvery, func() {
 			err := s.Beat(f.t.Context(), "older")
-			if c := f.claims()[mappingID]; err == nil && c.Owner == "" {
+			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
 				_, err = s.Take(f.t.Context(), mappingID, c.Epoch, "older")
 			}
 			if err != nil {
@@ -362,7 +362,7 @@ func (f *fleet) besideOlder(d time.Duration) {
 	}
 }
 
-func TestOlderGatewayGetsAClaimOnlyAfterItsCalls_E9(t *testing.T) {
+func TestOlderGatewayGetsAnAssignmentOnlyAfterItsCalls_E9(t *testing.T) {
 	scenario(t, defaults, []string{"slow"}, func(w *world) {
 		f := newFleet(w)
 		g := f.join()
@@ -396,13 +396,13 @@ func TestMappingRunsInAStoreWithoutRoomForClients(t *testing.T) {
 	})
 }
 
-func TestRefusalOfTheStoreShowsWithTheClaim(t *testing.T) {
+func TestRefusalOfTheStoreShowsWithTheAssignment(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		limits := leasestore.DefaultLimits
 		limits.TableItems = 1
 		w.leases = leasestore.NewStore(limits)
 		w.run(2*beatEvery, func() {
-			if c := newFleet(w).claims()[mappingID]; !strings.Contains(c.Refusal, "1 items in a table") {
+			if c := newFleet(w).assignments()[mappingID]; !strings.Contains(c.Refusal, "1 items in a table") {
 				t.Errorf("got %+v", c)
 			}
 		})
@@ -413,7 +413,7 @@ func TestSweepKeepsANoticeUntilItsTimeout_E9(t *testing.T) {
 	scenario(t, defaults, nil, func(w *world) {
 		ctx, s := w.t.Context(), newFleet(w).timedStore()
 		errCreate := s.Create(ctx)
-		errPost := s.Post(ctx, "epoch", checkpoints.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
+		errPost := s.Post(ctx, "epoch", mappingstate.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
 		w.after(15*time.Minute, func() {
 			errSweep := s.Sweep(ctx, func(string, int) bool { return false })
 			if r, err := s.Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {

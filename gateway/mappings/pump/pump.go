@@ -12,7 +12,7 @@ import (
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -33,7 +33,7 @@ type Config struct {
 		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
 	}
 	Pages    operation.PageReader
-	Store    checkpoints.Store
+	Store    mappingstate.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
 	// ChargeRead is operation.Service.ChargeMapping. If it is nil, there are no quotas.
 	ChargeRead func(stream string, bytes int) (charged int, delay time.Duration)
@@ -44,14 +44,14 @@ type Config struct {
 
 type pump struct {
 	Config
-	claimant
+	assignee
 	events  *transport.Budget
 	shelves shelves
 	reads   chan struct{}
 	slots   sync.Map // *slots, by the function's name
 }
 
-// Run works on mappings until ctx ends, and then frees its claims.
+// Run works on mappings until ctx ends, and then frees its assignments.
 func Run(ctx context.Context, cfg Config) {
 	p := &pump{Config: cfg, events: transport.NewBudget(maxEvents), reads: make(chan struct{}, maxReads)}
 	p.compete(ctx)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -96,7 +96,7 @@ func TestReplayOutlastsTheWaitForAPreviousCall(t *testing.T) {
 		w.handler = counts
 		w.run(2*time.Minute, func() {}).stop()
 		w.do(func() {
-			n := checkpoints.Notice{Gateway: "gone", Mapping: mappingID, Left: map[uint32]time.Duration{0: 5 * time.Minute}}
+			n := mappingstate.Notice{Gateway: "gone", Mapping: mappingID, Left: map[uint32]time.Duration{0: 5 * time.Minute}}
 			if err := w.store().Post(w.t.Context(), "epoch", n); err != nil {
 				t.Error(err)
 			}

@@ -223,7 +223,7 @@ func TestExpiredRecordsAreCounted_E1(t *testing.T) {
 	})
 }
 
-func TestClaimMovesAtOnceAfterAStopAndSoonAfterADeath(t *testing.T) {
+func TestAssignmentMovesAtOnceAfterAStopAndSoonAfterADeath(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		first := w.run(time.Second, func() {})
 		w.do(func() { w.start().lacks = true })

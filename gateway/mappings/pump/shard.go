@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/operation"
-	"shardstream/internal/checkpoints"
 	"shardstream/internal/foreign"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -216,10 +216,10 @@ func (s *shard) save() (err error) {
 		}
 		for failures := 0; ; failures++ {
 			err = s.Store.Save(s.finishing, s.id, *s.epoch.Load(), c)
-			if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost it, and maybe the claim
-				err = errors.Join(checkpoints.ErrLost, s.Store.Create(s.finishing))
+			if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it, and maybe the assignment
+				err = errors.Join(mappingstate.ErrLost, s.Store.Create(s.finishing))
 			}
-			if err == nil || errors.Is(err, checkpoints.ErrLost) || s.finishing.Err() != nil {
+			if err == nil || errors.Is(err, mappingstate.ErrLost) || s.finishing.Err() != nil {
 				return
 			}
 			if pause(s.finishing, failures, firstRetry, longestRetry); failures == 10 {

@@ -36,7 +36,7 @@ type shelf struct {
 }
 
 // page returns some records from an offset on, if the shelf has the first, and that has not arrived before oldestMs.
-// The page does not know the shard's end, so it claims a further record.
+// The page does not know the shard's end, so it announces a further record.
 func (s *shelf) page(from, records uint64, oldestMs int64) (p operation.Page, ok bool) {
 	s.all.mu.Lock()
 	rest := after(s.batches, from)

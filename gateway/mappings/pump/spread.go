@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file decides which mappings move to another gateway. Only a claim's owner moves it.
+// This file decides which mappings move to another gateway. Only an assignment's owner moves it.
 
 const (
 	// probation is how long a gateway beats before it accepts mappings, so that one in a crash loop gets none.
@@ -34,8 +34,8 @@ func (b ban) holds() bool { return time.Since(b.renewed) < b.length }
 func targetOf(s *pb.MappingSettings) string { return s.Function + ":" + s.Qualifier }
 
 // offer returns what the gateway tells the others.
-func (p *pump) offer(all map[string]enabled) checkpoints.Offer {
-	o := checkpoints.Offer{MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
+func (p *pump) offer(all map[string]enabled) mappingstate.Offer {
+	o := mappingstate.Offer{MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
 	functions := make(map[string]bool)
 	for _, e := range all {
 		if e.wanted && time.Since(p.steadySince) >= probation {
@@ -62,15 +62,15 @@ func (p *pump) offer(all map[string]enabled) checkpoints.Offer {
 
 // spread starts the moves of this gateway's mappings. All gateways work out the same moves for balance, so they
 // do not all pick one heir. Each such move narrows a difference of two or more mappings, so the moves end.
-func (p *pump) spread(all map[string]enabled, r checkpoints.Roster) {
+func (p *pump) spread(all map[string]enabled, r mappingstate.Roster) {
 	load := make(map[string]int)
 	for id := range all {
-		load[r.Claims[id].Owner]++
+		load[r.Assignments[id].Owner]++
 	}
 	// An owner may put its move off. So an owner counts only what it gives, and an heir only what it gets.
 	kept := maps.Clone(load)
 	for _, id := range slices.Sorted(maps.Keys(all)) {
-		owner, s := r.Claims[id].Owner, all[id].settings
+		owner, s := r.Assignments[id].Owner, all[id].settings
 		if r.Gateways[owner] == nil {
 			continue
 		}
@@ -83,7 +83,7 @@ func (p *pump) spread(all map[string]enabled, r checkpoints.Roster) {
 			load[heir]++
 		}
 		w := p.workers[id]
-		if owner != p.Name || w == nil || !w.holds(r.Claims[id]) || w.heir.Load() != nil {
+		if owner != p.Name || w == nil || !w.holds(r.Assignments[id]) || w.heir.Load() != nil {
 			continue
 		}
 		missing, oldest := w.activity.times()
@@ -118,7 +118,7 @@ func (p *pump) ban(target string) ban {
 
 // bestHeir returns the other gateway with the function and the fewest mappings, or "". If all have a ban, it returns
 // the gateway with the oldest.
-func bestHeir(gateways map[string]*checkpoints.Offer, load map[string]int, owner string, s *pb.MappingSettings) (heir string, banned bool) {
+func bestHeir(gateways map[string]*mappingstate.Offer, load map[string]int, owner string, s *pb.MappingSettings) (heir string, banned bool) {
 	var heirMs int64
 	for name, o := range gateways {
 		if name == owner || o == nil || !slices.Contains(o.Functions, s.Function) {
@@ -133,11 +133,11 @@ func bestHeir(gateways map[string]*checkpoints.Offer, load map[string]int, owner
 }
 
 // hasOlder reports whether a gateway runs release 1.0.0.
-func hasOlder(gateways map[string]*checkpoints.Offer) bool {
+func hasOlder(gateways map[string]*mappingstate.Offer) bool {
 	return slices.Contains(slices.Collect(maps.Values(gateways)), nil)
 }
 
-func (w *worker) holds(c checkpoints.Claim) bool {
+func (w *worker) holds(c mappingstate.Assignment) bool {
 	epoch := w.epoch.Load()
 	return epoch != nil && *epoch == c.Epoch
 }

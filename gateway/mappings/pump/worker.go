@@ -11,23 +11,23 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// worker holds the claim of one mapping, and keeps a goroutine for each of its shards.
+// worker holds the assignment of one mapping, and keeps a goroutine for each of its shards.
 type worker struct {
 	*pump
-	Store    checkpoints.Store // the pump's, but notes refusals
+	Store    mappingstate.Store // the pump's, but notes refusals
 	streamID uint64
 	id       string
 	began    time.Time
 	stop     context.CancelFunc
-	ended    atomic.Bool            // it has given up the claim; calls with a notice may still run
-	epoch    atomic.Pointer[string] // of the claim; nil until the worker has asked for it
-	heir     atomic.Value           // the name of the gateway that gets the claim next
+	ended    atomic.Bool            // it has given up the assignment; calls with a notice may still run
+	epoch    atomic.Pointer[string] // of the assignment; nil until the worker has asked for it
+	heir     atomic.Value           // the name of the gateway that gets the assignment next
 	activity activity
 
 	// Only run's goroutine uses these fields.
@@ -44,7 +44,7 @@ func (p *pump) startWorker(ctx context.Context, streamID uint64, id, previous st
 	p.running.Go(func() { w.run(ctx, previous) })
 }
 
-// run takes the claim, if that still has the previous epoch. It then delivers until ctx ends, the claim is
+// run takes the assignment, if that still has the previous epoch. It then delivers until ctx ends, the assignment is
 // lost, or the mapping stops. After a failure, the pump starts another worker.
 func (w *worker) run(ctx context.Context, previous string) {
 	defer w.goroutines.Wait()
@@ -52,7 +52,7 @@ func (w *worker) run(ctx context.Context, previous string) {
 	finishing, abort := context.WithCancel(w.calling)
 	defer abort()
 	epoch, err := w.Store.TakeIn(ctx, w.streamID, w.id, previous, w.Name)
-	if w.epoch.Store(&epoch); errors.Is(err, checkpoints.ErrLost) {
+	if w.epoch.Store(&epoch); errors.Is(err, mappingstate.ErrLost) {
 		w.ended.Store(true)
 		return
 	}
@@ -89,7 +89,7 @@ func (w *worker) deleted() bool {
 	return mapping == nil || metadata.IsDeletingMapping(mapping)
 }
 
-// awaitResume keeps a paused mapping's claim while calls run, so that their results count and a rewind waits.
+// awaitResume keeps a paused mapping's assignment while calls run, so that their results count and a rewind waits.
 // It reports whether the stream or its mappings have changed meanwhile.
 func (w *worker) awaitResume(ctx context.Context, seen *metadata.View) bool {
 	ctx, cancel := context.WithCancel(ctx)

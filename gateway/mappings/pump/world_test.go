@@ -16,8 +16,8 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
-	"shardstream/internal/checkpoints"
 	"shardstream/internal/leasestore"
+	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -189,14 +189,14 @@ func (w *world) recover(sh *pb.Shard, from uint64) {
 }
 
 // store returns the lease store without faults and checks.
-func (w *world) store() checkpoints.Store {
+func (w *world) store() mappingstate.Store {
 	return func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := w.leases.Execute(r, time.Now().UnixMilli())
 		return response, nil
 	}
 }
 
-func (w *world) summary() checkpoints.Summary {
+func (w *world) summary() mappingstate.Summary {
 	stored, err := w.store().Load(w.t.Context(), mappingID)
 	if err != nil {
 		w.t.Error(err)
@@ -204,13 +204,13 @@ func (w *world) summary() checkpoints.Summary {
 	return stored[mappingID].Summary()
 }
 
-// rewind frees the claim, and replaces a checkpoint.
+// rewind frees the assignment, and replaces a checkpoint.
 func (w *world) rewind(c *pb.MappingCheckpoint) {
 	ctx, s := w.t.Context(), w.store()
 	errCreate := s.Create(ctx)
-	claims, errClaims := s.Claims(ctx)
-	epoch, err := s.Take(ctx, mappingID, claims[mappingID].Epoch, "")
-	if err := errors.Join(errCreate, errClaims, err, s.Save(ctx, mappingID, epoch, c)); err != nil {
+	assignments, errAssignments := s.Assignments(ctx)
+	epoch, err := s.Take(ctx, mappingID, assignments[mappingID].Epoch, "")
+	if err := errors.Join(errCreate, errAssignments, err, s.Save(ctx, mappingID, epoch, c)); err != nil {
 		w.t.Error(err)
 	}
 	delete(w.cursors, c.Shard)

@@ -35,7 +35,7 @@ type Mapping struct {
 	Discarded []Place // by the failure records
 	Rewinds   []Time  // when rewinds to the oldest record had ended, while the mapping was paused
 	Reported  Totals
-	// Unsafe has the times in which a gateway may have lost its claim or a connection. Calls that begin then may overlap others.
+	// Unsafe has the times in which a gateway may have lost its assignment or a connection. Calls that begin then may overlap others.
 	Unsafe []Span
 }
 

@@ -110,7 +110,7 @@ func (w *World) awaitTrouble(ctx context.Context, m *load.Mapping, t verdict.Tro
 	w.unreported = errors.Join(w.unreported, w.watcher.AwaitTrouble(ctx, m.UUID, t))
 }
 
-// unsafeTimes returns the times in which calls may overlap. Without a fault, a gateway still loses its claims if this
+// unsafeTimes returns the times in which calls may overlap. Without a fault, a gateway still loses its assignments if this
 // machine delays its beat by 7 s. The probers' puts take the same way, so they show such times.
 func unsafeTimes(n Nemesis, puts []judge.Put) (unsafe []judge.Span) {
 	if !n.Planned {

@@ -1,4 +1,4 @@
-package mirror
+package metacache
 
 import (
 	"context"
@@ -21,14 +21,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// emptyMirror returns a mirror without metadata and without a watch.
-func emptyMirror(t *testing.T, cluster pb.ClusterClient) *Mirror {
+// emptyCache returns a metacache without metadata and without a watch.
+func emptyCache(t *testing.T, cluster pb.ClusterClient) *Cache {
 	t.Helper()
 	m, err := metrics.New(nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newMirror(Config{Cluster: cluster, Metrics: m, Now: time.Now, Changed: func(*metadata.View) {}})
+	return newCache(Config{Cluster: cluster, Metrics: m, Now: time.Now, Changed: func(*metadata.View) {}})
 }
 
 // whole returns the first event of a watch: a cluster with some streams.
@@ -40,11 +40,11 @@ func whole(index uint64, cluster string, names ...string) *pb.MetadataEvent {
 	return e
 }
 
-// TestMirrorIgnoresOlderMetadata begins a watch at a broker that is behind. Requests must not see
+// TestCacheIgnoresOlderMetadata begins a watch at a broker that is behind. Requests must not see
 // that broker's metadata until the broker has caught up. The metadata of another cluster replaces
-// the mirror's copy, even if the new index is lower.
-func TestMirrorIgnoresOlderMetadata(t *testing.T) {
-	r := emptyMirror(t, nil)
+// the metacache's copy, even if the new index is lower.
+func TestCacheIgnoresOlderMetadata(t *testing.T) {
+	r := emptyCache(t, nil)
 	shows := func(index uint64, names ...string) {
 		t.Helper()
 		if m := r.Load(); m.Index != index || !slices.Equal(m.StreamNames(), names) {
@@ -57,7 +57,7 @@ func TestMirrorIgnoresOlderMetadata(t *testing.T) {
 
 	r.pending = step{}
 	if m := r.apply(whole(3, "c", "a")); m != nil {
-		t.Errorf("the mirror took the older index %d", m.Index)
+		t.Errorf("the metacache took the older index %d", m.Index)
 	}
 	shows(10, "a", "b")
 	r.apply(&pb.MetadataEvent{Index: 9, Streams: []*pb.Stream{{Id: 2, Name: "b"}}})
@@ -83,7 +83,7 @@ func TestMetricsOfLateSubscriptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newMirror(Config{Metrics: m, Now: time.Now})
+	r := newCache(Config{Metrics: m, Now: time.Now})
 	r.apply(whole(1, "c", "kept", "deleted"))
 	r.apply(&pb.MetadataEvent{Index: 2, RemovedStreams: []uint64{2}})
 	m.OfConsumer("deleted", "late").Begun.Inc()
@@ -118,9 +118,9 @@ func (b *dyingBroker) Recv() (*pb.MetadataEvent, error) {
 	return e, nil
 }
 
-// TestUnready checks that a mirror without a broker stays ready for readyGrace.
+// TestUnready checks that a metacache without a broker stays ready for readyGrace.
 func TestUnready(t *testing.T) {
-	r := emptyMirror(t, &dyingBroker{event: whole(1, "c")})
+	r := emptyCache(t, &dyingBroker{event: whole(1, "c")})
 	if r.Unready() == nil {
 		t.Error("ready without metadata")
 	}
@@ -137,11 +137,11 @@ func TestUnready(t *testing.T) {
 	}
 }
 
-// TestFencedBrokerResetsTheSilence checks that a mirror becomes impatient again once the cluster has
+// TestFencedBrokerResetsTheSilence checks that a metacache becomes impatient again once the cluster has
 // confirmed a failure. Otherwise each silent broker would double the time of the next failover.
 func TestFencedBrokerResetsTheSilence(t *testing.T) {
 	broker := &dyingBroker{}
-	r := emptyMirror(t, broker)
+	r := emptyCache(t, broker)
 	r.cfg.Silence = time.Minute
 	for i, c := range []struct {
 		state pb.BrokerState
@@ -160,7 +160,7 @@ func TestFencedBrokerResetsTheSilence(t *testing.T) {
 	}
 }
 
-// TestLeaderlessWatches checks that the mirror does not change from broker to broker while there
+// TestLeaderlessWatches checks that the metacache does not change from broker to broker while there
 // is no raft leader. Each change would transfer the whole metadata.
 func TestLeaderlessWatches(t *testing.T) {
 	w := &watching{}
@@ -171,7 +171,7 @@ func TestLeaderlessWatches(t *testing.T) {
 		w.leaveIfLeaderless(true)
 	}
 	if left != 1 {
-		t.Errorf("the mirror left %d of 20 watches at once", left)
+		t.Errorf("the metacache left %d of 20 watches at once", left)
 	}
 }
 

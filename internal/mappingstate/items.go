@@ -1,4 +1,4 @@
-package checkpoints
+package mappingstate
 
 import (
 	"cmp"
@@ -26,8 +26,8 @@ const (
 var ErrNoTable = errors.New("the lease store has no table for mappings")
 
 func tableOf(group string) string {
-	if group == claimsGroup {
-		return Prefix + claimsGroup
+	if group == assignmentsGroup {
+		return Prefix + assignmentsGroup
 	}
 	return Prefix + "checkpoints"
 }

@@ -1,4 +1,4 @@
-package mirror
+package metacache
 
 import (
 	"net/http"

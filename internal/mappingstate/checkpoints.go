@@ -1,9 +1,9 @@
-// Package checkpoints keeps the claims and the checkpoints of event source mappings in the lease store.
+// Package mappingstate keeps the assignments and the checkpoints of event source mappings in the lease store.
 //
 // All mappings share two tables. In one, the hash key is a mapping's id, with a checkpoint for each shard. The
-// other has each mapping's claim and each gateway's beat. So one query shows who works on what, one write renews
-// all claims of a gateway, and too many checkpoints can't keep a gateway from its beat.
-package checkpoints
+// other has each mapping's assignment and each gateway's beat. So one query shows who works on what, one write renews
+// all assignments of a gateway, and too many checkpoints can't keep a gateway from its beat.
+package mappingstate
 
 import (
 	"cmp"
@@ -23,16 +23,16 @@ import (
 const (
 	// Prefix begins the tables' names. DynamoDB's API refuses such names, so clients can't reach them.
 	Prefix = leasestore.OwnPrefix + "mappings:"
-	// BeatLife is how long a gateway's claims outlast its last beat.
+	// BeatLife is how long a gateway's assignments outlast its last beat.
 	BeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping.
 	sweepAge = 10 * time.Minute
 
-	claimsGroup = "claims"
-	beatPrefix  = "gateway/"
+	assignmentsGroup = "claims"
+	beatPrefix       = "gateway/"
 )
 
-// ErrLost means that the claim has another epoch than the caller thinks (E3).
+// ErrLost means that the assignment has another epoch than the caller thinks (E3).
 var ErrLost = errors.New("somebody else has claimed the mapping")
 
 // Store calls the lease store's leader. It may repeat each request of this package. It returns an error only
@@ -42,7 +42,7 @@ type Store func(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
 // Create creates the tables, unless they exist. Until then, reads find nothing, and writes fail.
 func (s Store) Create(ctx context.Context) error {
 	key := []*pb.KeyPart{{Name: "group", Type: pb.Value_TYPE_S}, {Name: "name", Type: pb.Value_TYPE_S}}
-	for _, name := range []string{tableOf(""), tableOf(claimsGroup)} {
+	for _, name := range []string{tableOf(""), tableOf(assignmentsGroup)} {
 		if _, err := s.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: name, Key: key}}}, "ResourceInUseException"); err != nil {
 			return err
 		}
@@ -85,10 +85,10 @@ func (s Store) LoadShard(ctx context.Context, mapping string, shard uint32) (*pb
 }
 
 // Save writes checkpoints, each with the version after the stored one. It fails with ErrLost unless the
-// claim has this epoch (E3). After an error, some may be written, and the caller may repeat the call.
+// assignment has this epoch (E3). After an error, some may be written, and the caller may repeat the call.
 func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.MappingCheckpoint) error {
 	for some := range slices.Chunk(all, writesAtOnce-1) {
-		holds := put(claimsGroup, mapping, hasEpoch(epoch))
+		holds := put(assignmentsGroup, mapping, hasEpoch(epoch))
 		holds.Kind = pb.WriteItem_KIND_CHECK
 		writes := []*pb.WriteItem{holds}
 		for _, c := range some {
@@ -108,16 +108,16 @@ func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.Mappi
 }
 
 // Sweep deletes old beats, and the old items that nobody needs. needed is asked about each checkpoint, and
-// with the shard -1 about each claim.
+// with the shard -1 about each assignment.
 func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int) bool) error {
 	items, err := s.read(ctx, "")
-	claims, errClaims := s.read(ctx, claimsGroup)
-	err = cmp.Or(err, errClaims)
+	assignments, errAssignments := s.read(ctx, assignmentsGroup)
+	err = cmp.Or(err, errAssignments)
 	var writes []*pb.WriteItem
-	for _, it := range append(items, claims...) {
+	for _, it := range append(items, assignments...) {
 		group, name := it.get("group"), it.get("name")
 		mapping, shard := name, -1
-		if group != claimsGroup {
+		if group != assignmentsGroup {
 			mapping = group
 			shard, _ = strconv.Atoi(name)
 		}

@@ -2,8 +2,8 @@ package sigv4
 
 import "bytes"
 
-// Claim is what a request says about its signature. Only a verification proves it.
-type Claim struct {
+// Unverified is what a request says about its signature. Only a verification proves it.
+type Unverified struct {
 	AccessKey string
 	Signature [64]byte // hexadecimal; a valid signature has only one spelling
 	Presigned bool     // the query has the signature
@@ -11,14 +11,14 @@ type Claim struct {
 	SignsAttempt bool
 }
 
-// ClaimOf returns the parts of a request's signature that it can parse.
-func ClaimOf(query string, fields Fields) Claim {
+// UnverifiedOf returns the parts of a request's signature that it can parse.
+func UnverifiedOf(query string, fields Fields) Unverified {
 	w := works.Get().(*work)
 	defer works.Put(w)
 	w.reset()
 	w.read(&Request{Query: query, Fields: fields})
 	key, _, _ := bytes.Cut(w.credential, []byte{'/'})
-	c := Claim{AccessKey: string(key), Presigned: w.query}
+	c := Unverified{AccessKey: string(key), Presigned: w.query}
 	copy(c.Signature[:], w.signature)
 	c.SignsAttempt = w.signs([]byte("amz-sdk-invocation-id")) && w.signs([]byte("amz-sdk-request"))
 	return c

@@ -9,26 +9,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/internal/checkpoints"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file takes, renews and frees the claims of a gateway.
+// This file takes, renews and frees the assignments of a gateway.
 
 const (
 	beatEvery = 3 * time.Second
-	// grace is how long a gateway that gives up a claim waits for running calls and their checkpoints.
+	// grace is how long a gateway that gives up an assignment waits for running calls and their checkpoints.
 	grace = 5 * time.Second
-	// farewell is how long after the grace a gateway that exits tries to post notices and free claims.
+	// farewell is how long after the grace a gateway that exits tries to post notices and free assignments.
 	farewell = 2 * time.Second
 	// maxRefusals keeps a beat small.
 	maxRefusals = 100
 )
 
-// claimant is a pump's state for claims.
-type claimant struct {
+// assignee is a pump's state for assignments.
+type assignee struct {
 	// calling ends a grace after the gateway was told to stop, and leaving a farewell later.
 	calling, leaving context.Context
 
@@ -48,7 +48,7 @@ type claimant struct {
 }
 
 type roster struct {
-	checkpoints.Roster
+	mappingstate.Roster
 	at time.Time
 }
 
@@ -74,7 +74,7 @@ func (p *pump) compete(ctx context.Context) {
 	p.workers, p.yielded, p.bans = make(map[string]*worker), make(map[string]time.Time), make(map[string]ban)
 	for failing := false; ctx.Err() == nil; {
 		m := p.Metadata.Load()
-		err := p.claim(ctx, m)
+		err := p.assign(ctx, m)
 		if err != nil && !failing && ctx.Err() == nil {
 			p.Log.Warn("can't renew the claims of event source mappings; trying again", "error", err)
 		}
@@ -86,7 +86,7 @@ func (p *pump) compete(ctx context.Context) {
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		for wait.For(calling, time.Second) == nil {
-			_ = p.Store.Beat(calling, p.Name) // keeps the claims, and withdraws the offer
+			_ = p.Store.Beat(calling, p.Name) // keeps the assignments, and withdraws the offer
 		}
 	})
 	p.running.Wait()
@@ -99,9 +99,9 @@ func (p *pump) compete(ctx context.Context) {
 	}
 }
 
-// claim renews this gateway's claims, and starts a worker for each mapping that is free. Without
-// mappings, it makes no call, and the claims lapse.
-func (p *pump) claim(ctx context.Context, m *metadata.View) error {
+// assign renews this gateway's assignments, and starts a worker for each mapping that is free. Without
+// mappings, it makes no call, and the assignments lapse.
+func (p *pump) assign(ctx context.Context, m *metadata.View) error {
 	maps.DeleteFunc(p.workers, func(_ string, w *worker) bool { return w.ended.Load() })
 	maps.DeleteFunc(p.yielded, func(_ string, at time.Time) bool { return time.Since(at) > grace+beatEvery })
 	all, needed := make(map[string]enabled), len(p.workers) > 0
@@ -120,7 +120,7 @@ func (p *pump) claim(ctx context.Context, m *metadata.View) error {
 	if err := p.beat(ctx, all); err != nil {
 		return err
 	}
-	held := make(map[string]*string) // a worker that takes its claim later is not in the answer
+	held := make(map[string]*string) // a worker that takes its assignment later is not in the answer
 	for id, w := range p.workers {
 		held[id] = w.epoch.Load()
 	}
@@ -134,7 +134,7 @@ func (p *pump) claim(ctx context.Context, m *metadata.View) error {
 	}
 	finishing := finishingStreams(m, r)
 	for id, e := range all {
-		switch c, w := r.Claims[id], p.workers[id]; {
+		switch c, w := r.Assignments[id], p.workers[id]; {
 		case held[id] != nil && *held[id] != c.Epoch: // an idle worker would not notice
 			w.stop()
 		case w != nil || !e.wanted:
@@ -148,10 +148,10 @@ func (p *pump) claim(ctx context.Context, m *metadata.View) error {
 	return p.tidy(ctx, all, r)
 }
 
-// finishingStreams returns the ids of the streams in which a gateway still holds the claim of a deleted mapping.
-func finishingStreams(m *metadata.View, r checkpoints.Roster) map[uint64]bool {
+// finishingStreams returns the ids of the streams in which a gateway still holds the assignment of a deleted mapping.
+func finishingStreams(m *metadata.View, r mappingstate.Roster) map[uint64]bool {
 	streams := make(map[uint64]bool)
-	for id, c := range r.Claims {
+	for id, c := range r.Assignments {
 		if v := m.Stream(c.Stream); v != nil && c.Owner != "" && metadata.MappingByID(v.Stream, id) == nil {
 			streams[c.Stream] = true
 		}
@@ -159,27 +159,27 @@ func finishingStreams(m *metadata.View, r checkpoints.Roster) map[uint64]bool {
 	return streams
 }
 
-// tidy frees this gateway's claims that have no worker, and deletes its notices that have none, and those that are outlived.
-func (p *pump) tidy(ctx context.Context, all map[string]enabled, r checkpoints.Roster) (err error) {
+// tidy frees this gateway's assignments that have no worker, and deletes its notices that have none, and those that are outlived.
+func (p *pump) tidy(ctx context.Context, all map[string]enabled, r mappingstate.Roster) (err error) {
 	limited, cancel := context.WithTimeout(ctx, time.Second) // the next beat must not wait
 	defer cancel()
-	for id, c := range r.Claims {
+	for id, c := range r.Assignments {
 		if c.Owner == p.Name && p.workers[id] == nil {
-			if _, failure := p.Store.Take(limited, id, c.Epoch, ""); !errors.Is(failure, checkpoints.ErrLost) {
+			if _, failure := p.Store.Take(limited, id, c.Epoch, ""); !errors.Is(failure, mappingstate.ErrLost) {
 				err = cmp.Or(err, failure)
 			}
 		}
 	}
 	for epoch, n := range r.Notices {
 		if _, kept := p.posting.Load(epoch); (n.Gateway == p.Name && !kept || p.outlived(n, all, r)) && ctx.Err() == nil {
-			err = cmp.Or(err, p.Store.Post(limited, epoch, checkpoints.Notice{}))
+			err = cmp.Or(err, p.Store.Post(limited, epoch, mappingstate.Notice{}))
 		}
 	}
 	return err
 }
 
 // outlived reports whether a lower timeout has ended the wait for a notice. A later start with the old timeout must not wait again.
-func (p *pump) outlived(n checkpoints.Notice, all map[string]enabled, r checkpoints.Roster) bool {
+func (p *pump) outlived(n mappingstate.Notice, all map[string]enabled, r mappingstate.Roster) bool {
 	if _, alive := r.Gateways[n.Gateway]; alive {
 		return false
 	}
@@ -197,12 +197,12 @@ func (p *pump) beat(ctx context.Context, all map[string]enabled) error {
 	if began.Sub(p.beatAt) < beatEvery/2 {
 		return nil
 	}
-	if began.Sub(p.beatAt) >= checkpoints.BeatLife {
+	if began.Sub(p.beatAt) >= mappingstate.BeatLife {
 		p.steadySince = began
 	}
 	o := p.offer(all)
 	err := p.Store.Offer(ctx, p.Name, o)
-	if errors.Is(err, checkpoints.ErrNoTable) { // a recovery has lost it
+	if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it
 		if err = p.Store.Create(ctx); err == nil {
 			err = p.Store.Offer(ctx, p.Name, o)
 		}
@@ -216,7 +216,7 @@ func (p *pump) beat(ctx context.Context, all map[string]enabled) error {
 }
 
 // storeFor returns the store for a mapping's worker. The next beats publish what that store refuses for lack of room.
-func (p *pump) storeFor(id string) checkpoints.Store {
+func (p *pump) storeFor(id string) mappingstate.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		r, err := p.Store(ctx, request)
 		if f := r.GetFailure(); f.GetCode() == "ValidationException" {

@@ -1,9 +1,9 @@
-// Package mirror keeps a gateway's copy of the cluster's metadata and time. It follows one broker at
+// Package metacache keeps a gateway's copy of the cluster's metadata and time. It follows one broker at
 // a time over WatchMetadata, and moves to the next broker after a failure.
 //
 // Requests read the copy as it is, or wait until it shows what a broker has committed. What
 // they see never goes back to an earlier state, unless the cluster itself does.
-package mirror
+package metacache
 
 import (
 	"context"
@@ -18,26 +18,26 @@ import (
 	"shardstream/stream"
 )
 
-// Config has the settings of a mirror. All fields are required.
+// Config has the settings of a metacache. All fields are required.
 type Config struct {
 	Cluster pb.ClusterClient
 	Log     *slog.Logger
 	Metrics *metrics.Metrics
 	Now     func() time.Time // this machine's clock
-	// Silence is how long the watched broker may send nothing before the mirror tries another.
+	// Silence is how long the watched broker may send nothing before the metacache tries another.
 	Silence time.Duration
 	Timeout time.Duration // limits each ReadIndex call
 	// Changed is called after each change of the metadata.
 	Changed func(*metadata.View)
 }
 
-// Mirror has the gateway's copy of the metadata. Only the goroutine of the watch changes it.
-type Mirror struct {
+// Cache has the gateway's copy of the metadata. Only the goroutine of the watch changes it.
+type Cache struct {
 	Clock Clock // the cluster's time
 
 	cfg     Config
 	current atomic.Pointer[shown]
-	// restored points to the view that requests saw when the mirror detected a restore from a backup.
+	// restored points to the view that requests saw when the metacache detected a restore from a backup.
 	// An older view of the same cluster may replace only this view.
 	restored    atomic.Pointer[metadata.View]
 	indexes     indexReader
@@ -58,9 +58,9 @@ type shown struct {
 	replaced chan struct{} // closed when requests see newer metadata
 }
 
-// Start returns a mirror that follows the cluster until Close.
-func Start(cfg Config) *Mirror {
-	r := newMirror(cfg)
+// Start returns a metacache that follows the cluster until Close.
+func Start(cfg Config) *Cache {
+	r := newCache(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
 	r.stop = cancel
 	r.indexes = indexReader{owner: &r.wg, ask: func() (uint64, error) {
@@ -73,23 +73,23 @@ func Start(cfg Config) *Mirror {
 	return r
 }
 
-func newMirror(cfg Config) *Mirror {
-	r := &Mirror{cfg: cfg, Clock: Clock{own: cfg.Now}}
+func newCache(cfg Config) *Cache {
+	r := &Cache{cfg: cfg, Clock: Clock{own: cfg.Now}}
 	r.current.Store(&shown{&metadata.View{}, make(chan struct{})})
 	return r
 }
 
 // Close ends the watch and any ReadIndex call, and waits for their goroutines.
-func (r *Mirror) Close() {
+func (r *Cache) Close() {
 	r.stop()
 	r.wg.Wait()
 }
 
-func (r *Mirror) Load() *metadata.View { return r.current.Load().View }
+func (r *Cache) Load() *metadata.View { return r.current.Load().View }
 
 // SessionKeys returns the keys of temporary credentials, the signing key first. It returns nil until a
 // broker has sent them.
-func (r *Mirror) SessionKeys() [][]byte {
+func (r *Cache) SessionKeys() [][]byte {
 	if keys := r.sessionKeys.Load(); keys != nil {
 		return *keys
 	}
@@ -98,7 +98,7 @@ func (r *Mirror) SessionKeys() [][]byte {
 
 // Await waits until the metadata satisfies ok, and returns it. If ctx ends first, the error has
 // Kind Timeout.
-func (r *Mirror) Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error) {
+func (r *Cache) Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error) {
 	for {
 		now := r.current.Load()
 		if ok(now.View) {
@@ -115,7 +115,7 @@ func (r *Mirror) Await(ctx context.Context, ok func(*metadata.View) bool) (*meta
 // step collects the events that belong to one change. All but the last have More set.
 type step struct {
 	events []*pb.MetadataEvent
-	// behind is the watched broker's metadata while it is older than the mirror's. Later
+	// behind is the watched broker's metadata while it is older than the metacache's. Later
 	// steps update it.
 	behind *metadata.View
 }
@@ -123,7 +123,7 @@ type step struct {
 // apply takes one event of the watch. It returns the new metadata if the event completes a step that
 // changes what requests see, otherwise nil. If the broker is behind, its steps change nothing until
 // it has caught up, so requests never see a lower index of the same cluster, except after a restore.
-func (r *Mirror) apply(e *pb.MetadataEvent) *metadata.View {
+func (r *Cache) apply(e *pb.MetadataEvent) *metadata.View {
 	r.pending.events = append(r.pending.events, e)
 	if e.More {
 		return nil
@@ -153,7 +153,7 @@ func (r *Mirror) apply(e *pb.MetadataEvent) *metadata.View {
 
 // show replaces the metadata that requests see. The series of new streams must exist before that. The
 // series of deleted consumers are dropped afterwards, because until then a request may recreate them.
-func (r *Mirror) show(next *metadata.View) {
+func (r *Cache) show(next *metadata.View) {
 	old := r.current.Load()
 	r.cfg.Metrics.FollowStreams(old.View, next)
 	r.current.Store(&shown{next, make(chan struct{})})

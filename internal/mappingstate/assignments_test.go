@@ -1,4 +1,4 @@
-package checkpoints
+package mappingstate
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-func TestOlderGatewayCannotTakeAReservedClaim(t *testing.T) {
+func TestOlderGatewayCannotTakeAReservedAssignment(t *testing.T) {
 	ctx, leases := t.Context(), leasestore.NewStore(leasestore.DefaultLimits)
 	s := Store(func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := leases.Execute(r, 1)
@@ -22,9 +22,9 @@ func TestOlderGatewayCannotTakeAReservedClaim(t *testing.T) {
 		return epoch
 	}
 	takeAsOlder := func(mapping string) error {
-		claims, err := s.Claims(ctx)
-		was := compare(pb.Expression_KIND_EQ, text("epoch", must(claims[mapping].Epoch, err)))
-		return s.write(ctx, put(claimsGroup, mapping, was, text("epoch", "next"), text("value", "older")))
+		assignments, err := s.Assignments(ctx)
+		was := compare(pb.Expression_KIND_EQ, text("epoch", must(assignments[mapping].Epoch, err)))
+		return s.write(ctx, put(assignmentsGroup, mapping, was, text("epoch", "next"), text("value", "older")))
 	}
 	must("", s.Create(ctx))
 	must(s.Take(ctx, "plain", "", ""))

@@ -1,4 +1,4 @@
-package mirror
+package metacache
 
 import (
 	"context"
@@ -17,7 +17,7 @@ const (
 	minWatchPause = 10 * time.Millisecond
 	maxWatchPause = 250 * time.Millisecond
 
-	// A watch lasts at least minWatch before the mirror leaves its broker for lagging, because each
+	// A watch lasts at least minWatch before the metacache leaves its broker for lagging, because each
 	// new watch transfers the whole metadata. While no broker has a raft leader, the minimum doubles
 	// up to maxWatch.
 	minWatch = time.Second
@@ -35,13 +35,13 @@ type watching struct {
 	started bool      // the current watch has received a message
 	since   time.Time // when the first message arrived
 	lost    time.Time // when the previous watch ended
-	// leaderless counts the consecutive watches that the mirror left because their brokers
+	// leaderless counts the consecutive watches that the metacache left because their brokers
 	// had no raft leader.
 	leaderless int
 }
 
-// watch keeps the mirror up to date until ctx ends. It replaces a watch that breaks or falls silent.
-func (r *Mirror) watch(ctx context.Context) {
+// watch keeps the metacache up to date until ctx ends. It replaces a watch that breaks or falls silent.
+func (r *Cache) watch(ctx context.Context) {
 	pause, broken := minWatchPause, false
 	r.silence = r.cfg.Silence
 	var warned time.Time
@@ -84,7 +84,7 @@ func (r *Mirror) watch(ctx context.Context) {
 
 // watchOnce follows one watch until it ends. At the first message it calls opened, and received
 // becomes true.
-func (r *Mirror) watchOnce(ctx context.Context, opened func()) (received bool, err error) {
+func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.watching.begin(cancel)
@@ -145,9 +145,9 @@ func fencedSince(before, after *metadata.View) bool {
 }
 
 // confirm asks the raft leader for its index if the watched broker's metadata is older than the
-// mirror's. Either the broker is behind, or the cluster was restored from an earlier copy. Successful
+// metacache's. Either the broker is behind, or the cluster was restored from an earlier copy. Successful
 // puts and gets rarely ask for the index, so they would not detect a restore.
-func (r *Mirror) confirm(ctx context.Context) {
+func (r *Cache) confirm(ctx context.Context) {
 	if !r.confirming.CompareAndSwap(false, true) {
 		return
 	}
@@ -205,7 +205,7 @@ var errBehind = stream.Errorf(stream.Stale, "gateway.watch", "the broker is behi
 
 // watchElsewhere ends the watch, so that the next watch begins at another broker. It does nothing if
 // the watch is younger than minWatch.
-func (r *Mirror) watchElsewhere() {
+func (r *Cache) watchElsewhere() {
 	w := &r.watching
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -215,7 +215,7 @@ func (r *Mirror) watchElsewhere() {
 }
 
 // Unready returns the reason why the gateway can't serve requests, or nil if it can.
-func (r *Mirror) Unready() error {
+func (r *Cache) Unready() error {
 	const op = "gateway.Unready"
 	if r.Load().Cluster == nil {
 		return stream.Errorf(stream.Unavailable, op, "the gateway has not received the cluster's metadata yet; its log has the reason")
@@ -230,7 +230,7 @@ func (r *Mirror) Unready() error {
 }
 
 // Linearizable returns metadata that shows everything that was committed before the call.
-func (r *Mirror) Linearizable(ctx context.Context) (*metadata.View, error) {
+func (r *Cache) Linearizable(ctx context.Context) (*metadata.View, error) {
 	shown := r.Load()
 	index, err := r.indexes.read(ctx)
 	if err != nil {
@@ -244,10 +244,10 @@ func (r *Mirror) Linearizable(ctx context.Context) (*metadata.View, error) {
 	return r.Reach(ctx, index)
 }
 
-// Propose sends a command to the cluster, and waits until this mirror has its effect. If the
+// Propose sends a command to the cluster, and waits until this metacache has its effect. If the
 // cluster refuses the command, the result says so, and the error is nil. Propose does not repeat
 // a command whose answer was lost, because the cluster may have applied it.
-func (r *Mirror) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
+func (r *Cache) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
 	answer, err := r.cfg.Cluster.Propose(ctx, &pb.ProposeRequest{Command: c})
 	if err != nil {
 		return nil, err
@@ -263,13 +263,13 @@ func (r *Mirror) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult,
 }
 
 // Reach waits for metadata of at least the given index. Some broker must have this index already.
-func (r *Mirror) Reach(ctx context.Context, index uint64) (*metadata.View, error) {
+func (r *Cache) Reach(ctx context.Context, index uint64) (*metadata.View, error) {
 	return r.reachWhere(ctx, func(m *metadata.View) bool { return m.Index >= index && m.Cluster != nil })
 }
 
 // reachWhere waits for metadata that some broker already has. If the watched broker does not send it
 // in time, that broker is behind or cut off, and the watch moves to the next broker.
-func (r *Mirror) reachWhere(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error) {
+func (r *Cache) reachWhere(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error) {
 	if m := r.Load(); ok(m) {
 		return m, nil
 	}

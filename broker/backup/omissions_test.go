@@ -59,7 +59,7 @@ func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.R
 	return r, err
 }
 
-func TestUnreadableShardLeavesANamedGap(t *testing.T) {
+func TestUnreadableShardLeavesANamedOmission(t *testing.T) {
 	t.Parallel()
 	n, b := start(t, t.TempDir()), bucket.Dir(t.TempDir())
 	must(t, n.broker.EnsureStream(t.Context(), "other", 1))

@@ -1,4 +1,4 @@
-package checkpoints
+package mappingstate
 
 import (
 	"context"
@@ -11,9 +11,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file has the table of claims, beats and notices. Release 1.0.0 ignores offers and notices.
+// This file has the table of assignments, beats and notices. Release 1.0.0 ignores offers and notices.
 
-// noticePrefix sorts after claims and beats. So a read in pages that finds a claim free also finds its last notice.
+// noticePrefix sorts after assignments and beats. So a read in pages that finds an assignment free also finds its last notice.
 const noticePrefix = "running/"
 
 // Offer is what a gateway tells the others with its beat.
@@ -22,14 +22,14 @@ type Offer struct {
 	Functions []string `json:"functions,omitempty"`
 	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
 	MissedMs map[string]int64 `json:"missedMs,omitempty"`
-	// Refusals has the store's reason for each mapping whose claim or checkpoint it refuses.
+	// Refusals has the store's reason for each mapping whose assignment or checkpoint it refuses.
 	Refusals map[string]string `json:"refusals,omitempty"`
 }
 
-// Beat renews all claims of a gateway, and offers nothing.
+// Beat renews all assignments of a gateway, and offers nothing.
 func (s Store) Beat(ctx context.Context, gateway string) error { return s.Offer(ctx, gateway, Offer{}) }
 
-// Offer renews all claims of a gateway.
+// Offer renews all assignments of a gateway.
 func (s Store) Offer(ctx context.Context, gateway string, o Offer) error {
 	return s.putJSON(ctx, beatPrefix+gateway, o)
 }
@@ -40,15 +40,15 @@ func (s Store) putJSON(ctx context.Context, name string, v any) error {
 		return err
 	}
 	// The random value renews the item's age, even if nothing else has changed.
-	return s.write(ctx, put(claimsGroup, name, nil, text("value", rand.Text()), text("json", string(encoded))))
+	return s.write(ctx, put(assignmentsGroup, name, nil, text("value", rand.Text()), text("json", string(encoded))))
 }
 
-// Leave frees all claims of a gateway.
+// Leave frees all assignments of a gateway.
 func (s Store) Leave(ctx context.Context, gateway string) error {
-	return s.write(ctx, remove(claimsGroup, beatPrefix+gateway))
+	return s.write(ctx, remove(assignmentsGroup, beatPrefix+gateway))
 }
 
-// Notice lists the calls that still ran when a gateway gave up a claim. Successors wait for them (E9).
+// Notice lists the calls that still ran when a gateway gave up an assignment. Successors wait for them (E9).
 type Notice struct {
 	Gateway string `json:"gateway"`
 	Mapping string `json:"mapping"`
@@ -60,10 +60,10 @@ type Notice struct {
 	Age time.Duration `json:"-"`
 }
 
-// Post stores the notice for the claim with an epoch. It deletes a notice without calls.
+// Post stores the notice for the assignment with an epoch. It deletes a notice without calls.
 func (s Store) Post(ctx context.Context, epoch string, n Notice) error {
 	if len(n.Left) == 0 {
-		return s.write(ctx, remove(claimsGroup, noticePrefix+epoch))
+		return s.write(ctx, remove(assignmentsGroup, noticePrefix+epoch))
 	}
 	return s.putJSON(ctx, noticePrefix+epoch, n)
 }
@@ -82,26 +82,26 @@ func (it item) notice() (n Notice, ok bool) {
 	return n, len(n.Left) > 0
 }
 
-// Claim is the right to write a mapping's checkpoints. The zero value stands for a mapping that never had one.
-type Claim struct {
+// Assignment is the right to write a mapping's checkpoints. The zero value stands for a mapping that never had one.
+type Assignment struct {
 	Epoch   string // random, because a recovery of the store could make a counter repeat
-	Owner   string // a gateway that has a beat; empty if the claim is free
-	Lapsed  bool   // the claim is free only because its owner's beat is old
+	Owner   string // a gateway that has a beat; empty if the assignment is free
+	Lapsed  bool   // the assignment is free only because its owner's beat is old
 	Stream  uint64 // the id of the mapping's stream, if the owner has noted it
 	Refusal string // why the store refuses the mapping's writes, or empty
 }
 
 // Roster shows who works on what.
 type Roster struct {
-	Claims   map[string]Claim  // by mapping
-	Gateways map[string]*Offer // those that have a beat; nil for release 1.0.0
-	Notices  map[string]Notice // by epoch
+	Assignments map[string]Assignment // by mapping
+	Gateways    map[string]*Offer     // those that have a beat; nil for release 1.0.0
+	Notices     map[string]Notice     // by epoch
 }
 
-// Roster reads all claims, beats and notices.
+// Roster reads all assignments, beats and notices.
 func (s Store) Roster(ctx context.Context) (Roster, error) {
-	items, err := s.read(ctx, claimsGroup)
-	r := Roster{make(map[string]Claim), make(map[string]*Offer), make(map[string]Notice)}
+	items, err := s.read(ctx, assignmentsGroup)
+	r := Roster{make(map[string]Assignment), make(map[string]*Offer), make(map[string]Notice)}
 	lapsed := make(map[string]bool)
 	for _, it := range items {
 		gateway, isBeat := strings.CutPrefix(it.get("name"), beatPrefix)
@@ -117,31 +117,31 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 				r.Gateways[gateway] = &o
 			}
 			for mapping, reason := range o.Refusals {
-				r.Claims[mapping] = Claim{Refusal: reason}
+				r.Assignments[mapping] = Assignment{Refusal: reason}
 			}
 		}
 	}
 	for _, it := range items {
-		c := r.Claims[it.get("name")]
+		c := r.Assignments[it.get("name")]
 		if c.Epoch, c.Owner = it.get("epoch"), it.get("value"); c.Epoch != "" {
 			if _, alive := r.Gateways[c.Owner]; !alive {
 				c.Owner, c.Lapsed = "", lapsed[c.Owner]
 			}
 			c.Stream, _ = strconv.ParseUint(it.get("stream"), 10, 64)
-			r.Claims[it.get("name")] = c
+			r.Assignments[it.get("name")] = c
 		}
 	}
 	return r, err
 }
 
-// Claims returns the claims by mapping.
-func (s Store) Claims(ctx context.Context) (map[string]Claim, error) {
+// Assignments returns the assignments by mapping.
+func (s Store) Assignments(ctx context.Context) (map[string]Assignment, error) {
 	r, err := s.Roster(ctx)
-	return r.Claims, err
+	return r.Assignments, err
 }
 
-// Take sets the owner of a mapping's claim, with a new epoch. It fails with ErrLost unless the claim still has the
-// previous epoch. With an empty owner, any gateway may take the claim again at once.
+// Take sets the owner of a mapping's assignment, with a new epoch. It fails with ErrLost unless the assignment still has the
+// previous epoch. With an empty owner, any gateway may take the assignment again at once.
 func (s Store) Take(ctx context.Context, mapping, previous, owner string) (epoch string, err error) {
 	return s.TakeIn(ctx, 0, mapping, previous, owner)
 }
@@ -155,17 +155,17 @@ func (s Store) TakeIn(ctx context.Context, stream uint64, mapping, previous, own
 	if previous == "" {
 		was = absent("epoch")
 	}
-	return epoch, s.write(ctx, put(claimsGroup, mapping, or(was, hasEpoch(epoch)),
+	return epoch, s.write(ctx, put(assignmentsGroup, mapping, or(was, hasEpoch(epoch)),
 		epochOf(epoch), text("value", owner), text("stream", strconv.FormatUint(stream, 10))))
 }
 
-// reservedPrefix begins each epoch of a reserved claim.
+// reservedPrefix begins each epoch of a reserved assignment.
 const reservedPrefix = "reserved/"
 
-// Reserve creates a free claim that release 1.0.0 can read, but never take. The mapping must not exist yet.
+// Reserve creates a free assignment that release 1.0.0 can read, but never take. The mapping must not exist yet.
 func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
 	epoch = reservedPrefix + rand.Text()
-	return epoch, s.write(ctx, put(claimsGroup, mapping, or(absent("epoch"), hasEpoch(epoch)), epochOf(epoch)))
+	return epoch, s.write(ctx, put(assignmentsGroup, mapping, or(absent("epoch"), hasEpoch(epoch)), epochOf(epoch)))
 }
 
 // epochOf stores a reserved epoch as bytes. Release 1.0.0 compares it with a string, so its condition fails.
@@ -176,9 +176,9 @@ func epochOf(epoch string) *pb.Attribute {
 	return text("epoch", epoch)
 }
 
-// Drop deletes the claim of a deleted mapping. It fails with ErrLost unless the claim has this epoch.
+// Drop deletes the assignment of a deleted mapping. It fails with ErrLost unless the assignment has this epoch.
 func (s Store) Drop(ctx context.Context, mapping, epoch string) error {
-	w := remove(claimsGroup, mapping)
+	w := remove(assignmentsGroup, mapping)
 	w.Condition = hasEpoch(epoch)
 	return s.write(ctx, w)
 }

@@ -18,7 +18,7 @@ func (c *cluster) leader(t *testing.T, shard int) (b *broker) {
 		if name == "" {
 			return fmt.Errorf("shard %d has no leader", shard)
 		}
-		b = c.named(name)
+		b = c.Named(name)
 		return nil
 	})
 	return b
@@ -32,7 +32,7 @@ func (c *cluster) victim(t *testing.T, round int, leads bool) *broker {
 	if leads {
 		return leader
 	}
-	return c.nodes[(slices.Index(c.nodes, leader)+1+round%(len(c.nodes)-1))%len(c.nodes)]
+	return c.Brokers[(slices.Index(c.Brokers, leader)+1+round%(len(c.Brokers)-1))%len(c.Brokers)]
 }
 
 // awaitReplicated waits until each follower of the test's stream has all records that are committed now.
@@ -83,7 +83,7 @@ func TestAcknowledgeTwo(t *testing.T) {
 	c.awaitTwo(t)
 	l.writable(t, "before")
 	leader := c.leader(t, 0)
-	follower := c.nodes[(slices.Index(c.nodes, leader)+1)%len(c.nodes)]
+	follower := c.Brokers[(slices.Index(c.Brokers, leader)+1)%len(c.Brokers)]
 	follower.Signal(t, syscall.SIGSTOP)
 	l.writable(t, "without a follower")
 	leader.Kill(t)

@@ -49,7 +49,7 @@ func (c *cluster) obey(t *testing.T, args []string) {
 	t.Helper()
 	question, answer := regexp.MustCompile(`Type (\S+) to confirm: $`), ""
 	proctest.Eventually(t, func() error {
-		out, errs, code := proctest.Command(program, strings.NewReader(answer), slices.Concat(args, []string{"--broker", c.brokers()})...)
+		out, errs, code := proctest.Command(program, strings.NewReader(answer), slices.Concat(args, []string{"--broker", c.Addresses()})...)
 		if code == 0 {
 			return nil
 		}
@@ -73,21 +73,20 @@ func TestAdviceReplacesBrokers(t *testing.T) {
 	c := startZones(t, "aab")
 	l := c.createWithLoad(t, 2, 0)
 	l.writable(t, "before")
-	c.flags = []string{"--zone", "c"}
-	c.grow(t)
+	c.grow(t, "--zone", "c")
 	c.advised(t, "moving to the groups", "cluster rebalance")
 	c.follow(t, "several replicas in one zone", "cluster rebalance")
 	c.awaitNoFinding(t, "moving to the groups")
 
-	dead := c.nodes[2] // alone in its zone, so it has a replica of each shard
+	dead := c.Brokers[2] // alone in its zone, so it has a replica of each shard
 	c.awaitHealthy(t)
 	dead.Kill(t)
-	what := "broker " + dead.name + " at "
+	what := "broker " + dead.Name + " at "
 	c.obey(t, c.advised(t, what, "cluster drain"))
 	c.follow(t, what, "cluster remove")
 
 	unused := c.grow(t)
-	c.repeat(t, "drain", unused.name, "--wait")
+	c.repeat(t, "drain", unused.Name, "--wait")
 	c.follow(t, "is drained", "cluster remove")
 	c.awaitHealthy(t)
 	c.verify(t, l)
@@ -97,8 +96,7 @@ func TestAdviceCancelsABlockedDrain(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, patientGateway...)
 	c.createWithLoad(t, 1, 0).writable(t, "before") // even a full disk can take an empty replica
-	c.flags = []string{"--disk-reserve", "1000TiB"}
-	c.grow(t)
+	c.grow(t, "--disk-reserve", "1000TiB")
 	c.repeat(t, "drain", "node-1")
 	c.follow(t, "the drain of broker node-1 can't finish", "cluster undrain")
 }
@@ -108,7 +106,6 @@ func TestAdviceRenewsCertificates(t *testing.T) {
 	a := newAuthority(t)
 	a.run(t, "issue", "broker", "node-1", "--days", "1")
 	c := startUnchecked(t, "--certs", a.copy(t, "node-1"))
-	c.certs = c.flags[1]
 	a.run(t, c.advised(t, "the certificate of broker node-1 expires", "certs renew")[1:]...)
 	a.copy(t, "node-1")
 	c.awaitNoFinding(t, "certificate")
@@ -116,10 +113,8 @@ func TestAdviceRenewsCertificates(t *testing.T) {
 
 // startUnchecked starts a cluster of one broker without a gateway. The cluster need not be healthy.
 func startUnchecked(t *testing.T, flags ...string) *cluster {
-	c := &cluster{dir: t.TempDir(), flags: flags}
-	n := c.add(t)
-	n.args = c.args(n, 1)
-	n.startAndWait(t)
+	c := newCluster(t, 1, flags...)
+	c.Brokers[0].StartAndWait(t)
 	return c
 }
 
@@ -127,11 +122,10 @@ func TestAdviceUnitesArchives(t *testing.T) {
 	t.Parallel()
 	right := []string{"--archive", t.TempDir(), "--archive-after", "1s"}
 	c := startUnchecked(t, right...)
-	c.flags = []string{"--archive", t.TempDir(), "--archive-after", "1s"}
-	n := c.grow(t)
+	n := c.grow(t, "--archive", t.TempDir(), "--archive-after", "1s")
 	check := c.advised(t, "different locations of the archive", "archive check")
-	n.args = append(n.args, right...)
-	n.restart(t, program)
+	n.Flags = right
+	restart(t, n, program)
 	c.obey(t, check)
 	c.awaitNoFinding(t, "archive")
 }
@@ -144,21 +138,21 @@ func TestAdviceContinuesWithOneCopy(t *testing.T) {
 	c.awaitTwo(t)
 	l.writable(t, "before")
 	c.awaitReplicated(t)
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		n.Signal(t, syscall.SIGSTOP)
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		n.Kill(t)
 	}
-	for _, n := range c.nodes[:2] {
+	for _, n := range c.Brokers[:2] {
 		for _, folder := range []string{"journal", "shards"} {
-			if err := os.RemoveAll(filepath.Join(c.dir, n.name, folder)); err != nil {
+			if err := os.RemoveAll(filepath.Join(n.Dir, folder)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	for _, n := range c.nodes {
-		n.start(t)
+	for _, n := range c.Brokers {
+		n.Start(t)
 	}
 	c.follow(t, "offline", "cluster recover")
 	c.awaitHealthy(t)
@@ -171,22 +165,22 @@ func TestAdviceCompletesARestore(t *testing.T) {
 	d := &disaster{cluster: startCluster(t, 3, patientGateway...), t: t}
 	d.load = d.createWithLoad(t, 3, 0)
 	d.load.writable(t, "before")
-	location, forgotten := t.TempDir(), d.nodes[2]
-	d.run("backup", location, "--broker", d.brokers())
-	d.lose(d.nodes...)
+	location, forgotten := t.TempDir(), d.Brokers[2]
+	d.run("backup", location, "--broker", d.Addresses())
+	d.lose(d.Brokers...)
 	restore := func(n *broker, flags ...string) string {
-		defer n.start(t)
-		return d.run(append([]string{"restore", location, "--nodes", "node-1,node-2,node-3", "--node-id", n.name, "--data-dir", d.dataDir(n)}, flags...)...)
+		defer n.Start(t)
+		return d.run(append([]string{"restore", location, "--nodes", "node-1,node-2,node-3", "--node-id", n.Name, "--data-dir", n.Dir}, flags...)...)
 	}
-	_, flags, _ := strings.Cut(restore(d.nodes[0]), "and add: ")
-	restore(d.nodes[1], strings.Fields(flags)...)
-	forgotten.start(t)
+	_, flags, _ := strings.Cut(restore(d.Brokers[0]), "and add: ")
+	restore(d.Brokers[1], strings.Fields(flags)...)
+	forgotten.Start(t)
 
 	const what = "its share of the restore"
 	d.advised(t, what, "restore")
 	d.lose(forgotten)
 	restore(forgotten, strings.Fields(flags)...)
-	forgotten.awaitReady(t)
+	forgotten.AwaitReady(t)
 	d.follow(t, what, "cluster recover")
 	d.awaitHealthy(t)
 	proctest.Eventually(t, func() error { // the gateway must first find the restored cluster
@@ -204,8 +198,8 @@ func TestAdviceFinishesARecovery(t *testing.T) {
 	d := &disaster{cluster: startCluster(t, 3, patientGateway...), t: t}
 	d.createWithLoad(t, 1, 0).writable(t, "before")
 	d.awaitReplicated(t)
-	d.lose(d.nodes[:2]...)
-	args := append(d.advised(t, "no majority", "cluster recover"), "--broker", d.brokers())
+	d.lose(d.Brokers[:2]...)
+	args := append(d.advised(t, "no majority", "cluster recover"), "--broker", d.Addresses())
 	proctest.Eventually(t, func() error { // the survivor may still believe in the raft leader
 		if out, errs, _ := proctest.Command(program, strings.NewReader("node-3\n"), args...); !strings.Contains(out, "The brokers start again") {
 			return fmt.Errorf("cluster recover says: %s%s", out, errs)
@@ -216,6 +210,6 @@ func TestAdviceFinishesARecovery(t *testing.T) {
 	const what = "offline since the cluster's recovery"
 	d.obey(t, d.advised(t, what, "cluster recover"))
 	d.awaitFinding(t, what, "start a second broker")
-	d.startAll(d.nodes[0])
+	d.startAll(d.Brokers[0])
 	d.awaitNoFinding(t, "offline")
 }

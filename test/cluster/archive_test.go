@@ -56,7 +56,7 @@ func TestArchiveGiveUp(t *testing.T) {
 		StreamName: new(stream), ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
 	}).ShardIterator
 	for _, args := range [][]string{{"check"}, {"give-up"}, {"give-up", "--accept-loss", "2"}} {
-		out, errs, code := proctest.Command(program, nil, slices.Concat([]string{"archive"}, args, []string{"--broker", d.brokers()})...)
+		out, errs, code := proctest.Command(program, nil, slices.Concat([]string{"archive"}, args, []string{"--broker", d.Addresses()})...)
 		if code != 1 || !strings.Contains(out, "0-0") || !strings.Contains(out, "missing: chunks/") {
 			t.Fatalf("%v: status %d: %s%s", args, code, out, errs)
 		}
@@ -79,11 +79,11 @@ func TestArchiveGiveUp(t *testing.T) {
 		return nil
 	})
 
-	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.brokers())
+	d.run("archive", "give-up", stream, "--accept-loss", "1", "--broker", d.Addresses())
 	if status := tail.Wait(t); status != 0 || !strings.HasSuffix(tail.Output(), "kept\n") {
 		t.Errorf("tail has status %d after the cure: %s", status, tail.Output())
 	}
-	if out := d.run("archive", "check", "--read", "--broker", d.brokers()); !strings.Contains(out, "Given up earlier: 1 record") {
+	if out := d.run("archive", "check", "--read", "--broker", d.Addresses()); !strings.Contains(out, "Given up earlier: 1 record") {
 		t.Errorf("the check hides the loss: %s", out)
 	}
 	if out := succeed(t, k.GetRecords, &kinesis.GetRecordsInput{ShardIterator: iterator}); len(out.Records) > 0 || len(out.ChildShards) != 2 {
@@ -106,7 +106,7 @@ func TestArchiveGiveUp(t *testing.T) {
 		}
 		return nil
 	})
-	d.run("backup", t.TempDir(), "--broker", d.brokers(), "--verify")
+	d.run("backup", t.TempDir(), "--broker", d.Addresses(), "--verify")
 	d.awaitHealthy(t)
 }
 
@@ -120,9 +120,9 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 		d.load.History.AwaitMore(t, 100)
 		succeed(t, k.UpdateShardCount, &kinesis.UpdateShardCountInput{StreamName: new(stream), TargetShardCount: &count, ScalingType: types.ScalingTypeUniformScaling})
 		proctest.AwaitActive(t, k, stream)
-		d.nodes[i].Kill(t)
+		d.Brokers[i].Kill(t)
 		d.load.History.AwaitMore(t, 50)
-		d.nodes[i].startAndWait(t)
+		d.Brokers[i].StartAndWait(t)
 	}
 	d.awaitArchived()
 	d.awaitDiagnosis("archive:  " + flags[1])
@@ -132,9 +132,9 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 	if long {
 		restores = append(restores, nil) // to the disks
 		d.promiseWhileInSync()
-		d.lose(d.nodes[:2]...)
+		d.lose(d.Brokers[:2]...)
 		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
-		d.startAll(d.nodes[:2]...)
+		d.startAll(d.Brokers[:2]...)
 		d.check("a lost majority")
 		d.awaitDiagnosis("this cluster needs chunks/")
 		d.awaitArchived()
@@ -142,9 +142,9 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 
 	d.load.Stop() // so that the backup has all acknowledged records
 	backups := t.TempDir()
-	d.run("backup", backups, "--broker", d.brokers(), "--verify")
+	d.run("backup", backups, "--broker", d.Addresses(), "--verify")
 	for _, flags := range restores {
-		d.lose(d.nodes...)
+		d.lose(d.Brokers...)
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -164,7 +164,7 @@ func (d *disaster) awaitArchived() {
 				Start, End    *uint64
 			}
 		}
-		out, errs, _ := proctest.Command(program, nil, "stream", "describe", stream, "--json", "--broker", d.brokers())
+		out, errs, _ := proctest.Command(program, nil, "stream", "describe", stream, "--json", "--broker", d.Addresses())
 		if json.Unmarshal([]byte(out), &described) != nil {
 			return fmt.Errorf("stream describe says: %s%s", out, errs)
 		}
@@ -195,7 +195,7 @@ func (d *disaster) receiveOldest() {
 			return err
 		})
 	}
-	awaitOutput(t, ` [1-9]\d* +\d+ +\d+ +0-\d+\n`, "stream", "describe", "jobs", "--broker", d.brokers())
+	awaitOutput(t, ` [1-9]\d* +\d+ +\d+ +0-\d+\n`, "stream", "describe", "jobs", "--broker", d.Addresses())
 	arn := succeed(t, k.CreateQueue, &kinesis.CreateQueueInput{
 		QueueName: new("q"), StreamConfigurationList: []types.QueueStreamConfiguration{{
 			StreamARN: proctest.AwaitActive(t, k, "jobs").StreamARN, StartingPosition: &types.QueueStartingPosition{Type: types.QueueStartingPositionTypeTrimHorizon},

@@ -7,13 +7,11 @@
 package cluster
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +22,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -35,25 +34,27 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == handlerCommand {
 		panic(relayCalls(os.Args[2]))
 	}
-	os.Setenv("SHARDSTREAM_SHUTDOWN_DELAY", "0s") // not a flag, because the previous release would refuse it
 	os.Exit(proctest.Run(&program, m.Run))
 }
 
-type broker struct {
-	process
-	first int // the gRPC port; the next three are for raft, gossip and HTTP
-}
-
-func (b *broker) grpc() string   { return hostPort(b.first) }
-func (b *broker) gossip() string { return hostPort(b.first + 2) }
+type (
+	process = harness.Node
+	broker  = harness.Node
+	status  = harness.Status
+)
 
 type cluster struct {
-	dir      string
-	flags    []string // additional flags of each broker
-	certs    string   // the folder for `cluster status --certs`; empty without TLS
-	nodes    []*broker
+	*harness.Cluster
+	certs    string // the operator's folder; empty without TLS
 	gateway  *process
 	endpoint string // http://HOST:PORT
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // patientGateway holds the flags that keep a gateway from timing out on a slow machine.
@@ -74,145 +75,86 @@ func startClusterOf(t *testing.T, nodes int, flags []string, gatewayArgs ...stri
 // startClusterFrom is startClusterOf with another binary.
 func startClusterFrom(t *testing.T, binary string, nodes int, flags []string, gatewayArgs ...string) *cluster {
 	t.Helper()
-	c := &cluster{dir: t.TempDir(), flags: flags}
+	c := newCluster(t, nodes, flags...)
+	c.addGateway(gatewayArgs...)
+	for _, n := range c.Nodes() {
+		n.Program = binary
+	}
+	return c.up(t)
+}
+
+// newCluster prepares brokers with these flags, and does not start them.
+func newCluster(t *testing.T, nodes int, flags ...string) *cluster {
+	c := &cluster{Cluster: harness.New(t, program)}
+	c.BrokerFlags = slices.Concat(harness.SmallDisk, flags)
+	// With a delay of 0, calls would answer after their transitions, and faults would miss those.
+	c.GatewayFlags = []string{"--transition-delay", "1ns"}
 	if i := slices.Index(flags, "--certs"); i >= 0 {
-		c.certs = flags[i+1] // a broker's certificate may read the status
+		c.useCerts(flags[i+1]) // a broker's certificate may read the status
 	}
-	showLogs(t, c.dir, func() (ps []*process) {
-		for _, n := range c.nodes {
-			ps = append(ps, &n.process)
-		}
-		return append(ps, c.gateway)
-	})
-	for range nodes {
-		c.add(t)
-	}
-	for _, n := range c.nodes {
-		n.program, n.args = binary, c.args(n, nodes)
-		n.start(t)
-	}
-	c.gateway, c.endpoint = c.startGateway(t, "gateway", binary, gatewayArgs...)
-	for _, n := range c.nodes {
-		n.awaitReady(t)
-	}
-	c.gateway.awaitReady(t)
-	c.awaitHealthy(t)
+	c.AddFounders(harness.Names(nodes)...)
 	return c
 }
 
-// startGateway starts a gateway, and does not wait until it serves. The brokers may start later.
-func (c *cluster) startGateway(t *testing.T, name, binary string, more ...string) (p *process, endpoint string) {
+func (c *cluster) useCerts(dir string) {
+	c.certs, c.OperatorEnv = dir, []string{"SHARDSTREAM_CERTS=" + dir}
+}
+
+// addGateway prepares the gateway that the cluster's clients call.
+func (c *cluster) addGateway(flags ...string) *process {
+	c.gateway = c.Add(harness.Gateway, "gateway", flags...)
+	c.endpoint = c.gateway.Endpoint()
+	return c.gateway
+}
+
+// up starts all nodes, and waits until the cluster is healthy.
+func (c *cluster) up(t *testing.T) *cluster {
 	t.Helper()
-	port := freePorts(t, 2)
-	endpoint = "http://" + hostPort(port)
-	p = &process{
-		name: name, program: binary, log: filepath.Join(c.dir, name+".log"), ready: endpoint + "/_shardstream/readyz",
-		args: append([]string{
-			"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", hostPort(port + 1),
-			// With a delay of 0, calls would answer after their transitions, and faults would miss those.
-			"--transition-delay", "1ns",
-		}, more...),
-	}
-	p.start(t)
-	return p, endpoint
+	harness.Serve(t, c.Nodes()...)
+	c.awaitStatus(t, func(s status) error {
+		if len(s.Nodes) < len(c.Brokers) {
+			return fmt.Errorf("brokers are missing: %+v", s)
+		}
+		return harness.Healthy(s)
+	})
+	return c
 }
 
-// add prepares another node without starting it.
-func (c *cluster) add(t *testing.T) *broker {
+// startGateway starts another gateway, and does not wait until it serves.
+func (c *cluster) startGateway(t *testing.T, name, binary string, flags ...string) (p *process, endpoint string) {
 	t.Helper()
-	name := fmt.Sprintf("node-%d", len(c.nodes)+1)
-	n := &broker{process: process{name: name, log: filepath.Join(c.dir, name+".log")}, first: freePorts(t, 4)}
-	n.ready = "http://" + hostPort(n.first+3) + "/readyz"
-	c.nodes = append(c.nodes, n)
-	return n
+	p = c.Add(harness.Gateway, name, flags...)
+	p.Program = binary
+	p.Start(t)
+	return p, p.Endpoint()
 }
 
-// args returns the node's command line. expect is the number of nodes that form the cluster, or 0
-// if the node joins an existing cluster.
-func (c *cluster) args(n *broker, expect int) []string {
-	var seeds []string
-	for _, other := range c.nodes {
-		seeds = append(seeds, other.gossip())
-	}
-	args := []string{
-		"broker", "--node-id", n.name, "--data-dir", filepath.Join(c.dir, n.name),
-		"--grpc-listen", n.grpc(), "--raft-listen", hostPort(n.first + 1), "--gossip-listen", n.gossip(), "--http-listen", hostPort(n.first + 3),
-		"--join", strings.Join(seeds, ","), "--journal-budget", "67108864", "--disk-reserve", "67108864",
-	}
-	if expect > 0 {
-		args = append(args, "--bootstrap-expect", strconv.Itoa(expect))
-	}
-	return append(args, c.flags...)
-}
-
-// emptyDisk removes the data directory of a broker that is down.
-func (c *cluster) emptyDisk(t *testing.T, n *broker) {
-	t.Helper()
-	if err := os.RemoveAll(filepath.Join(c.dir, n.name)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func (c *cluster) brokers() string {
-	var list []string
-	for _, n := range c.nodes {
-		list = append(list, n.grpc())
-	}
-	return strings.Join(list, ",")
-}
-
-// status has the fields of `cluster status --json` that the tests use.
-type status struct {
-	Healthy bool
-	Raft    struct {
-		Leader string
-		Term   uint64
-	}
-	Nodes []struct {
-		Node, State, GRPCAddress, RaftRole string
-		TLSMode                            string
-		CertificateExpiryMs                int64
-		Reachable                          bool
-		Replicas, InSync, Leads            int
-	}
-	Shards   struct{ Total, Offline, BelowMinInSync, UnderReplicated int }
-	Findings []struct{ Severity, What, Do string }
+// add prepares another broker without starting it.
+func (c *cluster) add(flags ...string) *broker {
+	return c.Add(harness.Broker, fmt.Sprint("node-", len(c.Brokers)+1), flags...)
 }
 
 func (c *cluster) status(t *testing.T) (status, error) {
 	t.Helper()
-	var s status
-	out, errs, code := proctest.Command(program, nil, "cluster", "status", "--json", "--broker", c.brokers(), "--certs="+c.certs)
-	if err := json.Unmarshal([]byte(out), &s); err != nil {
-		return s, fmt.Errorf("cluster status: status %d: %s%s", code, errs, out)
+	s, err := c.Status(t.Context())
+	if errors.Is(err, harness.ErrFinal) {
+		t.Error(err)
 	}
-	if s.Healthy != (code == 0) {
-		t.Errorf("cluster status says healthy: %v, with exit status %d", s.Healthy, code)
-	}
-	return s, nil
+	return s, err
 }
 
 // awaitStatus waits until check accepts the output of `cluster status`, and returns that output.
-func (c *cluster) awaitStatus(t *testing.T, check func(status) error) (s status) {
+func (c *cluster) awaitStatus(t *testing.T, check func(status) error) status {
 	t.Helper()
-	proctest.Eventually(t, func() (err error) {
-		if s, err = c.status(t); err != nil {
-			return err
-		}
-		return check(s)
-	})
+	s, err := c.AwaitStatus(t.Context(), check)
+	must(t, err)
 	return s
 }
 
 // awaitHealthy waits until `cluster status` finds nothing wrong.
 func (c *cluster) awaitHealthy(t *testing.T) status {
 	t.Helper()
-	return c.awaitStatus(t, func(s status) error {
-		if !s.Healthy {
-			return fmt.Errorf("not healthy: %+v", s.Findings)
-		}
-		return nil
-	})
+	return c.awaitStatus(t, harness.Healthy)
 }
 
 // awaitFinding waits until `cluster status` reports a finding that contains what and do.

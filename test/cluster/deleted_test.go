@@ -64,15 +64,15 @@ func TestDeletedStream(t *testing.T) {
 		ids := c.awaitDeleted(t, 2)
 
 		leader := c.awaitHealthy(t).Raft.Leader
-		victims := slices.DeleteFunc(slices.Clone(c.nodes), func(n *broker) bool { return round%2 == 0 && n.name != leader })
+		victims := slices.DeleteFunc(slices.Clone(c.Brokers), func(n *broker) bool { return round%2 == 0 && n.Name != leader })
 		for _, n := range victims {
 			n.Kill(t)
 		}
 		for _, n := range victims {
-			n.start(t)
+			n.Start(t)
 		}
 		for _, n := range victims {
-			n.awaitReady(t)
+			n.AwaitReady(t)
 		}
 		if s := c.awaitHealthy(t); s.Shards.Total != 3 {
 			t.Errorf("cluster status examines %d shards, but the kept streams have 3", s.Shards.Total)
@@ -105,7 +105,7 @@ func deleteAndWait(t *testing.T, k *kinesis.Client) {
 
 func (c *cluster) streamCommand(t *testing.T, args ...string) (stdout, stderr string, status int) {
 	t.Helper()
-	return proctest.Command(program, nil, slices.Concat([]string{"stream"}, args, []string{"--broker", c.brokers()})...)
+	return proctest.Command(program, nil, slices.Concat([]string{"stream"}, args, []string{"--broker", c.Addresses()})...)
 }
 
 // streamSays repeats a `shardstream stream` command until it prints want. The first attempt may ask

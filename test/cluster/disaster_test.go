@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -35,104 +34,97 @@ var disasters = []struct {
 	play  func(*disaster)
 }{
 	{"one disk", "abc", false, func(d *disaster) {
-		d.lose(d.nodes[0])
-		d.nodes[0].startAndWait(d.t)
+		d.lose(d.Brokers[0])
+		d.Brokers[0].StartAndWait(d.t)
 	}},
 	{"two disks", "abc", true, func(d *disaster) {
 		d.promiseWhileInSync()
-		d.lose(d.nodes[:2]...)
+		d.lose(d.Brokers[:2]...)
 		d.awaitFinding(d.t, "no majority", "shardstream cluster recover --gone node-1 --gone node-2")
 		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
-		d.startAll(d.nodes[:2]...)
+		d.startAll(d.Brokers[:2]...)
 	}},
 	{"two disks and a restart", "abc", false, func(d *disaster) {
 		d.promiseWhileInSync()
-		d.lose(d.nodes[:2]...)
-		d.nodes[2].Kill(d.t)
-		d.startAll(d.nodes...)
+		d.lose(d.Brokers[:2]...)
+		d.Brokers[2].Kill(d.t)
+		d.startAll(d.Brokers...)
 		d.awaitDiagnosis("node-1 has an empty disk, node-2 has an empty disk. To do: continue from the disks that are left: shardstream cluster recover")
 		d.recover("node-3")
 	}},
 	{"two disks that return", "abc", false, func(d *disaster) {
 		d.promiseWhileInSync()
-		for _, n := range d.nodes[:2] {
+		for _, n := range d.Brokers[:2] {
 			n.Kill(d.t)
 		}
 		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
 		d.grow(d.t)
 		d.grow(d.t)
 		d.putToAllShards()
-		others := d.nodes[:2]
-		d.nodes = d.nodes[2:]
-		for _, n := range d.nodes {
+		others := d.Brokers[:2]
+		d.Brokers = d.Brokers[2:]
+		for _, n := range d.Brokers {
 			n.Kill(d.t)
 		}
 		d.startAll(others...)
-		others[0].awaitReady(d.t) // they have formed the previous cluster again
+		others[0].AwaitReady(d.t) // they have formed the previous cluster again
 		if d.load.putTo(d.load.shards[0], "lost") == nil {
 			d.t.Error("the gateway has returned to the previous cluster")
 		}
-		d.startAll(d.nodes...)
-		for _, n := range d.nodes {
-			n.awaitReady(d.t)
+		d.startAll(d.Brokers...)
+		for _, n := range d.Brokers {
+			n.AwaitReady(d.t)
 		}
 		d.lose(others...)
 	}},
 	{"copies of different age", "abc", false, func(d *disaster) {
-		for _, n := range d.nodes {
+		for _, n := range d.Brokers {
 			d.awaitHealthy(d.t)
 			d.promised = d.load.History.Acknowledgements()
 			d.awaitReplicated(d.t)
 			n.Stop(d.t, syscall.SIGTERM)
-			if err := os.CopyFS(d.dataDir(n)+".copy", os.DirFS(d.dataDir(n))); err != nil {
+			if err := os.CopyFS(n.Dir+".copy", os.DirFS(n.Dir)); err != nil {
 				d.t.Fatal(err)
 			}
-			n.startAndWait(d.t)
+			n.StartAndWait(d.t)
 			d.load.History.AwaitMore(d.t, 200)
 		}
-		d.lose(d.nodes...)
-		for _, n := range slices.Backward(d.nodes) { // so that the older copies see the newest one
-			if err := os.Rename(d.dataDir(n)+".copy", d.dataDir(n)); err != nil {
+		d.lose(d.Brokers...)
+		for _, n := range slices.Backward(d.Brokers) { // so that the older copies see the newest one
+			if err := os.Rename(n.Dir+".copy", n.Dir); err != nil {
 				d.t.Fatal(err)
 			}
-			n.start(d.t)
+			n.Start(d.t)
 			d.awaitDiagnosis("no majority")
 		}
 		d.awaitDiagnosis("node-1 runs on an old copy of its disk, node-2 runs on an old copy of its disk")
 		d.recover("node-3")
 	}},
 	{"a zone", "abcc", false, func(d *disaster) {
-		d.lose(d.nodes[2:]...)
+		d.lose(d.Brokers[2:]...)
 		d.load.History.AwaitMore(d.t, 200)
-		d.startAll(d.nodes[2:]...)
+		d.startAll(d.Brokers[2:]...)
 	}},
 	{"two zones", "abcc", false, func(d *disaster) {
 		d.promiseWhileInSync()
-		d.lose(d.nodes[:2]...)
+		d.lose(d.Brokers[:2]...)
 		d.awaitFinding(d.t, "no majority", "shardstream cluster recover --gone node-1 --gone node-2")
 		d.recover("", "--gone", "node-1", "--gone", "node-2")
-		d.startAll(d.nodes[:2]...)
+		d.startAll(d.Brokers[:2]...)
 	}},
 	{"all disks", "abc", false, func(d *disaster) {
 		location := d.backUp()
-		d.lose(d.nodes...)
+		d.lose(d.Brokers...)
 		d.restore(location)
 	}},
 	{"new machines", "abc", true, func(d *disaster) {
 		location := d.backUp()
-		d.lose(d.nodes...)
+		d.lose(d.Brokers...)
 		d.gateway.Kill(d.t)
-		d.nodes = nil
-		for range 3 {
-			n := d.add(d.t)
-			n.name = "new-" + n.name
-		}
-		for _, n := range d.nodes {
-			n.args = d.args(n, 3)
-		}
+		d.Brokers = nil
+		d.AddFounders("new-node-1", "new-node-2", "new-node-3")
 		d.restore(location)
-		d.gateway, d.endpoint = d.startGateway(d.t, "gateway", program, impatientGateway...)
-		d.gateway.awaitReady(d.t)
+		d.addGateway(impatientGateway...).StartAndWait(d.t)
 	}},
 }
 
@@ -162,32 +154,13 @@ func TestDisasters(t *testing.T) {
 
 // startZones starts one broker for each letter, in the zone of that name.
 func startZones(t *testing.T, zones string) *cluster {
-	c := &cluster{dir: t.TempDir()}
-	showLogs(t, c.dir, func() (ps []*process) {
-		for _, n := range c.nodes {
-			ps = append(ps, &n.process)
-		}
-		return append(ps, c.gateway)
-	})
-	for range zones {
-		c.add(t)
+	c := newCluster(t, len(zones))
+	for i, n := range c.Brokers {
+		n.Flags = []string{"--zone", zones[i : i+1]}
 	}
-	for i, n := range c.nodes {
-		n.args = append(c.args(n, len(zones)), "--zone", zones[i:i+1])
-		n.start(t)
-	}
-	c.gateway, c.endpoint = c.startGateway(t, "gateway", program, impatientGateway...)
-	c.gateway.awaitReady(t)
-	c.awaitStatus(t, func(s status) error {
-		if !s.Healthy || len(s.Nodes) < len(zones) {
-			return fmt.Errorf("%+v", s)
-		}
-		return nil
-	})
-	return c
+	c.addGateway(impatientGateway...)
+	return c.up(t)
 }
-
-func (d *disaster) dataDir(n *broker) string { return filepath.Join(d.dir, n.name) }
 
 // lose kills brokers at the same moment, and deletes their disks.
 func (d *disaster) lose(nodes ...*broker) {
@@ -196,7 +169,7 @@ func (d *disaster) lose(nodes ...*broker) {
 	}
 	for _, n := range nodes {
 		n.Kill(d.t)
-		d.emptyDisk(d.t, n)
+		n.Wipe(d.t)
 	}
 }
 
@@ -210,14 +183,14 @@ func (d *disaster) promiseWhileInSync() {
 
 func (d *disaster) startAll(nodes ...*broker) {
 	for _, n := range nodes {
-		n.start(d.t)
+		n.Start(d.t)
 	}
 }
 
 func (d *disaster) awaitDiagnosis(want string) {
 	d.t.Helper()
 	proctest.Eventually(d.t, func() error {
-		if out, errs, _ := proctest.Command(program, nil, "cluster", "status", "--broker", d.brokers()); !strings.Contains(out+errs, want) {
+		if out, errs, _ := proctest.Command(program, nil, "cluster", "status", "--broker", d.Addresses()); !strings.Contains(out+errs, want) {
 			return fmt.Errorf("cluster status says: %s%s", out, errs)
 		}
 		return nil
@@ -227,7 +200,7 @@ func (d *disaster) awaitDiagnosis(want string) {
 // recover runs `cluster recover` and types its answers. If founder is empty, it first looks it up.
 func (d *disaster) recover(founder string, args ...string) {
 	d.t.Helper()
-	args = append([]string{"cluster", "recover", "--broker", d.brokers()}, args...)
+	args = append([]string{"cluster", "recover", "--broker", d.Addresses()}, args...)
 	var plan struct{ Founder string }
 	proctest.Eventually(d.t, func() error { // the survivors may still believe in the raft leader
 		out, errs, _ := proctest.Command(program, nil, append(args, "--json")...)
@@ -268,13 +241,13 @@ func (d *disaster) run(args ...string) string {
 
 // backUp makes two backups under load, the second one while a broker is killed.
 func (d *disaster) backUp() (location string) {
-	location = cmp.Or(os.Getenv("SHARDSTREAM_S3"), d.dir) + "/" + rand.Text()
-	d.run("backup", location, "--broker", d.brokers())
+	location = cmp.Or(os.Getenv("SHARDSTREAM_S3"), d.Dir) + "/" + rand.Text()
+	d.run("backup", location, "--broker", d.Addresses())
 	d.load.History.AwaitMore(d.t, 200)
 	d.promised = d.load.History.Acknowledgements()
-	d.nodes[0].Kill(d.t)
-	d.nodes[0].start(d.t)
-	d.run("backup", location, "--broker", d.brokers(), "--verify")
+	d.Brokers[0].Kill(d.t)
+	d.Brokers[0].Start(d.t)
+	d.run("backup", location, "--broker", d.Addresses(), "--verify")
 	d.load.History.AwaitMore(d.t, 50)
 	return location
 }
@@ -282,16 +255,16 @@ func (d *disaster) backUp() (location string) {
 func (d *disaster) restore(location string, more ...string) {
 	d.load.Stop()
 	var names, flags []string
-	for _, n := range d.nodes {
-		names = append(names, n.name)
+	for _, n := range d.Brokers {
+		names = append(names, n.Name)
 	}
-	for _, n := range d.nodes {
-		out := d.run(append([]string{"restore", location, "--nodes", strings.Join(names, ","), "--node-id", n.name, "--data-dir", d.dataDir(n)}, append(flags, more...)...)...)
+	for _, n := range d.Brokers {
+		out := d.run(append([]string{"restore", location, "--nodes", strings.Join(names, ","), "--node-id", n.Name, "--data-dir", n.Dir}, append(flags, more...)...)...)
 		if _, printed, found := strings.Cut(out, "and add: "); found {
 			flags = strings.Fields(printed)
 		}
 	}
-	d.startAll(d.nodes...)
+	d.startAll(d.Brokers...)
 }
 
 func (d *disaster) check(name string) {

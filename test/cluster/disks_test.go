@@ -43,18 +43,18 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 	l := c.createWithLoad(t, shards, writers)
 	l.writable(t, "before")
 
-	victim := c.nodes[2]
+	victim := c.Brokers[2]
 	victim.Kill(t)
-	damage(t, filepath.Join(c.dir, victim.name))
+	damage(t, victim.Dir)
 	l.writable(t, "without it")
-	victim.startAndWait(t)
+	victim.StartAndWait(t)
 	s := c.awaitHealthy(t)
 	for _, n := range s.Nodes {
 		if n.Replicas != shards || n.InSync != shards {
 			t.Errorf("%s has %d replicas, %d in sync, want %d", n.Node, n.Replicas, n.InSync, shards)
 		}
 	}
-	c.nodes[0].Kill(t)
+	c.Brokers[0].Kill(t)
 	l.writable(t, "in its place")
 	c.verify(t, l)
 }
@@ -64,9 +64,9 @@ func lostDisk(t *testing.T, damage func(t *testing.T, dir string)) {
 func TestRefusedDirectories(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	n := c.nodes[0]
-	dir := filepath.Join(c.dir, n.name)
-	args := append(c.args(c.add(t), 0), "--data-dir", dir)
+	n := c.Brokers[0]
+	dir := n.Dir
+	args := c.add("--data-dir", dir).Args()
 	refusesToStart(t, "is in use by another shardstream", args)
 	n.Kill(t)
 	refusesToStart(t, `belongs to node "node-1", not to "node-2"`, args)
@@ -80,10 +80,10 @@ func TestRefusedDirectories(t *testing.T) {
 func TestForeignDirectory(t *testing.T) {
 	t.Parallel()
 	ours, other := startCluster(t, 1), startCluster(t, 1)
-	n := other.nodes[0]
+	n := other.Brokers[0]
 	n.Stop(t, syscall.SIGTERM)
-	args := append(ours.args(ours.add(t), 0), "--data-dir", filepath.Join(other.dir, n.name), "--node-id", n.name)
-	ours.nodes = ours.nodes[:1]
+	args := ours.add("--data-dir", n.Dir, "--node-id", n.Name).Args()
+	ours.Brokers = ours.Brokers[:1]
 	refusesToStart(t, "belongs to another cluster than the nodes in --join", args)
 	ours.awaitHealthy(t)
 }

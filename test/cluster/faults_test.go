@@ -13,6 +13,7 @@ import (
 
 	"github.com/aws/smithy-go"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -48,7 +49,7 @@ type fault struct {
 }
 
 var (
-	killed = fault{"kill -9", (*broker).Kill, (*broker).startAndWait}
+	killed = fault{"kill -9", (*broker).Kill, (*broker).StartAndWait}
 	paused = fault{"pause", func(n *broker, t *testing.T) { n.Signal(t, syscall.SIGSTOP) }, func(n *broker, t *testing.T) {
 		time.Sleep(pauseFor)
 		n.Signal(t, syscall.SIGCONT)
@@ -64,13 +65,13 @@ func TestClusterSurvivesKills(t *testing.T) {
 	c := startCluster(t, 3)
 	l := c.createWithLoad(t, shards, writers)
 	found := make(samples)
-	n := proctest.Count(t, "SHARDSTREAM_ROUNDS", len(c.nodes))
+	n := proctest.Count(t, "SHARDSTREAM_ROUNDS", len(c.Brokers))
 	for round := range n {
 		for i, f := range []fault{killed, paused} {
 			before := c.awaitHealthy(t)
 			victim := c.victim(t, round, (round+i)%3 != 1)
 			kind := f.name
-			if before.Raft.Leader == victim.name {
+			if before.Raft.Leader == victim.Name {
 				kind += ", the victim led the metadata"
 			}
 			since := time.Now()
@@ -81,7 +82,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 			}
 			found[kind] = append(found[kind], got...)
 			f.end(victim, t)
-			t.Logf("round %d: %s of %s: %d shards, the last after %s", round+1, kind, victim.name, len(got), slices.Max(got).Round(time.Millisecond))
+			t.Logf("round %d: %s of %s: %d shards, the last after %s", round+1, kind, victim.Name, len(got), slices.Max(got).Round(time.Millisecond))
 			if t.Failed() {
 				return
 			}
@@ -90,7 +91,7 @@ func TestClusterSurvivesKills(t *testing.T) {
 	c.awaitHealthy(t)
 	t.Logf("time until a shard takes writes again:%s", found)
 	c.verify(t, l)
-	for _, p := range c.nodes {
+	for _, p := range c.Brokers {
 		p.Stop(t, syscall.SIGTERM)
 	}
 }
@@ -104,8 +105,8 @@ func TestTwoOfThreeDown(t *testing.T) {
 	l := c.createWithLoad(t, shards, 0) // no background writers
 	l.writable(t, "before")
 
-	c.nodes[0].Kill(t)
-	c.nodes[1].Kill(t)
+	c.Brokers[0].Kill(t)
+	c.Brokers[1].Kill(t)
 	for _, shard := range l.shards {
 		err := l.putTo(shard, "without a majority "+*shard.ShardId)
 		var api smithy.APIError
@@ -117,11 +118,11 @@ func TestTwoOfThreeDown(t *testing.T) {
 		}
 	}
 	c.awaitFinding(t, "the metadata has no majority: 1 of 3 voters answer", "start 1 of: node-1, node-2")
-	c.awaitFinding(t, "broker node-1 at "+c.nodes[0].grpc()+" does not answer", "start it")
+	c.awaitFinding(t, "broker node-1 at "+c.Brokers[0].GRPC+" does not answer", "start it")
 
-	c.nodes[1].start(t)
+	c.Brokers[1].Start(t)
 	l.writable(t, "one is back")
-	c.nodes[0].start(t)
+	c.Brokers[0].Start(t)
 	c.awaitHealthy(t)
 	c.verify(t, l)
 }
@@ -131,14 +132,13 @@ func TestTwoOfThreeDown(t *testing.T) {
 func TestFourthNodeJoinsAndMoves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	n := c.add(t)
-	n.args = c.args(n, 0)
+	n := c.add()
 	live := func() {
 		t.Helper()
-		n.startAndWait(t)
+		n.StartAndWait(t)
 		c.awaitStatus(t, func(s status) error {
 			for _, got := range s.Nodes {
-				if got.Node == n.name && got.State == "live" && got.Reachable && got.GRPCAddress == n.grpc() && s.Healthy {
+				if got.Node == n.Name && got.State == "live" && got.Reachable && got.GRPCAddress == n.GRPC && s.Healthy {
 					return nil
 				}
 			}
@@ -150,8 +150,7 @@ func TestFourthNodeJoinsAndMoves(t *testing.T) {
 		t.Errorf("%+v, %v; want node-4 as a nonvoter", s, err)
 	}
 	n.Kill(t)
-	n.first = freePorts(t, 4)
-	n.ready = "http://" + hostPort(n.first+3) + "/readyz"
-	n.args = c.args(n, 0)
+	n.Listen("127.0.0.1", c.Ports(harness.PortsOfNode))
+	n.Join(c.Brokers, 0)
 	live()
 }

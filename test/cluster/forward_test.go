@@ -37,7 +37,7 @@ func TestForwardingSurvivesACutLink(t *testing.T) {
 	center := startCluster(t, 3, patientGateway...)
 	center.createStream(t, "central", 2)
 	door, endpoint := center.startGateway(t, "door", program, "--auth", "sigv4", "--credentials", write("keys: [{"+key+"}]"))
-	door.awaitReady(t)
+	door.AwaitReady(t)
 
 	var shaper tcp.Shaper
 	target, _ := url.Parse(endpoint)

@@ -61,7 +61,7 @@ func TestTemporaryCredentials(t *testing.T) {
 	flags := append([]string{"--auth", "sigv4", "--credentials", file}, patientGateway...)
 	c := startClusterOf(t, 1, []string{"--certs", a.copy(t, "node-1")}, append(flags, "--certs", a.copy(t, "gateway"))...)
 	second, other := c.startGateway(t, "second", program, append(flags, "--certs", a.copy(t, "second"))...)
-	node := c.nodes[0]
+	node := c.Brokers[0]
 	c.createStream(t, stream, 1)
 
 	expect := func(when string, key aws.CredentialsProvider, want string) {
@@ -83,34 +83,34 @@ func TestTemporaryCredentials(t *testing.T) {
 	expect("at first", first, "<nil>")
 
 	issuer.Down.Store(true)
-	for _, p := range []*process{&node.process, c.gateway, second} {
+	for _, p := range []*process{node, c.gateway, second} {
 		p.Kill(t)
 	}
-	c.gateway.start(t)
-	second.start(t)
+	c.gateway.Start(t)
+	second.Start(t)
 	expect("before a broker runs", first, "ServiceUnavailable")
-	node.startAndWait(t)
+	node.StartAndWait(t)
 	expect("after a restart", first, "<nil>")
 	issuer.Down.Store(false)
 
-	backup, data := t.TempDir(), filepath.Join(c.dir, node.name)
+	backup, data := t.TempDir(), node.Dir
 	run := func(args ...string) {
 		if _, errs, code := proctest.Command(program, nil, args...); code != 0 {
 			t.Fatal(errs)
 		}
 	}
-	run("backup", backup, "--broker", node.grpc(), "--certs", a.copy(t, "backup"))
+	run("backup", backup, "--broker", node.GRPC, "--certs", a.copy(t, "backup"))
 	node.Kill(t)
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
 	}
-	run("restore", backup, "--nodes", node.name, "--node-id", node.name, "--data-dir", data)
-	node.startAndWait(t)
+	run("restore", backup, "--nodes", node.Name, "--node-id", node.Name, "--data-dir", data)
+	node.StartAndWait(t)
 	expect("after a restore", first, "<nil>")
 
 	rotate := func(step string) {
 		a.run(t, "rotate", step)
-		for _, p := range []*process{&node.process, c.gateway, second} {
+		for _, p := range []*process{node, c.gateway, second} {
 			a.install(t, p)
 		}
 	}

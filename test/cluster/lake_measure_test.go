@@ -26,6 +26,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"golang.org/x/time/rate"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
 )
@@ -55,13 +56,10 @@ func startMeasuredS3(t *testing.T) *lake.Server {
 }
 
 func startLakeNode(t *testing.T, dir string, shards int32, flags ...string) lakeNode {
-	port := freePorts(t, 2)
-	n := lakeNode{endpoint: "http://" + hostPort(port)}
-	n.process = &process{name: "dev", log: filepath.Join(t.TempDir(), "log"), ready: n.endpoint + "/_shardstream/readyz", args: append([]string{
-		"dev", "--data-dir", dir, "--listen", hostPort(port), "--grpc-listen", hostPort(port + 1), "--transition-delay", "0s",
-	}, flags...)}
-	n.startAndWait(t)
-	showLogs(t, dir, func() []*process { return []*process{n.process} })
+	dev := harness.New(t, program).Add(harness.Dev, "dev", append([]string{"--transition-delay", "0s"}, flags...)...)
+	dev.Dir = dir
+	dev.StartAndWait(t)
+	n := lakeNode{process: dev, endpoint: dev.Endpoint()}
 	n.sdk = clientOf(n.endpoint, aws.NopRetryer{})
 	proctest.CreateStream(t, n.sdk, stream, shards)
 	proctest.CreateStream(t, n.sdk, "other", shards)
@@ -209,7 +207,7 @@ func TestMeasureLakeDelivery(t *testing.T) {
 	if err := os.WriteFile(roles, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), &process{Process: s3.Process}
+	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), s3
 	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
 	stores := []string{"none", "discard-crc32c", "discard-md5", "versitygw"}
 	names := []string{"MB/s put at 50 MB/s", "% of a core, node", "% of a core, versitygw", "MB/s put with other clients"}
@@ -223,12 +221,12 @@ func TestMeasureLakeDelivery(t *testing.T) {
 			}
 		}
 		channel("create", "c", "--stream", stream, "--bucket", "lake", "--role", to, "--freshness", "1s")
-		node, server := n.processorTime(t), store.processorTime(t)
+		node, server := processorTime(t, n.Process), processorTime(t, store.Process)
 		stop := flow(t, 50, n.putter(&total), n.putter(&total))
 		time.Sleep(lakePeriod) // the measured period
 		alone := stop()
 		channel("status", "c", "--wait")
-		node, server = n.processorTime(t)-node, store.processorTime(t)-server
+		node, server = processorTime(t, n.Process)-node, processorTime(t, store.Process)-server
 
 		stop = flow(t, 50, n.putter(&total), n.putter(&total), n.putter(&total), n.putter(&total))
 		others, _ := n.bench(t, "put-batch", "--batch", "500")

@@ -14,7 +14,7 @@ import (
 )
 
 // limitProcessor moves a process into a new cgroup with a quota, until the test ends.
-func (p *process) limitProcessor(t *testing.T, cores float64) {
+func limitProcessor(t *testing.T, p *process, cores float64) {
 	t.Helper()
 	root, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", fmt.Sprintf("%.0f", cores*100_000)
 	if _, err := os.Stat(root); err != nil { // version 2
@@ -47,8 +47,8 @@ func TestMeasureBurstOnLimitedBrokers(t *testing.T) {
 		t.Run(leaders, func(t *testing.T) {
 			c := startClusterFrom(t, cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program), 3, []string{"--leaders", leaders}, patientGateway...)
 			c.createStream(t, stream, 6)
-			for _, n := range c.nodes {
-				n.limitProcessor(t, 0.2)
+			for _, n := range c.Brokers {
+				limitProcessor(t, n, 0.2)
 			}
 			for _, duration := range []string{"3s", "3s", "4s"} {
 				out, errs, _ := proctest.Command(program, nil, "bench", "put-batch", "--endpoint", c.endpoint, "--stream", stream, "--yes", "--json", "-c", "8", "-d", duration)

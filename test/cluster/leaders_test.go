@@ -14,7 +14,7 @@ func (c *cluster) awaitLeaders(t *testing.T, n int) (leaders []*broker) {
 		leaders = nil
 		for _, node := range s.Nodes {
 			if node.Leads > 0 {
-				leaders = append(leaders, c.named(node.Node))
+				leaders = append(leaders, c.Named(node.Node))
 			}
 		}
 		if len(leaders) != n {

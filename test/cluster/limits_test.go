@@ -23,7 +23,7 @@ func TestLimitsOfManyGateways(t *testing.T) {
 	t.Parallel()
 	c := startClusterOf(t, 3, []string{"--shard-limits", "aws"})
 	second, endpoint := c.startGateway(t, "gateway-2", program, "--http-listen", "")
-	second.awaitReady(t)
+	second.AwaitReady(t)
 	c.createStream(t, stream, 1)
 	gateways := []*kinesis.Client{c.client(), clientOf(endpoint, aws.NopRetryer{})}
 
@@ -59,7 +59,7 @@ func TestLimitsOfManyGateways(t *testing.T) {
 		})
 	}
 	<-half
-	c.named(c.describe(t, stream)[0].Leader).Kill(t)
+	c.Named(c.describe(t, stream)[0].Leader).Kill(t)
 	done.Wait()
 	took := time.Since(began)
 	if most := 2 * (1000 + int64(1000*took.Seconds())); accepted.Load() > most {

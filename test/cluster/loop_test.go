@@ -31,9 +31,9 @@ func TestScaleLoop(t *testing.T) {
 	l := c.createWithLoad(t, shards, writers)
 	leaderless := c.watchLeader(t)
 	for range 4 {
-		c.add(t)
+		c.add()
 	}
-	all := c.nodes // the first three are members of the cluster
+	all := c.Brokers // the first three are members of the cluster
 	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		began, fault := time.Now(), random.IntN(3)
 		kill := func(step int) {
@@ -42,20 +42,20 @@ func TestScaleLoop(t *testing.T) {
 			}
 			victim, after := all[random.IntN(len(all))], time.Duration(random.IntN(2000))*time.Millisecond
 			time.Sleep(after) // kill the broker at a random moment of the step
-			t.Logf("kill -9 of %s %s after step %d has begun", victim.name, after, step)
+			t.Logf("kill -9 of %s %s after step %d has begun", victim.Name, after, step)
 			if !errors.Is(victim.Cmd.Process.Kill(), os.ErrProcessDone) { // a removed broker has already exited
 				<-victim.Exited
-				victim.start(t)
+				victim.Start(t)
 			}
 		}
 		for _, n := range all[3:] {
-			c.emptyDisk(t, n)
-			n.args = c.args(n, 0)
-			n.start(t)
+			n.Wipe(t)
+			n.Join(c.Brokers, 0)
+			n.Start(t)
 		}
 		kill(0)
 		for _, n := range all {
-			n.awaitReady(t)
+			n.AwaitReady(t)
 		}
 		joined := time.Since(began)
 
@@ -68,8 +68,8 @@ func TestScaleLoop(t *testing.T) {
 		random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		for _, n := range all[3:] {
 			operator.Go(func() {
-				c.repeat(t, "drain", n.name, "--wait")
-				c.repeat(t, "remove", n.name)
+				c.repeat(t, "drain", n.Name, "--wait")
+				c.repeat(t, "remove", n.Name)
 			})
 		}
 		kill(2)
@@ -83,7 +83,7 @@ func TestScaleLoop(t *testing.T) {
 			return
 		}
 	}
-	c.nodes = all[:3]
+	c.Brokers = all[:3]
 	c.awaitHealthy(t)
 	c.verify(t, l)
 }
@@ -91,7 +91,7 @@ func TestScaleLoop(t *testing.T) {
 // repeat runs a command of `shardstream cluster` until it succeeds, because the cluster may
 // refuse it while a broker is down.
 func (c *cluster) repeat(t *testing.T, args ...string) {
-	command := append(append([]string{"cluster"}, args...), "--broker", c.brokers())
+	command := append(append([]string{"cluster"}, args...), "--broker", c.Addresses())
 	for until := time.Now().Add(proctest.MaxWait); ; time.Sleep(time.Second) {
 		_, errs, code := proctest.Command(program, nil, command...)
 		if code == 0 {

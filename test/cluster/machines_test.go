@@ -15,29 +15,16 @@ type machines struct {
 	zone map[string]string // by node
 }
 
-// startMachines starts three machines with two disks each. Neighbours in c.nodes share a machine.
+// startMachines starts three machines with two disks each. Neighbours in c.Brokers share a machine.
 func startMachines(t *testing.T, flags ...string) machines {
 	t.Helper()
-	m := machines{&cluster{dir: t.TempDir(), flags: flags}, map[string]string{}}
-	showLogs(t, m.dir, func() (ps []*process) {
-		for _, n := range m.nodes {
-			ps = append(ps, &n.process)
-		}
-		return append(ps, m.gateway)
-	})
-	for i := range 6 {
-		m.zone[m.add(t).name] = fmt.Sprintf("machine-%d", i/2+1)
+	m := machines{newCluster(t, 6, flags...), map[string]string{}}
+	for i, n := range m.Brokers {
+		m.zone[n.Name] = fmt.Sprintf("machine-%d", i/2+1)
+		n.Flags = []string{"--zone", m.zone[n.Name]}
 	}
-	for _, n := range m.nodes {
-		n.args = append(m.args(n, len(m.nodes)), "--zone", m.zone[n.name])
-		n.start(t)
-	}
-	m.gateway, m.endpoint = m.startGateway(t, "gateway", program, patientGateway...)
-	for _, n := range m.nodes {
-		n.awaitReady(t)
-	}
-	m.gateway.awaitReady(t)
-	m.awaitHealthy(t)
+	m.addGateway(patientGateway...)
+	m.up(t)
 	return m
 }
 
@@ -48,7 +35,7 @@ func (m machines) awaitCopies(t *testing.T, gone ...*broker) (doubled int) {
 	proctest.Eventually(t, func() error {
 		doubled = 0
 		for i, shard := range m.describe(t, stream) {
-			if len(shard.Replicas) != 3 || len(shard.InSync) != 3 || slices.ContainsFunc(gone, func(n *broker) bool { return slices.Contains(shard.InSync, n.name) }) {
+			if len(shard.Replicas) != 3 || len(shard.InSync) != 3 || slices.ContainsFunc(gone, func(n *broker) bool { return slices.Contains(shard.InSync, n.Name) }) {
 				return fmt.Errorf("shard %d is %+v", i, shard)
 			}
 			zones := map[string]bool{}
@@ -85,11 +72,11 @@ func (m machines) wantSpread(t *testing.T, when string, gone ...*broker) map[str
 func (m machines) replaceDisks(t *testing.T, nodes ...*broker) {
 	t.Helper()
 	for _, n := range nodes {
-		m.emptyDisk(t, n)
-		n.start(t)
+		n.Wipe(t)
+		n.Start(t)
 	}
 	for _, n := range nodes {
-		n.awaitReady(t)
+		n.AwaitReady(t)
 	}
 	m.awaitHealthy(t)
 	m.repeat(t, "rebalance", "--wait")
@@ -105,16 +92,16 @@ func TestOneBrokerForEachDisk(t *testing.T) {
 	l.writable(t, "before")
 	m.wantSpread(t, "at the start")
 
-	disk := m.nodes[0]
+	disk := m.Brokers[0]
 	disk.Kill(t)
 	l.writable(t, "without a disk")
 	m.wantSpread(t, "without a disk", disk)
 	m.replaceDisks(t, disk)
 	voters := m.wantSpread(t, "with a new disk")
 
-	lost := m.nodes[2:4]
-	if voters[m.zone[lost[0].name]] < 2 {
-		lost = m.nodes[4:]
+	lost := m.Brokers[2:4]
+	if voters[m.zone[lost[0].Name]] < 2 {
+		lost = m.Brokers[4:]
 	}
 	for _, n := range lost {
 		n.Kill(t)

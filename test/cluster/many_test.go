@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -39,8 +37,8 @@ func (c *cluster) timeActs(t *testing.T, size string) {
 	for i := range 5 {
 		c.timed(t, "a stream is created (1 s of this is a fixed delay)", func() { c.createStream(t, fmt.Sprintf("%s-%d", size, i), 1) })
 	}
-	for _, n := range c.nodes {
-		c.timed(t, n.name+" stops", func() {
+	for _, n := range c.Brokers {
+		c.timed(t, n.Name+" stops", func() {
 			n.Stop(t, syscall.SIGTERM)
 		})
 		c.timed(t, "cluster status", func() {
@@ -51,7 +49,7 @@ func (c *cluster) timeActs(t *testing.T, size string) {
 				t.Errorf("%d shards have no leader after a stop", s.Shards.Offline)
 			}
 		})
-		c.timed(t, n.name+" starts and catches up", func() { n.startAndWait(t) })
+		c.timed(t, n.Name+" starts and catches up", func() { n.StartAndWait(t) })
 		c.timed(t, "all replicas are in sync again", func() { c.awaitHealthy(t) })
 	}
 }
@@ -72,40 +70,21 @@ func (c *cluster) createPatiently(t *testing.T, name string, shards int32) {
 // timed logs the duration of act, and the processor time and memory of each process.
 func (c *cluster) timed(t *testing.T, what string, act func()) {
 	t.Helper()
-	all := []*process{c.gateway}
-	for _, n := range c.nodes {
-		all = append(all, &n.process)
-	}
+	all := c.Nodes()
 	before := make([]time.Duration, len(all))
 	for i, p := range all {
-		before[i], _ = p.used()
+		before[i], _, _ = proctest.Usage(p.Cmd.Process.Pid)
 	}
 	began := time.Now()
 	act()
 	line := fmt.Sprintf("%s: %s;", what, time.Since(began).Round(time.Millisecond))
 	for i, p := range all {
-		if cpu, memory := p.used(); memory > 0 {
+		if cpu, memory, _ := proctest.Usage(p.Cmd.Process.Pid); memory > 0 {
 			if cpu < before[i] { // the process was restarted
 				before[i] = 0
 			}
-			line += fmt.Sprintf(" %s %s of processor time, %d MiB;", p.name, cpu-before[i], memory>>20)
+			line += fmt.Sprintf(" %s %s of processor time, %d MiB;", p.Name, cpu-before[i], memory>>20)
 		}
 	}
 	t.Log(line)
-}
-
-// used returns the total processor time of the process, and its resident memory in bytes. Both are
-// 0 if the process is not running.
-func (p *process) used() (cpu time.Duration, memory int64) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
-	if err != nil {
-		return 0, 0
-	}
-	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	number := func(field int) int64 { // field as numbered in proc(5)
-		n, _ := strconv.ParseInt(fields[field-3], 10, 64)
-		return n
-	}
-	const ticks = 100 // per second, on all platforms of Go on Linux
-	return time.Duration(number(14)+number(15)) * time.Second / ticks, number(24) * int64(os.Getpagesize())
 }

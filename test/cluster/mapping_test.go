@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -121,14 +121,12 @@ func TestMappingsUnderFaults(t *testing.T) {
 	if long() {
 		total, rounds = 1_000_000, 4
 	}
-	h, address := &handlers{windows: map[string]int{}}, hostPort(freePorts(t, 1))
+	h, address := &handlers{windows: map[string]int{}}, proctest.Addresses(t, 1)[0]
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
-	runner := &process{
-		name: "function", log: filepath.Join(t.TempDir(), "function.log"),
-		args: []string{"function", "--listen", address, "-j", "4", "--", os.Args[0], handlerCommand, server.URL},
-	}
-	runner.start(t)
+	runner := harness.New(t, program).Add(harness.Other, "function",
+		"function", "--listen", address, "-j", "4", "--", os.Args[0], handlerCommand, server.URL)
+	runner.Start(t)
 	flags := append([]string{"--function", "order=http://" + address, "--function", "sum=http://" + address}, patientGateway...)
 	c := startCluster(t, 3, append([]string{"--no-deliver"}, flags...)...)
 	var gateways [2]*process
@@ -170,7 +168,7 @@ func TestMappingsUnderFaults(t *testing.T) {
 			h.mu.Lock()
 			h.doomed += 5
 			h.mu.Unlock()
-			runner.start(t)
+			runner.Start(t)
 		},
 		func() {
 			s := open()[0]
@@ -178,16 +176,16 @@ func TestMappingsUnderFaults(t *testing.T) {
 			proctest.Split(t, k, "numbers", *s.ShardId, middle.Rsh(middle, 1).String())
 		},
 		func() {
-			n := c.nodes[slices.IndexFunc(c.nodes, func(n *broker) bool { return n.metric(t, "shardstream_shards_leading") > 0 })]
+			n := c.Brokers[slices.IndexFunc(c.Brokers, func(n *broker) bool { return metric(t, n, "shardstream_shards_leading") > 0 })]
 			n.Kill(t)
-			n.startAndWait(t)
+			n.StartAndWait(t)
 			c.awaitHealthy(t)
 		},
 		func() {
 			for _, g := range gateways { // one of them has the assignments
-				g.awaitReady(t)
+				g.AwaitReady(t)
 				g.Kill(t)
-				g.startAndWait(t)
+				g.StartAndWait(t)
 			}
 		},
 		func() { s := open(); proctest.Merge(t, k, "numbers", *s[0].ShardId, *s[1].ShardId) },

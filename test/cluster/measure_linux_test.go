@@ -124,14 +124,14 @@ func failovers(t *testing.T, mode string, signal syscall.Signal) (found []time.D
 		early := g.take(t) // puts may still succeed until the signal takes effect
 		longest := max(slices.Max(early), slices.Max(g.take(t)))
 		t.Logf("round %d at %s: %s, with %d leaderships, raft leader: %v, %s",
-			round+1, at.Format("15:04:05.000"), victim.name, leads, raft, longest.Round(time.Millisecond))
+			round+1, at.Format("15:04:05.000"), victim.Name, leads, raft, longest.Round(time.Millisecond))
 		if found = append(found, longest); raft {
 			ofRaft++
 		}
 		// A paused broker restarts too. Otherwise it would report its pauses as scheduling lag, which
 		// extends the timeouts of the next rounds.
 		victim.End()
-		victim.startAndWait(t)
+		victim.StartAndWait(t)
 	}
 	c.verify(t, l)
 	return found, ofRaft
@@ -146,19 +146,19 @@ func (c *cluster) arrangeLeader(t *testing.T, wantRaft bool) (b *broker, leads i
 		for _, n := range s.Nodes {
 			wanted := (n.Node == s.Raft.Leader) == wantRaft
 			if n.Leads > 0 && (leads == 0 || wanted) {
-				b, leads, raft = c.named(n.Node), n.Leads, n.Node == s.Raft.Leader
+				b, leads, raft = c.Named(n.Node), n.Leads, n.Node == s.Raft.Leader
 			}
 		}
 		switch {
 		case raft == wantRaft || attempt == 4:
 			return b, leads, raft
 		case wantRaft && attempt%2 == 0:
-			other := c.named(s.Raft.Leader)
+			other := c.Named(s.Raft.Leader)
 			other.Kill(t)
-			other.startAndWait(t)
+			other.StartAndWait(t)
 		default: // moves only the shards' leaderships
-			c.repeat(t, "maintenance", "enter", b.name, "--wait", "--interval", "50ms")
-			c.repeat(t, "maintenance", "leave", b.name)
+			c.repeat(t, "maintenance", "enter", b.Name, "--wait", "--interval", "50ms")
+			c.repeat(t, "maintenance", "leave", b.Name)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestMeasureBusy(t *testing.T) {
 	before := c.awaitHealthy(t)
 	var busy []*proctest.Process
 	for range 16 {
-		busy = append(busy, proctest.Start(t, "busy", filepath.Join(c.dir, "busy.log"), exec.Command("sh", "-c", "while :; do :; done")))
+		busy = append(busy, proctest.Start(t, "busy", filepath.Join(c.Dir, "busy.log"), exec.Command("sh", "-c", "while :; do :; done")))
 	}
 	period := time.Duration(proctest.Count(t, "SHARDSTREAM_SECONDS", 600)) * time.Second
 	time.Sleep(period) // the measured period
@@ -179,11 +179,11 @@ func TestMeasureBusy(t *testing.T) {
 		p.Kill(t)
 	}
 	after, fenced := c.awaitHealthy(t), 0
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		fenced += strings.Count(n.Output(), "fencing a broker")
 		for line := range strings.Lines(n.Output()) {
 			if strings.Contains(line, "WARN") {
-				t.Log(n.name, strings.TrimSpace(line))
+				t.Log(n.Name, strings.TrimSpace(line))
 			}
 		}
 	}
@@ -198,12 +198,12 @@ func TestMeasureIdle(t *testing.T) {
 	c.createWithLoad(t, 100, 0).writable(t, "first")
 	leader := c.awaitHealthy(t).Raft.Leader
 	var before []time.Duration
-	for _, n := range c.nodes {
-		before = append(before, n.processorTime(t))
+	for _, n := range c.Brokers {
+		before = append(before, processorTime(t, n.Process))
 	}
 	time.Sleep(period) // the measured period
-	for i, n := range c.nodes {
-		t.Logf("%s (raft leader: %v): %.2f %% of a core", n.name, n.name == leader, 100*float64(n.processorTime(t)-before[i])/float64(period))
+	for i, n := range c.Brokers {
+		t.Logf("%s (raft leader: %v): %.2f %% of a core", n.Name, n.Name == leader, 100*float64(processorTime(t, n.Process)-before[i])/float64(period))
 	}
 }
 
@@ -235,7 +235,7 @@ func TestMeasureSignedPut(t *testing.T) {
 	c := startClusterFrom(t, other, 1, nil, args...)
 	c.createStream(t, stream, 4)
 	ours, endpoint := c.startGateway(t, "ours", program, args...)
-	ours.awaitReady(t)
+	ours.AwaitReady(t)
 	key := credentials.NewStaticCredentialsProvider("writer", "s", "")
 	comparePuts(t, [2]putter{{other, c.gateway, c.client(), key}, {"this build", ours, clientOf(endpoint, aws.NopRetryer{}), key}})
 }
@@ -254,7 +254,7 @@ func comparePuts(t *testing.T, both [2]putter) {
 	for turn := range 2 * rounds {
 		i := (turn + 1) / 2 % 2
 		p := both[i]
-		began, before := time.Now(), p.gateway.processorTime(t)
+		began, before := time.Now(), processorTime(t, p.gateway.Process)
 		var all sync.WaitGroup
 		for w := range writers {
 			all.Go(func() {
@@ -268,7 +268,7 @@ func comparePuts(t *testing.T, both [2]putter) {
 			})
 		}
 		all.Wait()
-		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+p.gateway.processorTime(t)-before
+		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+processorTime(t, p.gateway.Process)-before
 	}
 	for name, d := range map[string][2]time.Duration{"the gateway's processor time": processor, "wall time": wall} {
 		const n = rounds * writers * puts
@@ -277,19 +277,9 @@ func comparePuts(t *testing.T, both [2]putter) {
 }
 
 // processorTime returns the user and system time that the process has used.
-func (p *process) processorTime(t *testing.T) (sum time.Duration) {
+func processorTime(t *testing.T, p *proctest.Process) time.Duration {
 	t.Helper()
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, afterName, _ := strings.Cut(string(stat), ") ")
-	for _, field := range strings.Fields(afterName)[11:13] { // utime and stime, in units of 10 ms
-		ticks, err := strconv.Atoi(field)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum += time.Duration(ticks) * 10 * time.Millisecond
-	}
-	return sum
+	used, _, err := proctest.Usage(p.Cmd.Process.Pid)
+	must(t, err)
+	return used
 }

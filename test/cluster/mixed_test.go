@@ -265,22 +265,22 @@ func TestTwoReleases(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(buckets, "lake"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets, "--function", "charge=http://" + hostPort(freePorts(t, 1))}, patientGateway...)
+	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets, "--function", "charge=http://" + proctest.Addresses(t, 1)[0]}, patientGateway...)
 	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s", "--leaders", "spread"}, flags...), before: before}
 	newer, endpoint := r.startGateway(t, "newer-gateway", program, flags...)
-	newer.awaitReady(t)
+	newer.AwaitReady(t)
 	r.gateways = []*releaseGateway{{process: r.gateway, release: oldRelease, endpoint: r.endpoint}, {process: newer, release: newRelease, endpoint: endpoint}}
 
 	r.play(t, "brokers of the old release")
 	leader := r.awaitHealthy(t).Raft.Leader
-	r.update(t, r.nodes[slices.IndexFunc(r.nodes, func(n *broker) bool { return n.name != leader })], program)
+	r.update(t, r.Brokers[slices.IndexFunc(r.Brokers, func(n *broker) bool { return n.Name != leader })], program)
 	r.leadBy(t, before)
 	r.play(t, "one broker of three updated, raft leader of the old release")
-	r.update(t, r.named(r.awaitHealthy(t).Raft.Leader), program)
+	r.update(t, r.Named(r.awaitHealthy(t).Raft.Leader), program)
 	r.leadBy(t, program)
 	r.play(t, "two brokers of three updated, raft leader of the new release")
-	for _, n := range r.nodes {
-		if n.program == before {
+	for _, n := range r.Brokers {
+		if n.Program == before {
 			r.update(t, n, program)
 		}
 	}
@@ -290,7 +290,7 @@ func TestTwoReleases(t *testing.T) {
 	if metadata.FeatureLevel > previousLevel {
 		r.refusesOlder(t)
 	}
-	for _, p := range []*process{r.gateway, newer, &r.nodes[0].process, &r.nodes[1].process, &r.nodes[2].process} {
+	for _, p := range []*process{r.gateway, newer, r.Brokers[0], r.Brokers[1], r.Brokers[2]} {
 		p.Stop(t, syscall.SIGTERM)
 	}
 }
@@ -298,7 +298,7 @@ func TestTwoReleases(t *testing.T) {
 // play runs the script through each gateway.
 func (r *rollout) play(t *testing.T, brokers string) {
 	t.Helper()
-	mixed := r.nodes[0].program != r.nodes[1].program || r.nodes[1].program != r.nodes[2].program
+	mixed := r.Brokers[0].Program != r.Brokers[1].Program || r.Brokers[1].Program != r.Brokers[2].Program
 	for _, d := range r.gateways {
 		n := &run{
 			name:   fmt.Sprintf("gateway of %s, %s", d.release, brokers),
@@ -355,8 +355,8 @@ func (r *rollout) scale(t *testing.T, brokers string) {
 // update restarts a broker with the given binary and waits until the cluster is healthy.
 func (r *rollout) update(t *testing.T, n *broker, to string) {
 	t.Helper()
-	n.restart(t, to)
-	n.awaitReady(t)
+	restart(t, n, to)
+	n.AwaitReady(t)
 	r.awaitHealthy(t)
 }
 
@@ -364,11 +364,11 @@ func (r *rollout) update(t *testing.T, n *broker, to string) {
 func (r *rollout) leadBy(t *testing.T, binary string) {
 	t.Helper()
 	for {
-		leader := r.named(r.awaitHealthy(t).Raft.Leader)
-		if leader.program == binary {
+		leader := r.Named(r.awaitHealthy(t).Raft.Leader)
+		if leader.Program == binary {
 			return
 		}
-		r.update(t, leader, leader.program)
+		r.update(t, leader, leader.Program)
 	}
 }
 
@@ -412,10 +412,10 @@ func firstDifference(a, b string) (lineOfA, lineOfB string) {
 // line that explains what to do.
 func (r *rollout) refusesOlder(t *testing.T) {
 	t.Helper()
-	late := r.add(t)
-	late.program, late.args = r.before, r.args(late, 0)
-	r.nodes = r.nodes[:len(r.nodes)-1]
-	late.start(t)
+	late := r.add()
+	late.Program = r.before
+	r.Forget(late)
+	late.Start(t)
 	late.Wait(t) // its release is too old
 	if err := oneLine(late.LastLines(1)+"\n", "start it with the release of the other brokers"); err != nil {
 		t.Errorf("%v:\n%s", err, late.LastLines(20))
@@ -428,7 +428,7 @@ func (r *rollout) releasesOfLeaders(t *testing.T, stream string) string {
 	releases := make(map[string]bool)
 	for _, shard := range r.describe(t, stream) {
 		release := oldRelease
-		if r.named(shard.Leader).program == program {
+		if r.Named(shard.Leader).Program == program {
 			release = newRelease
 		}
 		releases[release] = true

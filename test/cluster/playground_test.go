@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -17,19 +18,15 @@ import (
 // first playground may survive, and no record may be lost.
 func TestPlayground(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	base := freePorts(t, 60)
-	port := freePorts(t, 1)
-	p := &process{
-		name: "playground", log: filepath.Join(t.TempDir(), "playground.log"), ready: "http://" + hostPort(port) + "/_shardstream/readyz",
-		args: []string{"playground", "--dir", dir, "--base-port", strconv.Itoa(base), "--gateway-listen", hostPort(port)},
+	c := newCluster(t, 3) // these brokers only stand for those of the playground
+	dir, base := filepath.Join(c.Dir, "playground"), c.Ports(60)
+	for i, n := range c.Brokers {
+		n.Listen("127.0.0.1", base+10*(i+1))
 	}
-	showLogs(t, dir, func() []*process { return []*process{p} })
-	c := &cluster{endpoint: p.ready[:len(p.ready)-len("/_shardstream/readyz")]}
-	for i := range 3 {
-		c.nodes = append(c.nodes, &broker{process: process{name: fmt.Sprintf("node-%d", i+1)}, first: base + 10*(i+1)})
-	}
-	p.startAndWait(t)
+	api := c.addGateway().API
+	p := c.Add(harness.Other, "playground", "playground", "--dir", dir, "--base-port", strconv.Itoa(base), "--gateway-listen", api)
+	p.API = api
+	p.StartAndWait(t)
 	c.awaitHealthy(t)
 	l := c.createWithLoad(t, shards, 0)
 	l.writable(t, "first")
@@ -54,12 +51,12 @@ func TestPlayground(t *testing.T) {
 		})
 	}
 
-	p.startAndWait(t)
+	p.StartAndWait(t)
 	c.awaitHealthy(t)
 	l.writable(t, "second")
 	c.verify(t, l)
 	p.Stop(t, syscall.SIGTERM)
-	if text := p.LastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.brokers()) {
+	if text := p.LastLines(100); !strings.Contains(text, "shardstream cluster status --watch --broker "+c.Addresses()) {
 		t.Errorf("the output does not name the next command:\n%s", text)
 	}
 }

@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"net/http/httptrace"
 	"path"
 	"regexp"
@@ -14,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/proctest"
 )
 
@@ -69,14 +68,14 @@ func TestQueueLeaderKilled(t *testing.T) {
 	}()
 	t.Cleanup(func() { <-polled })
 	<-written.Done()
-	ledger := func() placement { return c.describe(t, "queue/"+path.Base(*arn))[0] }
-	victim := c.named(ledger().Leader)
+	ledger := func() harness.Shard { return c.describe(t, "queue/"+path.Base(*arn))[0] }
+	victim := c.Named(ledger().Leader)
 	victim.Kill(t)
 	succeed(t, k.PutRecord, &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: []byte("new")})
 	if r := <-polled; string(r.Data) != "new" || *r.ReceiveCount != 1 {
 		t.Fatalf("the long poll got %+v, want the first delivery of the new record", r)
 	}
-	awaitOutput(t, `q +ACTIVE +node-\d +0 +4 +0 +[1-9]\w*s\n`, "stream", "describe", "jobs", "--broker", c.brokers())
+	awaitOutput(t, `q +ACTIVE +node-\d +0 +4 +0 +[1-9]\w*s\n`, "stream", "describe", "jobs", "--broker", c.Addresses())
 
 	epoch := ledger().Epoch
 	awaitMetrics := func(patterns ...string) {
@@ -155,20 +154,13 @@ var queueSeries = regexp.MustCompile(`shardstream_queue_(\w+)\{(?:path="(\w+)",)
 // queueMetrics returns the queue's series of all other brokers, as lines of the form "name/path value".
 func (c *cluster) queueMetrics(t *testing.T, down *broker) (lines string) {
 	t.Helper()
-	for _, b := range c.nodes {
+	for _, b := range c.Brokers {
 		if b == down {
 			continue
 		}
-		response, err := (&http.Client{Timeout: proctest.MaxWait}).Get("http://" + hostPort(b.first+3) + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
-		body, err := io.ReadAll(response.Body)
-		response.Body.Close()
-		if err != nil || response.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %v: %s", response.Status, err, body)
-		}
-		for _, m := range queueSeries.FindAllStringSubmatch(string(body), -1) {
+		page, err := b.Get(t.Context(), "/metrics")
+		must(t, err)
+		for _, m := range queueSeries.FindAllStringSubmatch(page, -1) {
 			lines += m[1] + "/" + m[2] + m[3]
 		}
 	}

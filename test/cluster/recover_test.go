@@ -11,36 +11,17 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
 
-// placement has the nodes of a shard's replicas.
-type placement struct {
-	Shard, Leader string
-	Acknowledge   string
-	Epoch         int
-	HighWatermark *uint64 // nil if the leader does not answer
-	InSync        []string
-	Replicas      []struct {
-		Node       string
-		DurableEnd uint64
-	}
-}
-
 // describe returns the placement of each shard, as `stream describe` reports it.
-func (c *cluster) describe(t *testing.T, stream string) []placement {
+func (c *cluster) describe(t *testing.T, stream string) []harness.Shard {
 	t.Helper()
-	out, errs, code := proctest.Command(program, nil, "stream", "describe", stream, "--json", "--broker", c.brokers())
-	var s struct{ ShardList []placement }
-	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || len(s.ShardList) == 0 {
-		t.Fatalf("stream describe: status %d, %v: %s%s", code, err, errs, out)
-	}
-	return s.ShardList
-}
-
-func (c *cluster) named(name string) *broker {
-	return c.nodes[slices.IndexFunc(c.nodes, func(n *broker) bool { return n.name == name })]
+	all, err := c.Shards(t.Context(), stream)
+	must(t, err)
+	return all
 }
 
 // TestBothInSyncDisksLost loses both in-sync copies of a shard whose third copy is behind: one disk
@@ -73,7 +54,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		nodes = append(nodes, r.Node)
 	}
 	third := nodes[slices.IndexFunc(nodes, func(n string) bool { return n != shard.Leader })]
-	c.named(third).Kill(t)
+	c.Named(third).Kill(t)
 	proctest.Eventually(t, func() error {
 		if inSync := c.describe(t, stream)[0].InSync; len(inSync) != 2 || slices.Contains(inSync, third) {
 			return fmt.Errorf("in sync: %v", inSync)
@@ -84,21 +65,21 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	burnt := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == third })
-	c.named(burnt[0]).Kill(t)
-	c.named(burnt[1]).Kill(t)
-	c.named(third).startAndWait(t)
+	c.Named(burnt[0]).Kill(t)
+	c.Named(burnt[1]).Kill(t)
+	c.Named(third).StartAndWait(t)
 	c.awaitFinding(t, "is offline", "start any of these brokers")
 	// The shard waits for brokers that have all records and may come back.
 	proctest.Eventually(t, func() error {
-		if out, _, code := proctest.Command(program, nil, "cluster", "recover", "--broker", c.brokers()); code != 1 || !strings.Contains(out, "can't be recovered yet: every record is on broker") {
+		if out, _, code := proctest.Command(program, nil, "cluster", "recover", "--broker", c.Addresses()); code != 1 || !strings.Contains(out, "can't be recovered yet: every record is on broker") {
 			return fmt.Errorf("cluster recover says: %s", out)
 		}
 		return nil
 	})
-	emptied, away := c.named(burnt[0]), c.named(burnt[1])
-	c.emptyDisk(t, emptied)
-	emptied.startAndWait(t)
-	c.awaitFinding(t, "is offline", "start broker "+away.name+": only its disk")
+	emptied, away := c.Named(burnt[0]), c.Named(burnt[1])
+	emptied.Wipe(t)
+	emptied.StartAndWait(t)
+	c.awaitFinding(t, "is offline", "start broker "+away.Name+": only its disk")
 	if err := put(0, 1); err == nil {
 		t.Error("a put was accepted")
 	}
@@ -120,12 +101,12 @@ func TestBothInSyncDisksLost(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	look("--gone", away.name)
+	look("--gone", away.Name)
 	if len(plan.Shards) != 1 || len(plan.Shards[0].Copies) == 0 || plan.Shards[0].Copies[0].Node != third || plan.Shards[0].Copies[0].End != kept {
 		t.Errorf("the plan is %+v, want the copy of %s with %d records first", plan, third, kept)
 	}
 	accept := func(n uint64) []string {
-		return []string{"recover", "--gone", away.name, "--accept-loss", fmt.Sprint(n), "--json"}
+		return []string{"recover", "--gone", away.Name, "--accept-loss", fmt.Sprint(n), "--json"}
 	}
 	c.refused(t, "nothing was changed", accept(plan.AcceptLoss+1)...)
 	look(append(accept(plan.AcceptLoss), "--reason", "a test")[1:]...)
@@ -139,10 +120,10 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		}
 		return nil
 	})
-	away.startAndWait(t)
+	away.StartAndWait(t)
 	proctest.Eventually(t, func() error {
-		if kept, _ := filepath.Glob(filepath.Join(c.dir, away.name, "trash", "aside-*", "*")); len(kept) == 0 {
-			return fmt.Errorf("trash/ of %s has no old copy", away.name)
+		if kept, _ := filepath.Glob(filepath.Join(away.Dir, "trash", "aside-*", "*")); len(kept) == 0 {
+			return fmt.Errorf("trash/ of %s has no old copy", away.Name)
 		}
 		return nil
 	})

@@ -19,33 +19,33 @@ func TestReplaceDisksAndBrokers(t *testing.T) {
 	l := c.createWithLoad(t, shards, writers)
 	began := time.Now()
 	done := func(what string) { t.Logf("%s after %s", what, time.Since(began).Round(time.Millisecond)) }
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		n.Stop(t, syscall.SIGTERM)
-		c.emptyDisk(t, n)
-		n.start(t)
-		n.awaitHealthyCluster(t)
-		done(n.name + " has another disk")
+		n.Wipe(t)
+		n.Start(t)
+		awaitHealthyCluster(t, n)
+		done(n.Name + " has another disk")
 	}
 
 	replace := func(old, by *broker) {
 		t.Helper()
-		by.args = c.args(by, 0)
-		by.start(t)
-		c.repeat(t, "drain", old.name, "--wait")
-		c.repeat(t, "remove", old.name)
-		done(by.name + " replaces " + old.name)
+		by.Join(c.Brokers, 0)
+		by.Start(t)
+		c.repeat(t, "drain", old.Name, "--wait")
+		c.repeat(t, "remove", old.Name)
+		done(by.Name + " replaces " + old.Name)
 	}
-	lost, running := c.nodes[0], c.nodes[1]
+	lost, running := c.Brokers[0], c.Brokers[1]
 	lost.Kill(t)
-	c.emptyDisk(t, lost)
-	replace(lost, c.add(t))
+	lost.Wipe(t)
+	replace(lost, c.add())
 	replace(running, lost)
 	running.Wait(t) // a removed broker exits by itself
-	c.nodes = []*broker{c.nodes[0], c.nodes[2], c.nodes[3]}
+	c.Brokers = []*broker{c.Brokers[0], c.Brokers[2], c.Brokers[3]}
 	c.awaitHealthy(t)
 	l.NoErrors(t)
 	c.verify(t, l)
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		n.Stop(t, syscall.SIGTERM)
 	}
 }

@@ -218,9 +218,9 @@ func (r *reshards) act(t *testing.T, what string, shards int, call func(context.
 	go func() { done <- callUntilAnswered(t, call) }()
 	var victim *broker
 	if r.kills {
-		victim = r.c.nodes[r.source.IntN(len(r.c.nodes))]
-		what += ", kill -9 of " + victim.name
-		if before.Raft.Leader == victim.name {
+		victim = r.c.Brokers[r.source.IntN(len(r.c.Brokers))]
+		what += ", kill -9 of " + victim.Name
+		if before.Raft.Leader == victim.Name {
 			what += ", which led the metadata"
 		}
 		// Kill the broker at a random moment: before, while or after the parents are sealed.
@@ -239,8 +239,8 @@ func (r *reshards) act(t *testing.T, what string, shards int, call func(context.
 		what, to.Sub(from).Round(time.Millisecond), r.keys.pauses("of-1", from, to), r.keys.pauses("of-1", quiet, from),
 		r.keys.pauses("of-5", from, to), r.keys.pauses("of-5", quiet, from))
 	if victim != nil {
-		victim.start(r.nodes) // not t, because the broker must outlive this subtest
-		victim.awaitReady(t)
+		victim.Start(r.nodes) // not t, because the broker must outlive this subtest
+		victim.AwaitReady(t)
 	}
 	r.acts++
 }

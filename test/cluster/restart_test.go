@@ -2,12 +2,11 @@ package cluster
 
 import (
 	"fmt"
-	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 )
 
@@ -23,13 +22,13 @@ func TestRollingRestart(t *testing.T) {
 		times = 10
 	}
 	for range times {
-		for _, n := range c.nodes {
+		for _, n := range c.Brokers {
 			c.awaitHealthy(t)
 			began := time.Now()
 			n.Stop(t, syscall.SIGTERM)
 			stopped := time.Since(began)
-			n.startAndWait(t)
-			t.Logf("%s stopped within %s and was back after %s", n.name, stopped.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+			n.StartAndWait(t)
+			t.Logf("%s stopped within %s and was back after %s", n.Name, stopped.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 		}
 	}
 	c.awaitHealthy(t)
@@ -42,37 +41,21 @@ func TestRollingRestart(t *testing.T) {
 // record may be lost.
 func TestClusterFromDevDirectory(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	c := &cluster{dir: dir}
-	first := c.add(t)
-	port := freePorts(t, 2)
-	c.endpoint = "http://" + hostPort(port)
-	dev := &process{
-		name: "dev", log: filepath.Join(dir, "dev.log"), ready: c.endpoint + "/_shardstream/readyz",
-		args: []string{"dev", "--listen", hostPort(port), "--data-dir", filepath.Join(dir, first.name), "--stream", stream + ":6"},
-	}
-	ps := []*process{dev}
-	showLogs(t, dir, func() []*process { return ps })
-	dev.startAndWait(t)
+	c := newCluster(t, 0)
+	dev := harness.New(t, program).Add(harness.Dev, "dev", "--stream", stream+":6")
+	c.endpoint = dev.Endpoint()
+	dev.StartAndWait(t)
 	l := startLoad(t, c.client(), stream, history.New(), 0)
 	l.writable(t, "dev")
 	dev.Stop(t, syscall.SIGTERM)
 
-	// The directory has the node's name, which differs from the one in args.
-	first.args = slices.DeleteFunc(c.args(first, 1), func(a string) bool { return a == "--node-id" || a == first.name })
-	ps = append(ps, &first.process)
-	first.startAndWait(t)
-	gateway := &process{
-		name: "gateway", log: filepath.Join(dir, "gateway.log"), ready: dev.ready,
-		args: append([]string{"gateway", "--listen", hostPort(port), "--brokers", c.brokers(), "--http-listen", hostPort(port + 1)}, patientGateway...),
-	}
-	ps = append(ps, gateway)
-	gateway.startAndWait(t)
-	c.awaitHealthy(t)
+	first := c.AddFounders("node-1")[0]
+	first.Dir, first.Flags = dev.Dir, []string{"--node-id="} // the directory has the node's name
+	c.addGateway(patientGateway...)
+	c.up(t)
 	l = startLoad(t, c.client(), stream, l.History, writers)
 	for range 2 {
 		n := c.grow(t)
-		ps = append(ps, &n.process)
 		c.awaitStatus(t, func(s status) error {
 			for _, node := range s.Nodes {
 				if node.InSync != shards {
@@ -81,7 +64,7 @@ func TestClusterFromDevDirectory(t *testing.T) {
 			}
 			return nil
 		})
-		l.writable(t, n.name)
+		l.writable(t, n.Name)
 	}
 	c.awaitHealthy(t) // waits for three voters
 	l.NoErrors(t)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"shardstream/internal/bucket"
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
 )
@@ -37,29 +38,22 @@ func without(policy, right string) string {
 }
 
 // keyedDev is `shardstream dev` with the stream s. It and its commands have one key of MinIO.
-type keyedDev struct {
-	*proctest.Process
-	env []string
-}
+type keyedDev struct{ *process }
 
 func startKeyedDev(t *testing.T, s3 lake.MinIO, policy string, flags ...string) *keyedDev {
-	dir, addresses := t.TempDir(), proctest.Addresses(t, 2)
-	d := &keyedDev{env: slices.Concat(os.Environ(), lake.Env(), []string{
+	dev := harness.New(t, program).Add(harness.Dev, "dev", append([]string{"--stream", "s:1", "--transition-delay", "0"}, flags...)...)
+	dev.Env = slices.Concat(os.Environ(), lake.Env(), []string{
 		"AWS_ACCESS_KEY_ID=" + s3.AddKey(t, []byte(policy)), "AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL_S3=" + s3.URL,
-		"SHARDSTREAM_ENDPOINT=http://" + addresses[0], "SHARDSTREAM_BROKER=" + addresses[1],
-	})}
-	cmd := exec.Command(program, append([]string{
-		"dev", "--data-dir", dir, "--listen", addresses[0], "--grpc-listen", addresses[1], "--stream", "s:1", "--transition-delay", "0",
-	}, flags...)...)
-	cmd.Env = d.env
-	d.Process = proctest.Start(t, "dev", filepath.Join(t.TempDir(), "log"), cmd)
-	d.Banner(t, "endpoint")
-	return d
+		"SHARDSTREAM_ENDPOINT=" + dev.Endpoint(), "SHARDSTREAM_BROKER=" + dev.GRPC,
+	})
+	dev.Start(t)
+	dev.Banner(t, "endpoint")
+	return &keyedDev{dev}
 }
 
 func (d *keyedDev) try(t *testing.T, stdin, line string) (string, error) {
 	cmd := exec.CommandContext(t.Context(), program, strings.Fields(line)...)
-	cmd.Env, cmd.Stdin = d.env, strings.NewReader(stdin)
+	cmd.Env, cmd.Stdin = d.Env, strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

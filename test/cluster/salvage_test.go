@@ -53,7 +53,7 @@ func salvage(t *testing.T, damaged bool) {
 		})
 		return sequence
 	}
-	older, intact, late := c.nodes[0], c.nodes[1], c.nodes[2]
+	older, intact, late := c.Brokers[0], c.Brokers[1], c.Brokers[2]
 	late.Kill(t)
 	put("old")
 	// The snapshot's metadata will be the majority's, so no noted frame gives it away.
@@ -61,7 +61,7 @@ func salvage(t *testing.T, damaged bool) {
 		n.Signal(t, syscall.SIGSTOP)
 		defer n.Signal(t, syscall.SIGCONT)
 		proctest.Eventually(t, func() error {
-			return errors.Join(os.RemoveAll(filepath.Join(dir, n.name)), os.CopyFS(filepath.Join(dir, n.name), os.DirFS(d.dataDir(n))))
+			return errors.Join(os.RemoveAll(filepath.Join(dir, n.Name)), os.CopyFS(filepath.Join(dir, n.Name), os.DirFS(n.Dir)))
 		})
 	}
 	snapshot(older)
@@ -71,17 +71,17 @@ func salvage(t *testing.T, damaged bool) {
 	}
 	older.Kill(t)
 	intact.Kill(t)
-	if err := errors.Join(os.RemoveAll(d.dataDir(older)), os.Rename(filepath.Join(dir, older.name), d.dataDir(older))); err != nil {
+	if err := errors.Join(os.RemoveAll(older.Dir), os.Rename(filepath.Join(dir, older.Name), older.Dir)); err != nil {
 		t.Fatal(err)
 	}
-	older.start(t)
-	late.startAndWait(t)
+	older.Start(t)
+	late.StartAndWait(t)
 	put("new")
 	if damaged {
-		flipInJournal(t, d.dataDir(intact), "key of b")
+		flipInJournal(t, intact.Dir, "key of b")
 		maps.DeleteFunc(want, func(_, data string) bool { return data == "b" })
 	}
-	intact.startAndWait(t)
+	intact.StartAndWait(t)
 
 	const what = "broker node-2 has the last copy of 3 records"
 	args := c.advised(t, what, "cluster salvage")
@@ -92,7 +92,7 @@ func salvage(t *testing.T, damaged bool) {
 		obstacle, cure = "saved 2 of 3", []string{"cluster", "salvage", "--release", "--yes"}
 	}
 	for why, args := range map[string][]string{obstacle: args, "not confirmed": {"cluster", "salvage", "--release"}} {
-		if _, errs, code := proctest.Command(program, nil, append(args, "--broker", c.brokers())...); code != 1 || !strings.Contains(errs, why) {
+		if _, errs, code := proctest.Command(program, nil, append(args, "--broker", c.Addresses())...); code != 1 || !strings.Contains(errs, why) {
 			t.Errorf("%v: status %d: %s", args, code, errs)
 		}
 	}

@@ -18,7 +18,7 @@ func long() bool { return os.Getenv("SHARDSTREAM_LONG") != "" }
 // operate runs `shardstream cluster ...` and fails the test if the command fails.
 func (c *cluster) operate(t *testing.T, args ...string) string {
 	t.Helper()
-	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
+	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.Addresses())...)...)
 	if code != 0 || errs != "" {
 		t.Fatalf("cluster %s: status %d\n%s%s", strings.Join(args, " "), code, out, errs)
 	}
@@ -26,11 +26,10 @@ func (c *cluster) operate(t *testing.T, args ...string) string {
 }
 
 // grow starts another broker and waits until it has joined the cluster.
-func (c *cluster) grow(t *testing.T) *broker {
+func (c *cluster) grow(t *testing.T, flags ...string) *broker {
 	t.Helper()
-	n := c.add(t)
-	n.args = c.args(n, 0)
-	n.startAndWait(t)
+	n := c.add(flags...)
+	n.StartAndWait(t)
 	return n
 }
 
@@ -81,7 +80,7 @@ func TestScaleOutAndIn(t *testing.T) {
 	c.awaitEven(t, "node-1", "node-2", "node-3", "node-4", "node-5")
 
 	c.refused(t, `broker "node-1" is in use: drain it first`, "remove", "node-1")
-	c.nodes[3].Kill(t)
+	c.Brokers[3].Kill(t)
 	for _, node := range []string{"node-1", "node-4"} {
 		out := c.operate(t, "drain", node, "--wait", "--interval", "200ms")
 		if !strings.Contains(out, "broker "+node+" is drained") {
@@ -91,11 +90,11 @@ func TestScaleOutAndIn(t *testing.T) {
 		c.operate(t, "remove", node)
 	}
 	// The removed broker must exit by itself and print the reason.
-	c.nodes[0].Wait(t)
-	if err := oneLine(c.nodes[0].LastLines(1)+"\n", "node-1 was removed from the cluster"); err != nil {
-		t.Errorf("%v: %s", err, c.nodes[0].LastLines(3))
+	c.Brokers[0].Wait(t)
+	if err := oneLine(c.Brokers[0].LastLines(1)+"\n", "node-1 was removed from the cluster"); err != nil {
+		t.Errorf("%v: %s", err, c.Brokers[0].LastLines(3))
 	}
-	c.nodes = []*broker{c.nodes[1], c.nodes[2], c.nodes[4]}
+	c.Brokers = []*broker{c.Brokers[1], c.Brokers[2], c.Brokers[4]}
 	c.operate(t, "rebalance", "--wait", "--interval", "200ms")
 	c.awaitEven(t, "node-2", "node-3", "node-5")
 	l.NoErrors(t)
@@ -106,7 +105,7 @@ func TestScaleOutAndIn(t *testing.T) {
 // contains want.
 func (c *cluster) refused(t *testing.T, want string, args ...string) {
 	t.Helper()
-	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.brokers())...)...)
+	out, errs, code := proctest.Command(program, nil, append([]string{"cluster"}, append(args, "--broker", c.Addresses())...)...)
 	if err := oneLine(errs, want); code != 1 || out != "" || err != nil {
 		t.Errorf("cluster %s: status %d, %v\n%s%s", strings.Join(args, " "), code, err, out, errs)
 	}
@@ -130,24 +129,24 @@ func TestOperatorMistakes(t *testing.T) {
 	c.refused(t, `broker "node-2" is in use: drain it first`, "remove", "node-2")
 	c.refused(t, `there is no broker "node-9"`, "drain", "node-9")
 	c.refused(t, `there is no broker "node-9"`, "remove", "node-9")
-	c.nodes[1].Kill(t)
+	c.Brokers[1].Kill(t)
 	c.awaitFinding(t, "broker node-2", "start it")
 	proctest.Eventually(t, func() error {
-		_, errs, _ := proctest.Command(program, nil, "cluster", "remove", "node-2", "--broker", c.brokers())
+		_, errs, _ := proctest.Command(program, nil, "cluster", "remove", "node-2", "--broker", c.Addresses())
 		return oneLine(errs, `broker "node-2" still holds replicas of 6 shards: wait until it is drained`)
 	})
-	c.nodes[1].start(t)
+	c.Brokers[1].Start(t)
 	c.awaitHealthy(t)
 
 	// --broker names the gossip port instead of the gRPC port.
-	_, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", c.nodes[0].gossip())
+	_, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", c.Brokers[0].Gossip)
 	if err := oneLine(errs, "not a broker's gRPC port"); code != 1 || err != nil {
 		t.Errorf("status %d, %v: %s", code, err, errs)
 	}
 
 	// A second broker with a name that is in use.
-	args := append(c.args(c.add(t), 0), "--node-id", "node-1")
-	c.nodes = c.nodes[:3]
+	args := c.add("--node-id", "node-1").Args()
+	c.Brokers = c.Brokers[:3]
 	refusesToStart(t, "node-1", args)
 	c.awaitHealthy(t)
 	if after := c.streamText(t); after != before {

@@ -30,8 +30,8 @@ func TestSubscriptionsSurviveKills(t *testing.T) {
 	for round := range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
 		for i, f := range []fault{killed, killed, killed, paused} {
 			c.awaitHealthy(t)
-			victim := c.nodes[i%len(c.nodes)]
-			if i == len(c.nodes) {
+			victim := c.Brokers[i%len(c.Brokers)]
+			if i == len(c.Brokers) {
 				victim = c.leader(t, round)
 			}
 			f.begin(victim, t)
@@ -61,7 +61,7 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	arn := proctest.RegisterConsumer(t, c.client(), stream, "follower")
 	gateway, endpoint := c.startGateway(t, "gateway-2", program)
 	second := cluster{endpoint: endpoint}
-	gateway.awaitReady(t)
+	gateway.AwaitReady(t)
 	inUse := func(s *kinesis.SubscribeToShardEventStream) {
 		t.Helper()
 		for range s.Events() {
@@ -74,7 +74,7 @@ func TestSubscriptionLimitsOfManyGateways(t *testing.T) {
 	<-first.Events()
 	inUse(proctest.Subscribe(t, second.patientClient(), arn, types.ShardIteratorTypeLatest))
 
-	c.named(c.describe(t, stream)[0].Leader).Kill(t)
+	c.Named(c.describe(t, stream)[0].Leader).Kill(t)
 	proctest.Eventually(t, func() error {
 		_, err := c.client().PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String(stream), PartitionKey: aws.String("k"), Data: []byte("x")})
 		return err

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,9 +31,9 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 	before := cmp.Or(os.Getenv("SHARDSTREAM_BEFORE"), program)
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	second, endpoint := c.startGateway(t, "gateway-2", before, patientGateway...)
-	second.awaitReady(t)
+	second.AwaitReady(t)
 	gateways, endpoints := []*process{c.gateway, second}, []string{c.endpoint, endpoint}
-	machines := []*process{&c.nodes[0].process, c.gateway, &c.nodes[1].process, second, &c.nodes[2].process}
+	machines := []*process{c.Brokers[0], c.gateway, c.Brokers[1], second, c.Brokers[2]}
 	c.createStream(t, stream, shards)
 	h := history.New()
 	putThrough := func(gateway int, name string) *history.Load {
@@ -57,23 +55,23 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 	a.run(t, "issue", "operator", "alice", "bob")
 	for _, mode := range []string{"accept", "prefer", "require"} {
 		c.checkAccess(t, "", "")
-		for i, n := range c.nodes {
-			n.args = append(c.args(n, 3), "--certs", a.copy(t, n.name), "--tls-mode", mode)
-			n.restart(t, program)
-			n.awaitReady(t)
-			if got := settle(mode + " on " + n.name).Nodes[i].TLSMode; got != mode {
-				t.Fatalf("%s has the mode %q, want %q", n.name, got, mode)
+		for i, n := range c.Brokers {
+			n.Flags = []string{"--certs", a.copy(t, n.Name), "--tls-mode", mode}
+			restart(t, n, program)
+			n.AwaitReady(t)
+			if got := settle(mode + " on " + n.Name).Nodes[i].TLSMode; got != mode {
+				t.Fatalf("%s has the mode %q, want %q", n.Name, got, mode)
 			}
 		}
 		if mode != "prefer" {
 			continue
 		}
-		c.certs = a.copy(t, "alice")
+		c.useCerts(a.copy(t, "alice"))
 		for i, g := range gateways {
 			loads[i].NoErrors(t) // a load balancer would use only the other gateway now
 			g.Stop(t, syscall.SIGTERM)
-			g.program, g.args = program, append(g.args, "--certs", a.copy(t, g.name))
-			g.startAndWait(t)
+			g.Program, g.Flags = program, append(g.Flags, "--certs", a.copy(t, g.Name))
+			g.StartAndWait(t)
 			loads[i] = putThrough(i, "tls")
 		}
 	}
@@ -83,8 +81,8 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 	renewed := time.Now().AddDate(0, 0, 499)
 	for _, p := range machines {
 		a.install(t, p)
-		if at := int64(p.metric(t, `shardstream_certificate_expiry_timestamp_seconds{use="cluster"}`)); at < renewed.Unix() {
-			t.Errorf("after the renewal, the metrics of %s have the expiry %s", p.name, time.Unix(at, 0))
+		if at := int64(metric(t, p, `shardstream_certificate_expiry_timestamp_seconds{use="cluster"}`)); at < renewed.Unix() {
+			t.Errorf("after the renewal, the metrics of %s have the expiry %s", p.Name, time.Unix(at, 0))
 		}
 	}
 	for _, n := range settle("renew").Nodes {
@@ -98,7 +96,7 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 		a.copy(t, "alice")
 		for _, p := range machines {
 			a.install(t, p)
-			settle(step + " on " + p.name)
+			settle(step + " on " + p.Name)
 		}
 	}
 	rotate("add")
@@ -109,8 +107,8 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 	c.checkAccess(t, bob, "--certs")
 
 	// This process has never known the old authority or the old gossip key.
-	c.nodes[0].restart(t, program)
-	c.nodes[0].awaitReady(t)
+	restart(t, c.Brokers[0], program)
+	c.Brokers[0].AwaitReady(t)
 	settle("restart")
 	for _, l := range loads {
 		l.NoErrors(t)
@@ -122,14 +120,14 @@ func TestMoveToTLSAndRotate(t *testing.T) {
 // broker must answer if refusal is empty. Otherwise it must refuse, and the error must contain refusal.
 func (c *cluster) checkAccess(t *testing.T, certs, refusal string) {
 	t.Helper()
-	for _, n := range c.nodes {
+	for _, n := range c.Brokers {
 		proctest.Eventually(t, func() error { // the command times out on a busy machine
-			_, errs, code := proctest.Command(program, nil, "stream", "describe", stream, "--broker", n.grpc(), "--certs="+certs)
+			_, errs, code := proctest.Command(program, nil, "stream", "describe", stream, "--broker", n.GRPC, "--certs="+certs)
 			if code == 0 && refusal != "" {
-				t.Fatalf("%s accepts --certs=%s", n.name, certs)
+				t.Fatalf("%s accepts --certs=%s", n.Name, certs)
 			}
 			if code != 0 && (refusal == "" || !strings.Contains(errs, refusal)) {
-				return fmt.Errorf("%s with --certs=%s: %s", n.name, certs, errs)
+				return fmt.Errorf("%s with --certs=%s: %s", n.Name, certs, errs)
 			}
 			return nil
 		})
@@ -140,9 +138,9 @@ func (c *cluster) checkAccess(t *testing.T, certs, refusal string) {
 func (c *cluster) awaitGossip(t *testing.T) {
 	t.Helper()
 	proctest.Eventually(t, func() (err error) {
-		for _, n := range c.nodes { // gossip needs seconds to suspect a node, but logs a wrong key at once
+		for _, n := range c.Brokers { // gossip needs seconds to suspect a node, but logs a wrong key at once
 			if strings.Contains(n.Output(), "cannot decrypt gossip") {
-				t.Fatalf("%s cannot decrypt gossip", n.name)
+				t.Fatalf("%s cannot decrypt gossip", n.Name)
 			}
 		}
 		var id *mtls.Identity
@@ -151,14 +149,14 @@ func (c *cluster) awaitGossip(t *testing.T) {
 				return err
 			}
 		}
-		v, err := health.Look(t.Context(), id, strings.Split(c.brokers(), ","))
+		v, err := health.Look(t.Context(), id, strings.Split(c.Addresses(), ","))
 		if err != nil {
 			return err
 		}
 		v.AskNodes(t.Context(), &pb.NodeStatusRequest{})
 		for name, n := range v.Nodes {
 			members := n.Status.GetMembers()
-			if len(members) != len(c.nodes) || slices.ContainsFunc(members, func(m *pb.Member) bool { return m.State != "alive" }) {
+			if len(members) != len(c.Brokers) || slices.ContainsFunc(members, func(m *pb.Member) bool { return m.State != "alive" }) {
 				return fmt.Errorf("the gossip of %s sees %v %s", name, members, n.Problem)
 			}
 		}
@@ -195,15 +193,15 @@ func (a authority) copy(t *testing.T, name string) string {
 func (a authority) install(t *testing.T, p *process) {
 	t.Helper()
 	old, files := len(p.Output()), []string{mtls.CertFile}
-	issued, _ := os.ReadFile(filepath.Join(a.dir, p.name, mtls.GossipFile))
-	if installed, _ := os.ReadFile(filepath.Join(a.copies, p.name, mtls.GossipFile)); !slices.Equal(issued, installed) {
+	issued, _ := os.ReadFile(filepath.Join(a.dir, p.Name, mtls.GossipFile))
+	if installed, _ := os.ReadFile(filepath.Join(a.copies, p.Name, mtls.GossipFile)); !slices.Equal(issued, installed) {
 		files = append(files, mtls.GossipFile)
 	}
-	a.copy(t, p.name)
+	a.copy(t, p.Name)
 	proctest.Eventually(t, func() error {
 		for _, file := range files {
 			if !regexp.MustCompile(`is now in use.*` + file).MatchString(p.Output()[old:]) {
-				return fmt.Errorf("%s has not read its new %s:\n%s", p.name, file, p.LastLines(5))
+				return fmt.Errorf("%s has not read its new %s:\n%s", p.Name, file, p.LastLines(5))
 			}
 		}
 		return nil
@@ -211,19 +209,10 @@ func (a authority) install(t *testing.T, p *process) {
 }
 
 // metric returns the value of a metric. name includes the labels.
-func (p *process) metric(t *testing.T, name string) (value float64) {
+func metric(t *testing.T, p *process, name string) (value float64) {
 	t.Helper()
-	client := http.Client{Timeout: proctest.MaxWait}
-	resp, err := client.Get("http://" + p.args[slices.Index(p.args, "--http-listen")+1] + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
-	if _, missing := fmt.Sscan(rest, &value); missing != nil {
-		t.Fatalf("%s has no metric %s: %v", p.name, name, cmp.Or(err, missing))
-	}
+	value, err := p.Metric(t.Context(), name)
+	must(t, err)
 	return value
 }
 
@@ -270,9 +259,9 @@ func (c *cluster) bench(t *testing.T, args string) (rate, cost float64) {
 	t.Helper()
 	used := func() float64 {
 		const name = "process_cpu_seconds_total"
-		sum := c.gateway.metric(t, name)
-		for _, n := range c.nodes {
-			sum += n.metric(t, name)
+		sum := metric(t, c.gateway, name)
+		for _, n := range c.Brokers {
+			sum += metric(t, n, name)
 		}
 		return sum
 	}

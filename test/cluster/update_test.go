@@ -36,7 +36,7 @@ func TestUpdateAndRollback(t *testing.T) {
 	t.Parallel()
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	newer, endpoint := c.startGateway(t, "newer-gateway", program, patientGateway...)
-	newer.awaitReady(t)
+	newer.AwaitReady(t)
 	var loads []load
 	for i, through := range []*cluster{c, {endpoint: endpoint}} {
 		name := fmt.Sprint(stream, i)
@@ -47,56 +47,56 @@ func TestUpdateAndRollback(t *testing.T) {
 		t.Helper()
 		for _, n := range nodes {
 			began := time.Now()
-			n.restart(t, binary)
-			n.awaitHealthyCluster(t)
-			t.Logf("%s runs %s after %s", n.name, binary, time.Since(began).Round(time.Millisecond))
+			restart(t, n, binary)
+			awaitHealthyCluster(t, n)
+			t.Logf("%s runs %s after %s", n.Name, binary, time.Since(began).Round(time.Millisecond))
 		}
 	}
 	for range proctest.Count(t, "SHARDSTREAM_ROUNDS", 1) {
-		update(program, c.nodes[:2]...)
-		update(before, c.nodes[:2]...)
+		update(program, c.Brokers[:2]...)
+		update(before, c.Brokers[:2]...)
 	}
-	update(program, c.nodes...)
+	update(program, c.Brokers...)
 
-	last := c.nodes[2]
-	last.restart(t, before)
+	last := c.Brokers[2]
+	restart(t, last, before)
 	if metadata.FeatureLevel > previousLevel {
 		last.Wait(t) // its release is too old
 		// The raft leader refuses the broker, or the broker first finds an entry of the new release.
 		if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
-			t.Errorf("the log of %s does not say that the release is too old:\n%s", last.name, last.LastLines(20))
+			t.Errorf("the log of %s does not say that the release is too old:\n%s", last.Name, last.LastLines(20))
 		}
-		last.program = program
-		last.start(t)
+		last.Program = program
+		last.Start(t)
 	}
-	last.awaitHealthyCluster(t)
+	awaitHealthyCluster(t, last)
 
 	for _, l := range loads {
 		l.NoErrors(t)
 		c.verify(t, l)
 	}
-	for _, p := range []*process{c.gateway, newer, &c.nodes[0].process, &c.nodes[1].process, &last.process} {
+	for _, p := range []*process{c.gateway, newer, c.Brokers[0], c.Brokers[1], last} {
 		p.Stop(t, syscall.SIGTERM)
 	}
 }
 
 // restart stops a broker with SIGTERM and starts it with the given binary.
-func (b *broker) restart(t *testing.T, binary string) {
+func restart(t *testing.T, b *broker, binary string) {
 	t.Helper()
 	b.Stop(t, syscall.SIGTERM)
-	b.program = binary
-	b.start(t)
+	b.Program = binary
+	b.Start(t)
 }
 
 // awaitHealthyCluster runs `cluster status` until it succeeds. It asks only this broker, like an
 // operator who has just started the broker.
-func (b *broker) awaitHealthyCluster(t *testing.T) {
+func awaitHealthyCluster(t *testing.T, b *broker) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
 		if err := b.Err(); err != nil {
 			t.Fatal(err)
 		}
-		if out, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", b.grpc()); code != 0 {
+		if out, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", b.GRPC); code != 0 {
 			return fmt.Errorf("cluster status: status %d\n%s%s", code, out, errs)
 		}
 		return nil

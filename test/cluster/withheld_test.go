@@ -40,7 +40,7 @@ func TestOperatorSeesNoFunctionText_I31(t *testing.T) {
 		}
 		return nil
 	})
-	out := run("consumers", "list", "--json", "--broker", c.brokers(), "--certs", a.copy(t, "operator"))
+	out := run("consumers", "list", "--json", "--broker", c.Addresses(), "--certs", a.copy(t, "operator"))
 	if strings.Contains(out, mark) || !strings.Contains(out, "failing") {
 		t.Errorf("the operator must see the failure, but not its text: %s", out)
 	}

@@ -1,38 +1,58 @@
 package proctest
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"strconv"
 	"testing"
 )
 
-// Addresses returns n loopback addresses, at most 19, that stay reserved until the test ends. Their
-// ports are below the ephemeral range, so no outgoing connection takes them while a process restarts.
+// ReservePorts reserves n consecutive loopback ports, at most 63, for TCP and UDP. They are below the
+// ephemeral range, so no outgoing connection takes them while a process restarts.
 //
 // A listener on the first port of each block keeps other callers out, also those in other processes.
-func Addresses(t *testing.T, n int) []string {
-	t.Helper()
-	const lowest, blocks, size = 10_000, 250, 20
-	address := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
-	for range 10 * blocks {
-		first := lowest + rand.IntN(blocks)*size
-		claim, err := net.Listen("tcp", address(first))
+func ReservePorts(n int) (first int, release func(), err error) {
+	const lowest, blocks, size = 10_000, 350, 64
+	for _, block := range rand.Perm(blocks) {
+		first = lowest + block*size + 1
+		guard, err := net.Listen("tcp", Loopback(first-1))
 		if err != nil {
 			continue
 		}
-		var free []string
-		for port := first + 1; port < first+size && len(free) < n; port++ {
-			if l, err := net.Listen("tcp", address(port)); err == nil && l.Close() == nil {
-				free = append(free, address(port))
-			}
+		if n < size && allFree(first, n) {
+			return first, func() { guard.Close() }, nil
 		}
-		if len(free) == n {
-			t.Cleanup(func() { claim.Close() })
-			return free
-		}
-		claim.Close()
+		guard.Close()
 	}
-	t.Fatalf("found no %d free ports", n)
-	return nil
+	return 0, func() {}, fmt.Errorf("found no %d free ports", n)
+}
+
+func allFree(first, n int) bool {
+	for port := first; port < first+n; port++ {
+		if tcp, err := net.Listen("tcp", Loopback(port)); err != nil || tcp.Close() != nil {
+			return false
+		}
+		if udp, err := net.ListenPacket("udp", Loopback(port)); err != nil || udp.Close() != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// Loopback returns the address of a port on 127.0.0.1.
+func Loopback(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
+
+// Addresses returns n loopback addresses that stay reserved until the test ends.
+func Addresses(t *testing.T, n int) (free []string) {
+	t.Helper()
+	first, release, err := ReservePorts(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(release)
+	for i := range n {
+		free = append(free, Loopback(first+i))
+	}
+	return free
 }

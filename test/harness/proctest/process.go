@@ -1,10 +1,12 @@
 package proctest
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -33,6 +35,11 @@ func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
 
 // Launch is like Start, for a process that several tests share. The caller must call End.
 func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
+	return LaunchWith((*exec.Cmd).Start, name, log, cmd)
+}
+
+// LaunchWith is like Launch, but spawn starts the command.
+func LaunchWith(spawn func(*exec.Cmd) error, name, log string, cmd *exec.Cmd) (*Process, error) {
 	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err
@@ -42,7 +49,7 @@ func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
 	if cmd.Stdout == nil {
 		cmd.Stdout = f
 	}
-	if err := cmd.Start(); err != nil {
+	if err := spawn(cmd); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	p := &Process{Cmd: cmd, Exited: make(chan struct{}), name: name, log: log}
@@ -53,11 +60,19 @@ func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// End kills the process if it still runs, and waits for it.
+// End kills the process if it still runs, and waits for it. p may be nil.
 func (p *Process) End() {
-	_ = p.Cmd.Process.Kill() // fails if the process has ended already
-	<-p.Exited
+	if p != nil {
+		p.Send(syscall.SIGKILL)
+		<-p.Exited
+	}
 }
+
+// Send sends a signal, unless the process has ended.
+func (p *Process) Send(s syscall.Signal) { _ = p.Cmd.Process.Signal(s) }
+
+// Running reports whether the process is alive, even if it is paused. p may be nil.
+func (p *Process) Running() bool { return p != nil && p.Err() == nil }
 
 // Err returns nil while the process runs. Afterwards it describes how the process ended.
 func (p *Process) Err() error {
@@ -144,7 +159,7 @@ func (p *Process) LastLines(n int) string {
 
 // Dump ends a process that hangs, and returns its log with the stacks of all goroutines.
 func (p *Process) Dump() string {
-	_ = p.Cmd.Process.Signal(syscall.SIGQUIT) // fails if the process has ended already
+	p.Send(syscall.SIGQUIT)
 	select {
 	case <-p.Exited:
 	case <-time.After(MaxWait):
@@ -177,4 +192,19 @@ func (p *Process) Banner(t *testing.T, name string) string {
 		return strings.Fields(rest)[0]
 	}
 	return ""
+}
+
+// Usage returns the processor time that a process has used, and its resident memory in bytes. It needs Linux.
+func Usage(pid int) (processor time.Duration, memory int, err error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, 0, err
+	}
+	afterName := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	field := func(number int) int { // as numbered in proc_pid_stat(5)
+		n, _ := strconv.Atoi(afterName[number-3])
+		return n
+	}
+	const tick = 10 * time.Millisecond // on all platforms of Go on Linux
+	return time.Duration(field(14)+field(15)) * tick, field(24) * os.Getpagesize(), nil
 }

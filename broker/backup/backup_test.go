@@ -17,6 +17,7 @@ import (
 	"shardstream/broker"
 	"shardstream/broker/recordlog"
 	"shardstream/internal/bucket"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -226,14 +227,14 @@ func (s *scripted) Locate(ctx context.Context, id stream.ShardID, p pb.Position)
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.ReadResponse, error) {
+func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error) {
 	s.trimmed = true
 	r, err := s.Source.Read(ctx, id, max(from, s.start))
 	if err != nil {
-		return nil, err
+		return shardread.Answer{}, err
 	}
-	r.Batches = slices.DeleteFunc(r.Batches, func(b []byte) bool { return strings.Contains(s.hole, string(b[len(b)-1:])) })
-	if r.Batches, r.LogStart = r.Batches[:min(1, len(r.Batches))], s.start; len(r.Batches) == 0 {
+	r.Unverified = slices.DeleteFunc(r.Unverified, func(b []byte) bool { return strings.Contains(s.hole, string(b[len(b)-1:])) })
+	if r.Unverified, r.LogStart = r.Unverified[:min(1, len(r.Unverified))], s.start; len(r.Unverified) == 0 {
 		r.LogStart = r.HighWatermark
 	}
 	return r, nil
@@ -309,9 +310,9 @@ func TestUnrelatedClustersAndWrongClocksAreRefused(t *testing.T) {
 // vanishing deletes the stream at the first read.
 type vanishing struct{ *node }
 
-func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (*pb.ReadResponse, error) {
+func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (shardread.Answer, error) {
 	_, err := s.broker.Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: 1}}}})
-	return nil, errors.Join(err, ErrGone)
+	return shardread.Answer{}, errors.Join(err, ErrGone)
 }
 
 func TestStreamDeletedDuringABackupIsLeftOut(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -68,10 +69,10 @@ func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part)
 		}
 		c.tryArchive(ctx, func(ctx context.Context) error {
 			r, err := c.source.Read(ctx, p.Shard, o.From)
-			if err != nil || len(r.Batches) == 0 {
+			if err != nil || len(r.Unverified) == 0 {
 				return err
 			}
-			b, err := stream.CheckBatch(r.Batches[0])
+			b, err := stream.CheckBatch(r.Unverified[0])
 			if err == nil && uint64(b.Base()) < o.To {
 				c.have[dir] = slices.Delete(c.have[dir], i, i+1)
 			}
@@ -137,7 +138,7 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 		return store()
 	}
 	for next < end {
-		var r *pb.ReadResponse
+		var r shardread.Answer
 		if r, err = c.source.Read(ctx, p.Shard, next); err != nil {
 			break
 		}
@@ -158,11 +159,11 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 				return p.Start, nil
 			}
 		}
-		if len(r.Batches) == 0 && r.HighWatermark < p.End {
+		if len(r.Unverified) == 0 && r.HighWatermark < p.End {
 			return next, fmt.Errorf("shard %s has lost records during the backup: run the backup again", p.Shard)
 		}
 		from := next
-		for _, raw := range r.Batches {
+		for _, raw := range r.Unverified {
 			b, err := stream.CheckBatch(raw)
 			if err != nil {
 				return next, err
@@ -179,7 +180,7 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 			content, next, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
 		}
 		switch {
-		case len(r.Batches) == 0 && r.LogStart > next:
+		case len(r.Unverified) == 0 && r.LogStart > next:
 			err = skip(min(r.LogStart, end))
 		case next == from: // no batch comes before the end, so the rest is a hole
 			err = skip(end)

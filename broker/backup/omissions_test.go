@@ -15,6 +15,7 @@ import (
 
 	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -48,13 +49,13 @@ func (s faulty) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (u
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.ReadResponse, error) {
+func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error) {
 	if id == first && (s.offline || s.unreadable != nil && s.unreadable(from)) {
-		return nil, errFault
+		return shardread.Answer{}, errFault
 	}
 	r, err := s.Source.Read(ctx, id, from)
 	if err == nil {
-		r.Batches = r.Batches[:min(1, len(r.Batches))]
+		r.Unverified = r.Unverified[:min(1, len(r.Unverified))]
 	}
 	return r, err
 }

@@ -13,6 +13,7 @@ import (
 	"shardstream/admin"
 	"shardstream/admin/health"
 	"shardstream/internal/mtls"
+	"shardstream/internal/shardread"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -38,7 +39,7 @@ type Source interface {
 	// Locate and Read call a shard's leader. They return ErrGone if the shard has expired, or its
 	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
-	Read(ctx context.Context, id stream.ShardID, from uint64) (*pb.ReadResponse, error)
+	Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error)
 	// Note stores a note in the metadata. It returns ErrNoNotes if a broker's release is too old.
 	Note(context.Context, *pb.NoteBackup) error
 }
@@ -159,25 +160,19 @@ func shardOf(m *metadata.View, id stream.ShardID) *pb.Shard {
 	return nil
 }
 
-type answer interface {
-	GetError() pb.ErrorKind
-	GetDetail() string
-}
-
-func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(context.Context, pb.DataClient) (answer, error)) error {
+func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(context.Context, pb.DataClient) error) error {
 	var v *health.View
 	for began := time.Now(); ; {
 		data, now, err := c.leader(ctx, id, v)
 		if v = now; err == nil {
-			var a answer
 			timed, cancel := context.WithTimeout(ctx, admin.MaxSilence)
-			a, err = call(timed, data)
+			err = call(timed, data)
 			cancel()
 			if admin.Denied(err) {
 				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", admin.BrokerError(v.AskedAt, err))
 			}
-			if err == nil && a.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
-				err = errors.New(a.GetDetail())
+			if refusal, ok := err.(*stream.Error); ok {
+				err = refusal.Err // the leader's text names the kind already
 			}
 		}
 		switch {
@@ -206,21 +201,23 @@ func refOf(id stream.ShardID) *pb.ShardRef {
 
 func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (uint64, error) {
 	var r *pb.LocateResponse
-	err := c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (_ answer, err error) {
+	err := c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
 		r, err = data.Locate(ctx, &pb.LocateRequest{Shard: refOf(id), Position: p})
-		return r, err
+		if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
+			return errors.New(r.Detail)
+		}
+		return err
 	})
 	return r.GetOffset(), err
 }
 
-func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r *pb.ReadResponse, err error) {
-	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (_ answer, err error) {
-		// ForQueue leaves the shard's read limits to its consumers.
-		r, err = data.Read(ctx, &pb.ReadRequest{Shard: refOf(id), Offset: from, MaxRecords: readBytes, MaxBytes: readBytes, ForQueue: true})
-		if r.GetSettling() && len(r.Batches) == 0 {
+func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r shardread.Answer, err error) {
+	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
+		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: readBytes, Bytes: readBytes})
+		if r.Settling && len(r.Unverified) == 0 {
 			err = errors.New("its new leader waits for its followers")
 		}
-		return r, err
+		return err
 	})
 	return r, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"shardstream/broker/queues/dispatch"
 	"shardstream/broker/shards"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -109,16 +110,15 @@ func (s *Service) addAges(ctx context.Context, streamID uint64, b *pb.Backlog) {
 
 // addAge sets the age of a shard's oldest record, and reports whether the shard was readable.
 func (s *Service) addAge(ctx context.Context, data pb.DataClient, streamID uint64, h *pb.ShardBacklog) bool {
-	read, err := data.Read(ctx, &pb.ReadRequest{
-		Shard: &pb.ShardRef{StreamId: streamID, Shard: h.Shard}, Offset: *h.OldestOffset, MaxRecords: 1, MaxBytes: 1, ForQueue: true,
-	})
-	if err != nil || read.Error != pb.ErrorKind_ERROR_KIND_NONE {
+	id := stream.ShardID{Stream: stream.StreamID(streamID), Number: h.Shard}
+	read, err := shardread.Read(ctx, data, shardread.Request{Shard: id, From: *h.OldestOffset, Records: 1, Bytes: 1})
+	if err != nil {
 		return false
 	}
-	if len(read.Batches) == 0 || len(read.Batches[0]) < stream.BatchHeaderSize {
+	if len(read.Unverified) == 0 || len(read.Unverified[0]) < stream.BatchHeaderSize {
 		return !read.Settling // the records have expired
 	}
-	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.Batches[0]).Arrival())
+	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.Unverified[0]).Arrival())
 	return true
 }
 

@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -134,7 +135,7 @@ type subscription struct {
 	ended   bool          // the leader has reported the end of the shard
 	refusal *kinesis.Error
 
-	tip records.Tip // from the leader's latest message
+	tip shardread.Tip // from the leader's latest message
 
 	second int64 // the time in the last continuation number, Unix s
 	given  bool  // the client has received at least one event
@@ -301,7 +302,7 @@ func (s *subscription) gone() *kinesis.Error {
 
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
-	s.tip = records.Tip{High: stream.Offset(e.HighWatermark), Arrival: e.LastArrivalMs, Settling: e.Settling}
+	s.tip = shardread.OfEvent(e).Tip
 }
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
@@ -330,16 +331,16 @@ const (
 
 // deliver sends the client one event with the next pending records.
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
-	e := s.pending
-	run, err := records.Choose(e.Batches, s.next, maxEventRecords, s.c.ReadLimit(maxEventBytes), func(b stream.Batch) (stream.Batch, error) {
+	stored, limits := shardread.OfEvent(s.pending), shardread.Limits{Records: maxEventRecords, Bytes: s.c.ReadLimit(maxEventBytes)}
+	run, err := stored.Open(uint64(s.next), limits, func(b stream.Batch) (stream.Batch, error) {
 		return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
 	})
 	if err != nil {
 		return s.c.Fail(err, s.t.Subject())
 	}
+	next := stream.Offset(run.End)
 	if run.Records == 0 {
-		s.pending = nil
-		s.next = max(s.next, stream.Offset(e.LogStart))
+		s.pending, s.next = nil, next
 		// Each new Tail can start with an empty message. Skip it if the client got
 		// an event recently.
 		if s.given && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
@@ -352,10 +353,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
 	if size > smallEvent {
-		raw := 0
-		for _, b := range e.Batches {
-			raw += len(b)
-		}
+		raw := stored.Size()
 		budget := s.c.SmallEvents
 		if size+raw > largeEvent {
 			budget = s.c.LargeEvents
@@ -370,15 +368,9 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		}
 		defer budget.Release(held)
 	}
-	next := s.next
-	if run.Records > 0 {
-		next = run.To
-	}
-	behind := records.MillisBehind(s.c, run, next, s.tip)
+	behind := records.MillisBehind(s.c, run)
 	s.event(w, size, &kinesis.SubscribeEvent{
-		RecordRun: kinesis.RecordRun{
-			Shard: s.t.Shard.Number, Created: metadata.CreatedSecond(s.t.Shard), Batches: run.Batches, From: run.From, To: run.To,
-		},
+		RecordRun:                  records.RunOf(s.t.Shard, run),
 		ContinuationSequenceNumber: s.continuation(next),
 		MillisBehindLatest:         behind,
 	})
@@ -386,7 +378,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		return nil
 	}
 	s.next = next
-	if n := len(e.Batches); n == 0 || run.Records == 0 || s.next >= stream.Batch(e.Batches[n-1]).End() {
+	if !run.More {
 		s.pending = nil
 	}
 	s.metrics.Records.Add(float64(run.Records))
@@ -403,7 +395,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 func (s *subscription) speak(w *transport.EventWriter) {
 	s.event(w, 0, &kinesis.SubscribeEvent{
 		ContinuationSequenceNumber: s.continuation(s.next),
-		MillisBehindLatest:         records.MillisBehind(s.c, records.ReadRun{}, s.next, s.tip),
+		MillisBehindLatest:         records.MillisBehind(s.c, shardread.Page{Tip: s.tip, End: uint64(s.next)}),
 	})
 }
 

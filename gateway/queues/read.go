@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/gateway/operation"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -106,25 +107,33 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	if d.Count == 1 {
 		count = aheadRecords
 	}
-	response, err := r.read(d.Receipt, count)
+	stored, err := r.read(d.Receipt, count)
 	if operation.KindOf(err) == stream.Corrupt {
-		response, err = r.read(d.Receipt, 1) // the damage may be in a later batch
+		stored, err = r.read(d.Receipt, 1) // the damage may be in a later batch
 	}
 	if err != nil {
 		return record{}, 0, err
 	}
-	high := stream.Offset(response.HighWatermark)
-	switch start := stream.Offset(response.LogStart); {
-	case o >= high:
+	switch from := d.Receipt.Offset; {
+	case from >= stored.HighWatermark:
 		return record{}, 0, stream.Errorf(stream.Stale, "gateway.receive", "the leader of shard %d does not serve offset %d yet", d.Receipt.Shard, o)
-	case o < start:
-		return record{}, start, nil
-	case len(response.Batches) == 0:
-		return record{}, high, nil
+	case from < stored.LogStart:
+		return record{}, stream.Offset(stored.LogStart), nil
 	}
-	c, err := r.open(response.Batches)
-	if len(c.records) == 0 {
+	page, err := stored.Open(d.Receipt.Offset, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
+		return r.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b)
+	})
+	if page.Records == 0 && err != nil { // the failure of a later batch does not concern this record
 		return record{}, 0, err
+	} else if page.Records == 0 {
+		return record{}, stream.Offset(page.End), nil
+	}
+	var c chunk
+	for _, b := range page.Batches {
+		if b.DataKey() == 0 { // a decrypted batch is a copy already
+			b = bytes.Clone(b) // a broker in this process returns a part of a larger buffer
+		}
+		c.append(b)
 	}
 	r.cache.add(key, c)
 	if first := c.records[0].offset; o < first {
@@ -137,35 +146,16 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	return found, 0, nil
 }
 
-func (r *reader) read(from *pb.Receipt, count uint32) (response *pb.ReadResponse, _ error) {
+func (r *reader) read(from *pb.Receipt, count uint32) (stored shardread.Answer, _ error) {
 	source := r.queue.Source
 	id := stream.ShardID{Stream: stream.StreamID(source.Id), Number: from.Shard}
 	err := r.OnceAtLeader(r.queue.Metadata, id, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		response, err = data.Read(ctx, &pb.ReadRequest{
-			Shard: &pb.ShardRef{StreamId: source.Id, Shard: from.Shard}, Offset: from.Offset, ForQueue: true,
-			MaxRecords: count, MaxBytes: uint32(min(aheadBytes, maxCacheBytes/4/len(source.Shards))),
-		})
-		return response.GetError(), response.GetDetail(), err
+		size := min(aheadBytes, maxCacheBytes/4/len(source.Shards))
+		stored, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from.Offset, Records: int(count), Bytes: size})
+		return 0, "", err
 	})
 	if operation.KindOf(err) == stream.NotFound { // only the metadata decides that a shard has expired (I17)
 		err = stream.Errorf(stream.Stale, "gateway.receive", "the leader does not know shard %s", id)
 	}
-	return response, err
-}
-
-// open checks (I14) and decrypts batches. It returns the records before the first batch that fails.
-func (r *reader) open(batches [][]byte) (c chunk, _ error) {
-	for _, raw := range batches {
-		b, err := stream.CheckBatch(raw)
-		if err != nil {
-			return c, err
-		}
-		if !b.Encrypted() {
-			b = bytes.Clone(b) // a broker in this process returns a part of a larger buffer
-		} else if b, err = r.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b); err != nil {
-			return c, err
-		}
-		c.append(b)
-	}
-	return c, nil
+	return stored, err
 }

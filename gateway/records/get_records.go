@@ -7,6 +7,7 @@ import (
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/internal/rpc"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -135,13 +136,13 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 
 // answerRead reads from the shard's leader and writes the answer to c.Out. It
 // returns the answer's records and MillisBehindLatest for the metrics. The caller must not use run.Batches.
-func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run ReadRun, behindMs int64, failure *kinesis.Error) {
+func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run shardread.Page, behindMs int64, _ *kinesis.Error) {
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
 	}
 	var loan rpc.Loan // holds the batches until the answer is written
 	defer loan.Return()
-	response := &pb.ReadResponse{}
+	var stored shardread.Answer
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
 	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
@@ -152,21 +153,19 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 				about = operation.Subject{} // the gateway is busy, not the shard
 				return 0, "", err
 			}
-			response, err = data.Read(ctx, &pb.ReadRequest{
-				Shard:  &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number},
-				Offset: uint64(i.Offset), MaxRecords: uint32(limit), MaxBytes: uint32(c.ReadLimit(held)),
-			}, loan.Option())
-			if err != nil || response.Error != pb.ErrorKind_ERROR_KIND_NONE {
+			request := shardread.Request{Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.ReadLimit(held), Metered: true}
+			if stored, err = shardread.Read(ctx, data, request, loan.Option()); err != nil {
 				c.Reads.For(c.Owner).Release(int64(held)) // hold no memory while waiting for a leader
 				held = 0
 			}
-			return response.GetError(), response.GetDetail(), err
+			return 0, "", err
 		})
 		if err != nil {
 			return run, 0, c.Fail(err, about)
 		}
 	}
-	run, err := Choose(response.Batches, i.Offset, limit, c.ReadLimit(held), func(b stream.Batch) (stream.Batch, error) {
+	limits := shardread.Limits{Records: limit, Bytes: c.ReadLimit(held)}
+	run, err := stored.Open(uint64(i.Offset), limits, func(b stream.Batch) (stream.Batch, error) {
 		return c.Decrypt(c.Context(), t.Metadata, t.Stream, b)
 	})
 	if err != nil {
@@ -175,20 +174,8 @@ func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, lim
 	if failure := c.ChargeRead(run.Bytes); failure != nil {
 		return run, 0, failure
 	}
-	next := max(i.Offset, stream.Offset(response.LogStart))
-	switch {
-	case run.Records > 0:
-		next = run.To
-	case len(response.Batches) == 0:
-		// Skip to the high watermark. Any offsets in between belong to a hole.
-		next = max(next, stream.Offset(response.HighWatermark))
-	}
-	answer := kinesis.GetRecordsAnswer{
-		RecordRun: kinesis.RecordRun{
-			Shard: t.Shard.Number, Created: metadata.CreatedSecond(t.Shard), Batches: run.Batches, From: run.From, To: run.To,
-		},
-		MillisBehindLatest: MillisBehind(c, run, next, Tip{High: stream.Offset(response.HighWatermark), Arrival: response.LastArrivalMs, Settling: response.Settling}),
-	}
+	next := stream.Offset(run.End)
+	answer := kinesis.GetRecordsAnswer{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run)}
 	if run.Records == 0 && IsAtEnd(t.Shard, next) {
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
@@ -227,79 +214,25 @@ func IsAtEnd(s *pb.Shard, o stream.Offset) bool {
 	return s.State == pb.ShardState_SHARD_STATE_CLOSED && o >= stream.Offset(s.FinalOffset)
 }
 
-// ReadRun is the range of records that goes into one answer or event.
-type ReadRun struct {
-	Batches  []stream.Batch // decrypted
-	From, To stream.Offset  // the records are [From, To)
-	Records  int
-	Bytes    int   // total size of data and partition keys
-	arrival  int64 // arrival time of the last record, Unix ms
-}
-
-// Choose selects the records from offset on, up to limit records and maxBytes.
-// It selects at least one record if any exists. It verifies each batch's
-// checksum (I14), and passes encrypted batches to decrypt.
-func Choose(batches [][]byte, offset stream.Offset, limit, maxBytes int, decrypt func(stream.Batch) (stream.Batch, error)) (ReadRun, error) {
-	run := ReadRun{From: offset, To: offset, Batches: make([]stream.Batch, 0, len(batches))}
-	for _, raw := range batches {
-		b, err := stream.CheckBatch(raw)
-		if err != nil {
-			return run, err
-		}
-		if b.End() <= offset {
-			continue
-		}
-		if run.Records == limit { // do not decrypt a batch that the answer has no room for
-			return run, nil
-		}
-		if b.Encrypted() {
-			b, err = decrypt(b)
-			if err != nil && run.Records > 0 {
-				return run, nil // return the earlier records; the next call gets the error
-			}
-			if err != nil {
-				return run, err
-			}
-		}
-		run.Batches = append(run.Batches, b)
-		for o, r := range b.Records() {
-			if o < offset {
-				continue
-			}
-			size := len(r.Data) + len(r.PartitionKey)
-			if run.Records == limit || run.Records > 0 && run.Bytes+size > maxBytes {
-				return run, nil
-			}
-			run.Records++
-			run.Bytes += size
-			run.To = o + 1
-			run.arrival = b.Arrival()
-		}
+// RunOf returns a page's records for an answer or an event.
+func RunOf(s *pb.Shard, p shardread.Page) kinesis.RecordRun {
+	return kinesis.RecordRun{
+		Shard: s.Number, Created: metadata.CreatedSecond(s), Batches: p.Batches, From: stream.Offset(p.From), To: stream.Offset(p.End),
 	}
-	return run, nil
 }
 
-// Tip is the end of a shard as its leader reports it. High is the high watermark, and Arrival is the
-// arrival time (Unix ms) of the last record below High. Settling means that the leader is new, and
-// records above High may already be committed.
-type Tip struct {
-	High     stream.Offset
-	Arrival  int64
-	Settling bool
-}
-
-// MillisBehind returns MillisBehindLatest for an answer that ends at next. It
+// MillisBehind returns MillisBehindLatest for an answer with this page. It
 // never returns 0 while the leader is settling, because more records may exist.
-func MillisBehind(c *operation.Call, run ReadRun, next stream.Offset, t Tip) int64 {
+func MillisBehind(c *operation.Call, p shardread.Page) int64 {
 	switch {
-	case next >= t.High && t.Settling:
+	case p.End >= p.HighWatermark && p.Settling:
 		return 1
-	case next >= t.High:
+	case p.End >= p.HighWatermark:
 		return 0
 	}
-	at := run.arrival
-	if run.Records == 0 {
-		at = t.Arrival
+	at := p.ArrivalMs
+	if p.Records == 0 {
+		at = p.LastArrivalMs
 	}
 	return max(1, c.Clock.NowMs()-at)
 }

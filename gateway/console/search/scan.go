@@ -6,9 +6,9 @@ import (
 	"context"
 
 	"shardstream/gateway/console/tail"
-	"shardstream/gateway/records"
 	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -70,7 +70,7 @@ func (w *scanner) advance(ctx context.Context) error {
 	defer memory.Release(readBytes)
 	defer w.loan.Return()
 	defer w.space.Return()
-	var run records.ReadRun
+	var run shardread.Page
 	var err error
 	w.turn.during(func() { run, err = w.read(ctx) })
 	if err != nil || !w.turn.take(ctx.Done()) {
@@ -82,7 +82,7 @@ func (w *scanner) advance(ctx context.Context) error {
 	}
 	for _, b := range run.Batches {
 		for o, r := range b.Records() {
-			if o < run.From || o >= run.To {
+			if uint64(o) < run.From || uint64(o) >= run.End {
 				continue
 			}
 			if w.skipTo(uint64(o)); w.shard.isFinished() {
@@ -99,30 +99,27 @@ func (w *scanner) advance(ctx context.Context) error {
 			}
 		}
 	}
+	w.skipTo(run.End)
 	return nil
 }
 
 // read returns the shard's next records, verified and decrypted.
-func (w *scanner) read(ctx context.Context) (records.ReadRun, error) {
-	sh, limit := w.shard, min(w.shard.end-w.shard.next, readRecords)
-	var response *pb.ReadResponse
+func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
+	sh, limit := w.shard, int(min(w.shard.end-w.shard.next, readRecords))
+	var stored shardread.Answer
 	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		// ForQueue leaves the shard's read limits to its consumers.
-		request := &pb.ReadRequest{Shard: sh.ref(), Offset: sh.next, MaxRecords: uint32(limit), MaxBytes: uint32(w.call.ReadLimit(readBytes)), ForQueue: true}
-		response, err = data.Read(ctx, request, w.loan.Option(), &w.space)
-		return response.GetError(), response.GetDetail(), err
+		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.ReadLimit(readBytes)}
+		stored, err = shardread.Read(ctx, data, request, w.loan.Option(), &w.space)
+		return 0, "", err
 	})
 	if err != nil {
-		return records.ReadRun{}, err
+		return shardread.Page{}, err
 	}
-	if len(response.Batches) == 0 {
-		if response.HighWatermark <= sh.next {
-			return records.ReadRun{}, stream.Errorf(stream.NotLeader, "gateway.search", "the new leader of shard %d has not committed offset %d yet", sh.Number, sh.next)
-		}
-		w.skipTo(response.HighWatermark)
+	if stored.HighWatermark <= sh.next {
+		return shardread.Page{}, stream.Errorf(stream.NotLeader, "gateway.search", "the new leader of shard %d has not committed offset %d yet", sh.Number, sh.next)
 	}
 	// Leaders send whole batches. The rest of a batch would have to be read again, so no size limits the run.
-	return records.Choose(response.Batches, stream.Offset(sh.next), int(limit), stream.MaxBatchSize, func(b stream.Batch) (stream.Batch, error) {
+	return stored.Open(sh.next, shardread.Limits{Records: limit, Bytes: stream.MaxBatchSize}, func(b stream.Batch) (stream.Batch, error) {
 		return w.call.Decrypt(ctx, w.view, w.stream, b)
 	})
 }

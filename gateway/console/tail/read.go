@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"shardstream/gateway/operation"
-	"shardstream/gateway/records"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -113,29 +113,26 @@ func (p *poll) target(s *shard) operation.Target {
 // read sets s.records and s.readTo. The cost is the size of the leader's batches or the weight of the
 // records, whichever is larger.
 func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
-	var response *pb.ReadResponse
+	var answer shardread.Answer
 	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		// ForQueue leaves the shard's read limits to its consumers.
-		response, err = data.Read(ctx, &pb.ReadRequest{Shard: s.ref(), Offset: s.next, MaxRecords: uint32(s.share), MaxBytes: uint32(maxBytes), ForQueue: true})
-		return response.GetError(), response.GetDetail(), err
+		answer, err = shardread.Read(ctx, data, shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes})
+		return 0, "", err
 	})
 	if err != nil {
 		return 0, err
 	}
-	for _, b := range response.Batches {
-		cost += len(b)
-	}
-	run, err := records.Choose(response.Batches, stream.Offset(s.next), int(s.share), cost, func(b stream.Batch) (stream.Batch, error) {
+	cost = answer.Size()
+	run, err := answer.Open(s.next, shardread.Limits{Records: int(s.share)}, func(b stream.Batch) (stream.Batch, error) {
 		return c.Decrypt(ctx, p.view, p.stream, b)
 	})
 	if err != nil {
 		return cost, err
 	}
-	s.readTo = response.LogStart // after a hole, if there are no batches
+	s.readTo = answer.LogStart // after a hole, if there are no batches
 	weight := 0
 	for _, b := range run.Batches {
 		for o, stored := range b.Records() {
-			if o >= run.From && o < run.To && weight < maxBytes {
+			if uint64(o) >= run.From && uint64(o) < run.End && weight < maxBytes {
 				r := newRecord(s.Shard, o, b.Arrival(), stored)
 				s.records, s.readTo = append(s.records, r), uint64(o)+1
 				weight += r.weight()

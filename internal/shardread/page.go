@@ -1,0 +1,73 @@
+package shardread
+
+import (
+	"cmp"
+	"math"
+
+	"shardstream/stream"
+)
+
+// Decrypt returns a decrypted copy of a batch.
+type Decrypt func(stream.Batch) (stream.Batch, error)
+
+// Limits end a page. Zero means no limit.
+type Limits struct {
+	Records, Bytes int
+	// Epoch is the shard's epoch in the reader's metadata. A later batch fails with Kind Stale, because a
+	// recovery that the reader does not know yet may have given its offsets to new records.
+	Epoch uint32
+}
+
+// Page has all records that exist in [From, End), and the reader continues at End. The first and the last
+// batch may have other records too.
+type Page struct {
+	Tip
+	Batches   []stream.Batch
+	From, End uint64
+	Records   int
+	Bytes     int   // of the data and the partition keys
+	ArrivalMs int64 // of the last record
+	More      bool  // the answer has records after End
+}
+
+// Open turns the stored batches into records: it verifies each batch (I14), and decrypts it. Other batches
+// stay in the answer's memory. The page begins at from, and has at least one record if the answer has any.
+// With an error, the page has the records before the failed batch.
+func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
+	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.Unverified)), From: from, End: max(from, a.goneTo), More: true}
+	maxRecords, maxBytes := cmp.Or(l.Records, math.MaxInt), cmp.Or(l.Bytes, math.MaxInt)
+	for _, raw := range a.Unverified {
+		b, err := stream.CheckBatch(raw)
+		switch {
+		case err != nil:
+			return p, err
+		case uint64(b.End()) <= from:
+			continue
+		case p.Records == maxRecords: // do not decrypt a batch that the page has no room for
+			return p, nil
+		case l.Epoch != 0 && uint32(b.Epoch()) > l.Epoch:
+			return p, stream.Errorf(stream.Stale, "shardread", "the leader has a newer epoch than this gateway")
+		case b.Encrypted():
+			if b, err = decrypt(b); err != nil && p.Records > 0 {
+				return p, nil // the next read gets the error
+			} else if err != nil {
+				return p, err
+			}
+		}
+		p.Batches = append(p.Batches, b)
+		for o, r := range b.Records() {
+			if uint64(o) < from {
+				continue
+			}
+			size := len(r.Data) + len(r.PartitionKey)
+			if p.Records == maxRecords || p.Records > 0 && p.Bytes+size > maxBytes {
+				return p, nil
+			}
+			p.Records++
+			p.Bytes += size
+			p.End, p.ArrivalMs = uint64(o)+1, b.Arrival()
+		}
+	}
+	p.More = false
+	return p, nil
+}

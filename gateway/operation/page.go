@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"shardstream/internal/rpc"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// These limit a Page. It has at least one batch, however large that is.
+// These limit a page. It has at least one batch, however large that is.
 const (
-	PageRecords = 10_000
+	pageRecords = 10_000
 	pageBytes   = 1 << 20
 )
 
@@ -26,51 +27,25 @@ type PageReader struct {
 // Pages returns the gateway's PageReader.
 func (s *Service) Pages() PageReader { return PageReader{s.Config.RequestTimeout, s.Broker, s.Decrypt} }
 
-// Page has all existing records from the wanted offset up to End, verified and decrypted. Its batches
-// may have others too.
-type Page struct {
-	Batches       []stream.Batch
-	End           uint64
-	HighWatermark uint64
-	Settling      bool // the leader is new, and HighWatermark may still be too low
-}
-
 // Read calls a shard's leader once. The page is valid until the loan is returned.
-func (r PageReader) Read(ctx context.Context, m *metadata.View, v *metadata.Stream, sh *pb.Shard, from, records uint64, loan *rpc.Loan) (Page, error) {
-	const op = "gateway.page"
+func (r PageReader) Read(
+	ctx context.Context, m *metadata.View, v *metadata.Stream, sh *pb.Shard, from, records uint64, loan *rpc.Loan,
+) (shardread.Page, error) {
 	node := metadata.LeaderNode(sh)
 	if node == "" {
-		return Page{}, stream.Errorf(stream.Offline, op, "the shard has no leader")
+		return shardread.Page{}, stream.Errorf(stream.Offline, "gateway.page", "the shard has no leader")
 	}
 	data, err := r.Broker(m, node)
 	if err != nil {
-		return Page{}, err
+		return shardread.Page{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	response, err := data.Read(ctx, &pb.ReadRequest{
-		Shard: &pb.ShardRef{StreamId: v.Id, Shard: sh.Number}, Offset: from, MaxRecords: uint32(min(records, PageRecords)), MaxBytes: pageBytes, ForQueue: true,
-	}, loan.Option())
+	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: sh.Number}
+	request := shardread.Request{Shard: id, From: from, Records: int(min(records, pageRecords)), Bytes: pageBytes}
+	stored, err := shardread.Read(ctx, data, request, loan.Option())
 	if err != nil {
-		return Page{}, err
+		return shardread.Page{}, err
 	}
-	if response.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return Page{}, stream.Errorf(stream.Kind(response.Error), op, "%s", response.Detail)
-	}
-	p := Page{End: response.LogStart, HighWatermark: response.HighWatermark, Settling: response.Settling}
-	for _, raw := range response.Batches {
-		b, err := stream.CheckBatch(raw) // I14
-		if err == nil && uint32(b.Epoch()) > sh.Epoch {
-			// A recovery that this gateway does not know yet may have given the offsets to new records.
-			err = stream.Errorf(stream.Stale, op, "the leader has a newer epoch than this gateway")
-		}
-		if err == nil && b.Encrypted() {
-			b, err = r.Decrypt(ctx, m, v, b)
-		}
-		if err != nil {
-			return Page{}, err
-		}
-		p.Batches, p.End = append(p.Batches, b), uint64(b.End())
-	}
-	return p, nil
+	return stored.Open(from, shardread.Limits{Epoch: sh.Epoch}, func(b stream.Batch) (stream.Batch, error) { return r.Decrypt(ctx, m, v, b) })
 }

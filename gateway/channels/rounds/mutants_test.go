@@ -26,10 +26,10 @@ var allMutants = []mutants.Mutant{
 	}}},
 	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
-		"gateway/operation/page.go", "Page{End: response.LogStart,", "Page{End: from + records,",
+		"internal/shardread/answer.go", "max(out.LogStart, out.HighWatermark)", "r.From + uint64(r.Records)",
 	}}},
 	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
-	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/operation/page.go", "uint32(b.Epoch()) > sh.Epoch", "false"}}},
+	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/operation/page.go", "Limits{Epoch: sh.Epoch}", "Limits{}"}}},
 	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
 	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
 	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},

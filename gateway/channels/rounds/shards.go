@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/operation"
 	"shardstream/internal/rpc"
+	"shardstream/internal/shardread"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -150,7 +151,7 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 	}
 }
 
-func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (operation.Page, error) {
+func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
 	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
 		p, err := a.read(ctx, r, from, loan)
 		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
@@ -158,27 +159,27 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 			return p, err
 		}
 	}
-	return operation.Page{}, context.Cause(ctx)
+	return shardread.Page{}, context.Cause(ctx)
 }
 
-func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (operation.Page, error) {
+func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
 	const op = "gateway.rounds"
 	m := a.Metadata.Load()
 	v := m.Stream(a.stream.Id)
 	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
-		return operation.Page{}, errLost
+		return shardread.Page{}, errLost
 	}
 	sh := v.Shard(r.Shard)
 	end := metadata.RangeEnd(r, sh)
 	if from >= end || sh.State == pb.ShardState_SHARD_STATE_EXPIRED {
-		return operation.Page{End: r.End}, nil
+		return shardread.Page{End: r.End}, nil
 	}
 	p, err := operation.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
 	if err != nil {
-		return operation.Page{}, err
+		return shardread.Page{}, err
 	}
 	if p.End = min(p.End, end); p.End <= from { // a new leader's high watermark can be below the plan's end
-		return operation.Page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
+		return shardread.Page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
 	}
 	return p, nil
 }

@@ -128,7 +128,7 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 	if err != nil {
 		return cost, err
 	}
-	s.readTo = answer.LogStart // after a hole, if there are no batches
+	s.readTo = run.End // stays only if the page has no records
 	weight := 0
 	for _, b := range run.Batches {
 		for o, stored := range b.Records() {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"shardstream/gateway/operation"
 	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
+	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -87,7 +87,7 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 		err := s.persist(ctx, "read the shard", func() error {
 			// The more records the filters drop, the more the step asks for.
 			records := max(uint64(int(s.settings.Lanes*s.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
-			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p operation.Page, sh *pb.Shard) (err error) {
+			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p shardread.Page, sh *pb.Shard) (err error) {
 				if full, err = s.add(ctx, &st, p); !full {
 					behind, settled, st.endsShard = st.end.offset < p.HighWatermark, !p.Settling, metadata.EndsAt(sh, st.end.offset)
 				}
@@ -138,7 +138,7 @@ func (s *shard) readAhead() uint64 {
 }
 
 // add adds a page to a step until that is full. It shelves the batches that this step or the next one needs.
-func (s *shard) add(ctx context.Context, st *step, p operation.Page) (full bool, err error) {
+func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool, err error) {
 	var scratch []byte
 	for _, b := range p.Batches {
 		from, entries := st.end.offset, len(st.entries)
@@ -152,7 +152,7 @@ func (s *shard) add(ctx context.Context, st *step, p operation.Page) (full bool,
 		}
 	}
 	if !full {
-		st.skipTo(endOf(p))
+		st.skipTo(p.End)
 	}
 	return full, nil
 }
@@ -252,14 +252,6 @@ func (j *job) partsOf(record stream.Record) parts {
 	return nil
 }
 
-// endOf returns the offset below which a page has all records that still exist (E1).
-func endOf(p operation.Page) uint64 {
-	if len(p.Batches) == 0 {
-		return max(p.End, p.HighWatermark)
-	}
-	return p.End
-}
-
 // load passes the records of entries to use, and returns the entries whose records still exist.
 func (s *shard) load(ctx context.Context, entries []entry, use func(entry, stream.Record)) (present []entry, err error) {
 	present, left := make([]entry, 0, len(entries)), entries
@@ -280,7 +272,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 	}
 	for len(left) > 0 && err == nil {
 		before := len(left)
-		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, 0, func(p operation.Page, sh *pb.Shard) error {
+		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, 0, func(p shardread.Page, sh *pb.Shard) error {
 			for _, b := range p.Batches {
 				for o, record := range b.Records() {
 					for len(left) > 0 && left[0].offset < uint64(o) {
@@ -299,7 +291,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 					}
 				}
 			}
-			for len(left) > 0 && (left[0].offset < endOf(p) || hasExpired(sh)) {
+			for len(left) > 0 && (left[0].offset < p.End || hasExpired(sh)) {
 				left = left[1:]
 			}
 			return nil
@@ -324,7 +316,7 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 }
 
 // read passes the page at an offset to use, which must not keep its bytes. It asks a broker for at least ahead records.
-func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(operation.Page, *pb.Shard) error) error {
+func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(shardread.Page, *pb.Shard) error) error {
 	for _, slots := range []chan struct{}{s.ownReads, s.reads} {
 		if err := acquire(ctx, slots); err != nil {
 			return err
@@ -339,7 +331,7 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 	case !hasExpired(sh) && uint32(len(sh.Recoveries)) != s.recoveries:
 		return errRecovered
 	case hasExpired(sh), metadata.EndsAt(sh, from):
-		return use(operation.Page{End: max(from, sh.FinalOffset)}, sh)
+		return use(shardread.Page{End: max(from, sh.FinalOffset)}, sh)
 	}
 	if p, ok := s.shelf.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.NowMs())); ok {
 		return use(p, sh)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/gateway/operation"
+	"shardstream/internal/shardread"
 	"shardstream/stream"
 )
 
@@ -37,7 +37,7 @@ type shelf struct {
 
 // page returns some records from an offset on, if the shelf has the first, and that has not arrived before oldestMs.
 // The page does not know the shard's end, so it announces a further record.
-func (s *shelf) page(from, records uint64, oldestMs int64) (p operation.Page, ok bool) {
+func (s *shelf) page(from, records uint64, oldestMs int64) (p shardread.Page, ok bool) {
 	s.all.mu.Lock()
 	rest := after(s.batches, from)
 	s.all.mu.Unlock()
@@ -49,7 +49,7 @@ func (s *shelf) page(from, records uint64, oldestMs int64) (p operation.Page, ok
 		n++
 	}
 	end := uint64(rest[n-1].End())
-	return operation.Page{Batches: rest[:n], End: end, HighWatermark: end + 1}, true
+	return shardread.Page{Batches: rest[:n], End: end, Tip: shardread.Tip{HighWatermark: end + 1}}, true
 }
 
 // after returns the batches that have records at or after an offset.

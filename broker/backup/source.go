@@ -214,8 +214,8 @@ func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) 
 func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r shardread.Answer, err error) {
 	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
 		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: readBytes, Bytes: readBytes})
-		if r.Settling && len(r.Unverified) == 0 {
-			err = errors.New("its new leader waits for its followers")
+		if r.IsEarly() {
+			err = shardread.ErrSettling
 		}
 		return err
 	})

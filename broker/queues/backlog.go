@@ -116,7 +116,7 @@ func (s *Service) addAge(ctx context.Context, data pb.DataClient, streamID uint6
 		return false
 	}
 	if len(read.Unverified) == 0 || len(read.Unverified[0]) < stream.BatchHeaderSize {
-		return !read.Settling // the records have expired
+		return !read.IsEarly() // the records have expired
 	}
 	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.Unverified[0]).Arrival())
 	return true

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -111,13 +112,10 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	if operation.KindOf(err) == stream.Corrupt {
 		stored, err = r.read(d.Receipt, 1) // the damage may be in a later batch
 	}
-	if err != nil {
+	if err := cmp.Or(err, stored.Reaches(d.Receipt.Offset)); err != nil {
 		return record{}, 0, err
 	}
-	switch from := d.Receipt.Offset; {
-	case from >= stored.HighWatermark:
-		return record{}, 0, stream.Errorf(stream.Stale, "gateway.receive", "the leader of shard %d does not serve offset %d yet", d.Receipt.Shard, o)
-	case from < stored.LogStart:
+	if d.Receipt.Offset < stored.LogStart {
 		return record{}, stream.Offset(stored.LogStart), nil
 	}
 	page, err := stored.Open(d.Receipt.Offset, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {

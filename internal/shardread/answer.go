@@ -26,6 +26,24 @@ type Tip struct {
 	Settling      bool  // the leader is new, and records above HighWatermark may already be committed
 }
 
+// These errors say why a leader lacks a record that was committed. Both kinds let the caller retry.
+var (
+	ErrSettling error = stream.Errorf(stream.NotLeader, "shardread", "the shard's new leader waits for its followers")
+	ErrLost     error = stream.Errorf(stream.Stale, "shardread", "the shard ends before a record that it had")
+)
+
+// Reaches returns nil if the leader has committed an offset that the reader knows to have been committed.
+// Otherwise it returns ErrSettling, or ErrLost if the offset will go to a new record.
+func (t Tip) Reaches(offset uint64) error {
+	switch {
+	case offset < t.HighWatermark:
+		return nil
+	case t.Settling:
+		return ErrSettling
+	}
+	return ErrLost
+}
+
 // Answer is a leader's answer to a read, or one event of a subscription.
 type Answer struct {
 	Tip
@@ -59,6 +77,9 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 func OfEvent(e *pb.TailEvent) Answer {
 	return Answer{Tip{e.HighWatermark, e.LastArrivalMs, e.Settling}, e.Batches, e.LogStart, e.LogStart}
 }
+
+// IsEarly reports whether the answer has no batches, and the leader may have some once it has settled.
+func (a Answer) IsEarly() bool { return a.Settling && len(a.Unverified) == 0 }
 
 // Size returns the bytes of the stored batches.
 func (a Answer) Size() (bytes int) {

@@ -163,7 +163,6 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 }
 
 func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
-	const op = "gateway.rounds"
 	m := a.Metadata.Load()
 	v := m.Stream(a.stream.Id)
 	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
@@ -175,11 +174,8 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loa
 		return shardread.Page{End: r.End}, nil
 	}
 	p, err := operation.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
-	if err != nil {
-		return shardread.Page{}, err
+	if p.End = min(p.End, end); err == nil && p.End <= from { // a new leader's high watermark can be below the plan's end
+		err = p.Reaches(from)
 	}
-	if p.End = min(p.End, end); p.End <= from { // a new leader's high watermark can be below the plan's end
-		return shardread.Page{}, stream.Errorf(stream.Stale, op, "the leader does not serve offset %d yet", from)
-	}
-	return p, nil
+	return p, err
 }

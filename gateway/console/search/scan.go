@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 
 	"shardstream/gateway/console/tail"
 	"shardstream/internal/payload"
@@ -112,11 +113,10 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 		stored, err = shardread.Read(ctx, data, request, w.loan.Option(), &w.space)
 		return 0, "", err
 	})
-	if err != nil {
+	if err := cmp.Or(err, stored.Reaches(sh.next)); errors.Is(err, shardread.ErrLost) {
+		return shardread.Page{End: sh.end}, nil
+	} else if err != nil {
 		return shardread.Page{}, err
-	}
-	if stored.HighWatermark <= sh.next {
-		return shardread.Page{}, stream.Errorf(stream.NotLeader, "gateway.search", "the new leader of shard %d has not committed offset %d yet", sh.Number, sh.next)
 	}
 	// Leaders send whole batches. The rest of a batch would have to be read again, so no size limits the run.
 	return stored.Open(sh.next, shardread.Limits{Records: limit, Bytes: stream.MaxBatchSize}, func(b stream.Batch) (stream.Batch, error) {

@@ -294,11 +294,11 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 			for len(left) > 0 && (left[0].offset < p.End || hasExpired(sh)) {
 				left = left[1:]
 			}
+			if len(left) == before {
+				return p.Reaches(left[0].offset)
+			}
 			return nil
 		})
-		if err == nil && len(left) == before {
-			err = stream.Errorf(stream.Stale, "gateway.pump", "a new leader does not serve offset %d yet", left[0].offset)
-		}
 	}
 	return present, err
 }

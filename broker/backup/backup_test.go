@@ -110,10 +110,10 @@ func (n *node) has(want string) {
 		for next := uint64(0); ; {
 			r, err := n.Read(n.t.Context(), idOf(shard), next)
 			must(n.t, err)
-			if len(r.Batches) == 0 {
+			if len(r.Unverified) == 0 {
 				break
 			}
-			for _, b := range r.Batches {
+			for _, b := range r.Unverified {
 				for o, record := range stream.Batch(b).Records() {
 					records, next = append(records, fmt.Sprintf("%d%s", o, record.Data)), uint64(o)+1
 				}

@@ -136,7 +136,9 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 
 // answerRead reads from the shard's leader and writes the answer to c.Out. It
 // returns the answer's records and MillisBehindLatest for the metrics. The caller must not use run.Batches.
-func answerRead(c *operation.Call, t operation.Target, i operation.Iterator, limit int) (run shardread.Page, behindMs int64, _ *kinesis.Error) {
+func answerRead(
+	c *operation.Call, t operation.Target, i operation.Iterator, limit int,
+) (run shardread.Page, behindMs int64, failure *kinesis.Error) {
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 
+	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -39,7 +40,8 @@ func (s *step) cursor() []byte {
 	}
 	add(t.Scanned, t.ScannedBytes, t.Total, t.Shards, t.Undecoded, byKey)
 	for _, sh := range s.shards {
-		add(uint64(sh.Number), uint64(sh.stage), sh.next, sh.end-sh.next, sh.part)
+		b = tail.Field{Value: uint64(sh.Number), Era: sh.era}.Append(b)
+		add(uint64(sh.stage), sh.next, sh.end-sh.next, sh.part)
 	}
 	return append(s.digest(b), b...)
 }
@@ -55,28 +57,25 @@ func (s *step) resume(name string) *kinesis.Error {
 		!bytes.Equal(b[:digestSize], s.digest(b[digestSize:])) {
 		return foreign
 	}
-	var f []uint64
-	for b = b[digestSize:]; len(b) > 0; {
-		field, n := binary.Uvarint(b)
-		if n <= 0 {
-			return foreign
-		}
-		f, b = append(f, field), b[n:]
-	}
+	f := tail.ParseFields(b[digestSize:])
 	if len(f) < totalFields || (len(f)-totalFields)%shardFields != 0 {
 		return foreign
 	}
-	s.answer.Totals = Totals{Scanned: f[0], ScannedBytes: f[1], Total: f[2], Shards: f[3], Undecoded: f[4], ByKey: f[5] != 0}
+	s.answer.Totals = Totals{
+		Scanned: f[0].Value, ScannedBytes: f[1].Value, Total: f[2].Value, Shards: f[3].Value, Undecoded: f[4].Value, ByKey: f[5].Value != 0,
+	}
 	s.shards = nil
 	taken := make(map[uint64]bool)
 	for f = f[totalFields:]; len(f) > 0; f = f[shardFields:] {
-		number, at, next, end := f[0], f[1], f[2], f[2]+f[3]
+		number, at, next, end := f[0].Value, f[1].Value, f[2].Value, f[2].Value+f[3].Value
 		if number >= uint64(numbers) || taken[number] || at > uint64(placed) || end < next ||
 			s.stream.Shard(uint32(number)).State == pb.ShardState_SHARD_STATE_CREATING {
 			return foreign
 		}
 		taken[number] = true
-		s.shards = append(s.shards, &shard{Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4]})
+		s.shards = append(s.shards, &shard{
+			Shard: s.stream.Shard(uint32(number)), stage: stage(at), next: next, end: end, part: f[4].Value, era: f[0].Era,
+		})
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
@@ -34,8 +35,9 @@ const (
 type shard struct {
 	*pb.Shard
 	stage     stage
-	next, end uint64 // the offsets [next, end) remain
-	part      uint64 // how many parts of the aggregate at next are done
+	next, end uint64   // the offsets [next, end) remain
+	era       tail.Era // of next and end
+	part      uint64   // how many parts of the aggregate at next are done
 
 	problem string
 	order   int64 // the highest Record.order of this shard and its ancestors in this step
@@ -183,10 +185,11 @@ func (s *step) locateRange(ctx context.Context, sh *shard, fromMs int64, toMs *i
 }
 
 // dropGone shortens the ranges that the metadata has ended since the previous step. A shard can
-// expire, and a restore can close a shard before the end of its range.
+// expire, a restore can close a shard before the end of its range, and a recovery can give the rest of
+// the range to later records.
 func (s *step) dropGone() {
 	for _, sh := range s.shards {
-		end := sh.end
+		end := max(sh.next, sh.era.Follow(sh.Shard, sh.end))
 		switch {
 		case sh.State == pb.ShardState_SHARD_STATE_EXPIRED || metadata.IsClosedEmpty(sh.Shard):
 			sh.stage, end = placed, sh.next

@@ -119,7 +119,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 		return shardread.Page{}, err
 	}
 	// Leaders send whole batches. The rest of a batch would have to be read again, so no size limits the run.
-	return stored.Open(sh.next, shardread.Limits{Records: limit, Bytes: stream.MaxBatchSize}, func(b stream.Batch) (stream.Batch, error) {
+	return stored.Open(sh.next, shardread.Limits{Records: limit, Epoch: sh.Epoch}, func(b stream.Batch) (stream.Batch, error) {
 		return w.call.Decrypt(ctx, w.view, w.stream, b)
 	})
 }

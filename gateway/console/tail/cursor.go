@@ -17,7 +17,7 @@ type cursor struct {
 	turn   uint64 // the shard to read first, so that no shard starves
 	pace   uint64 // how many records fitted into the previous poll; 0 unless their size was the limit
 	// positions has each shard's next offset plus 1, or 0 if the shard's leader has never answered.
-	positions map[uint32]uint64
+	positions map[uint32]Field
 	known     uint32 // shards from this number on are newer than the cursor
 }
 
@@ -36,25 +36,19 @@ func parseCursor(b []byte, shards int) (c cursor, ok bool) {
 	if len(b) > shards*binary.MaxVarintLen64+spareCursorBytes || b[0]&^withGaps != modeLive && b[0]&^withGaps != modeReplay {
 		return c, false
 	}
-	var fields []uint64
-	for rest := b[1:]; len(rest) > 0; {
-		field, n := binary.Uvarint(rest)
-		if n <= 0 {
-			return c, false
-		}
-		fields, rest = append(fields, field), rest[n:]
-	}
+	fields := ParseFields(b[1:])
 	if len(fields) < 4 {
 		return c, false
 	}
-	c = cursor{replay: b[0]&^withGaps == modeReplay, stream: fields[0], fromMs: int64(fields[1]), turn: fields[2], pace: min(fields[3], maxRecords)}
-	c.positions = make(map[uint32]uint64)
+	c = cursor{replay: b[0]&^withGaps == modeReplay, stream: fields[0].Value, fromMs: int64(fields[1].Value)}
+	c.turn, c.pace = fields[2].Value, min(fields[3].Value, maxRecords)
+	c.positions = make(map[uint32]Field)
 	for fields = fields[4:]; len(fields) > 0; fields = fields[1:] {
 		if b[0]&withGaps != 0 {
 			if len(fields) < 2 {
 				return c, false
 			}
-			c.known, fields = c.known+uint32(fields[0]), fields[1:]
+			c.known, fields = c.known+uint32(fields[0].Value), fields[1:]
 		}
 		c.positions[c.known] = fields[0]
 		c.known++
@@ -66,15 +60,16 @@ func parseCursor(b []byte, shards int) (c cursor, ok bool) {
 func (c cursor) place(v *metadata.Stream) []*shard {
 	shards := make([]*shard, len(v.Shards))
 	for i, listed := range v.Shards {
-		s := &shard{Shard: listed}
+		s := &shard{Shard: listed, era: c.positions[listed.Number].Era}
 		switch {
 		case s.Number >= c.known && !c.replay:
 			s.placed = true // a live tail reads new shards from their start
-		case c.positions[s.Number] > 0:
-			s.placed, s.next = true, c.positions[s.Number]-1
+		case c.positions[s.Number].Value > 0:
+			s.placed, s.next = true, c.positions[s.Number].Value-1
 		case s.isClosed() && s.LastArrivalMs != 0 && s.LastArrivalMs < c.fromMs:
 			s.placed, s.next = true, s.FinalOffset
 		}
+		s.next = s.era.Follow(listed, s.next)
 		shards[i] = s
 	}
 	return shards
@@ -87,10 +82,10 @@ func (c cursor) encode(shards []*shard) []byte {
 	if c.replay {
 		b[0] = modeReplay
 	}
-	positions, next := make(map[uint32]uint64, len(shards)), uint32(0)
+	positions, next := make(map[uint32]Field, len(shards)), uint32(0)
 	for _, s := range shards {
 		if positions[s.Number], next = c.positions[s.Number], s.Number+1; s.placed {
-			positions[s.Number] = s.next + 1
+			positions[s.Number] = Field{s.next + 1, s.era}
 		}
 	}
 	for number, position := range c.positions {
@@ -110,7 +105,7 @@ func (c cursor) encode(shards []*shard) []byte {
 		if b[0]&withGaps != 0 {
 			b = binary.AppendUvarint(b, uint64(number-next))
 		}
-		b, next = binary.AppendUvarint(b, positions[number]), number+1
+		b, next = positions[number].Append(b), number+1
 	}
 	return b
 }

@@ -122,7 +122,7 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 		return 0, err
 	}
 	cost = answer.Size()
-	run, err := answer.Open(s.next, shardread.Limits{Records: int(s.share)}, func(b stream.Batch) (stream.Batch, error) {
+	run, err := answer.Open(s.next, shardread.Limits{Records: int(s.share), Epoch: s.Epoch}, func(b stream.Batch) (stream.Batch, error) {
 		return c.Decrypt(ctx, p.view, p.stream, b)
 	})
 	if err != nil {

@@ -52,6 +52,7 @@ type shard struct {
 	*pb.Shard
 	placed  bool   // next is known
 	next    uint64 // the first offset that the caller has not seen
+	era     Era    // of next
 	high    uint64 // the high watermark; 0 if unknown
 	problem string
 

@@ -1,0 +1,56 @@
+package tail
+
+import (
+	"encoding/binary"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Era is 1 + a shard's metadata.Era when a cursor was made. It is 0 if the cursor does not say.
+type Era uint32
+
+// Follow advances e to the shard's era. It lowers an offset to the first that a recovery has since freed for new records.
+func (e *Era) Follow(sh *pb.Shard, offset uint64) uint64 {
+	now := Era(metadata.Era(sh) + 1)
+	known := len(sh.Recoveries)
+	for era := now; *e != 0 && era > *e; {
+		if known--; sh.Recoveries[known].BehindEnd {
+			era--
+		}
+	}
+	*e = max(*e, now) // the cursor may come from a gateway with newer metadata
+	return metadata.RangeEnd(&pb.ChannelRange{End: offset, Recoveries: uint32(known)}, sh)
+}
+
+// Field is a number in the cursor of a tail or a search. It is a varint with Era bytes of padding. Gateways
+// of 1.0.0 refuse further fields but ignore the padding, so a cursor can pass between releases.
+type Field struct {
+	Value uint64
+	Era   Era
+}
+
+// Append omits an era for which the varint has no room.
+func (f Field) Append(b []byte) []byte {
+	start := len(b)
+	if b = binary.AppendUvarint(b, f.Value); len(b)-start+int(f.Era) <= binary.MaxVarintLen64 {
+		for range f.Era {
+			b[len(b)-1] |= 0x80
+			b = append(b, 0)
+		}
+	}
+	return b
+}
+
+// ParseFields returns nil if b is malformed.
+func ParseFields(b []byte) (fields []Field) {
+	var shortest [binary.MaxVarintLen64]byte
+	for len(b) > 0 {
+		value, n := binary.Uvarint(b)
+		if n <= 0 {
+			return nil
+		}
+		fields, b = append(fields, Field{value, Era(n - binary.PutUvarint(shortest[:], value))}), b[n:]
+	}
+	return fields
+}

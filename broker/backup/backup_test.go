@@ -110,10 +110,10 @@ func (n *node) has(want string) {
 		for next := uint64(0); ; {
 			r, err := n.Read(n.t.Context(), idOf(shard), next)
 			must(n.t, err)
-			if len(r.Unverified) == 0 {
+			if len(r.RawBatches) == 0 {
 				break
 			}
-			for _, b := range r.Unverified {
+			for _, b := range r.RawBatches {
 				for o, record := range stream.Batch(b).Records() {
 					records, next = append(records, fmt.Sprintf("%d%s", o, record.Data)), uint64(o)+1
 				}
@@ -233,8 +233,8 @@ func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (sh
 	if err != nil {
 		return shardread.Answer{}, err
 	}
-	r.Unverified = slices.DeleteFunc(r.Unverified, func(b []byte) bool { return strings.Contains(s.hole, string(b[len(b)-1:])) })
-	if r.Unverified, r.LogStart = r.Unverified[:min(1, len(r.Unverified))], s.start; len(r.Unverified) == 0 {
+	r.RawBatches = slices.DeleteFunc(r.RawBatches, func(b []byte) bool { return strings.Contains(s.hole, string(b[len(b)-1:])) })
+	if r.RawBatches, r.LogStart = r.RawBatches[:min(1, len(r.RawBatches))], s.start; len(r.RawBatches) == 0 {
 		r.LogStart = r.HighWatermark
 	}
 	return r, nil

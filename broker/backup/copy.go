@@ -69,10 +69,10 @@ func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part)
 		}
 		c.tryArchive(ctx, func(ctx context.Context) error {
 			r, err := c.source.Read(ctx, p.Shard, o.From)
-			if err != nil || len(r.Unverified) == 0 {
+			if err != nil || len(r.RawBatches) == 0 {
 				return err
 			}
-			b, err := stream.CheckBatch(r.Unverified[0])
+			b, err := stream.CheckBatch(r.RawBatches[0])
 			if err == nil && uint64(b.Base()) < o.To {
 				c.have[dir] = slices.Delete(c.have[dir], i, i+1)
 			}
@@ -159,11 +159,11 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 				return p.Start, nil
 			}
 		}
-		if len(r.Unverified) == 0 && r.HighWatermark < p.End {
+		if len(r.RawBatches) == 0 && r.HighWatermark < p.End {
 			return next, fmt.Errorf("shard %s has lost records during the backup: run the backup again", p.Shard)
 		}
 		from := next
-		for _, raw := range r.Unverified {
+		for _, raw := range r.RawBatches {
 			b, err := stream.CheckBatch(raw)
 			if err != nil {
 				return next, err
@@ -180,7 +180,7 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 			content, next, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
 		}
 		switch {
-		case len(r.Unverified) == 0 && r.LogStart > next:
+		case len(r.RawBatches) == 0 && r.LogStart > next:
 			err = skip(min(r.LogStart, end))
 		case next == from: // no batch comes before the end, so the rest is a hole
 			err = skip(end)

@@ -148,10 +148,10 @@ func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip object) (dif
 		if err != nil {
 			return err
 		}
-		if differs = r.HighWatermark < tip.To; len(r.Unverified) == 0 || tip.isHole() {
+		if differs = r.HighWatermark < tip.To; len(r.RawBatches) == 0 || tip.isHole() {
 			return nil
 		}
-		b, err := stream.CheckBatch(r.Unverified[0])
+		b, err := stream.CheckBatch(r.RawBatches[0])
 		differs = err == nil && uint64(b.Base()) < tip.To && (uint64(b.End()) != tip.To || b.Arrival() != tip.LastMs)
 		return err
 	}

@@ -55,7 +55,7 @@ func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (shard
 	}
 	r, err := s.Source.Read(ctx, id, from)
 	if err == nil {
-		r.Unverified = r.Unverified[:min(1, len(r.Unverified))]
+		r.RawBatches = r.RawBatches[:min(1, len(r.RawBatches))]
 	}
 	return r, err
 }

@@ -115,10 +115,10 @@ func (s *Service) addAge(ctx context.Context, data pb.DataClient, streamID uint6
 	if err != nil {
 		return false
 	}
-	if len(read.Unverified) == 0 || len(read.Unverified[0]) < stream.BatchHeaderSize {
+	if len(read.RawBatches) == 0 || len(read.RawBatches[0]) < stream.BatchHeaderSize {
 		return !read.IsEarly() // the records have expired
 	}
-	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.Unverified[0]).Arrival())
+	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-stream.Batch(read.RawBatches[0]).Arrival())
 	return true
 }
 

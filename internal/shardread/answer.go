@@ -47,7 +47,7 @@ func (t Tip) Reaches(offset uint64) error {
 // Answer is a leader's answer to a read, or one event of a subscription.
 type Answer struct {
 	Tip
-	Unverified [][]byte // the batches as they are stored
+	RawBatches [][]byte // as they are stored, and not verified yet
 	LogStart   uint64
 
 	goneTo uint64 // the offsets from the wanted one up to here have expired, or are a hole
@@ -79,11 +79,11 @@ func OfEvent(e *pb.TailEvent) Answer {
 }
 
 // IsEarly reports whether the answer has no batches, and the leader may have some once it has settled.
-func (a Answer) IsEarly() bool { return a.Settling && len(a.Unverified) == 0 }
+func (a Answer) IsEarly() bool { return a.Settling && len(a.RawBatches) == 0 }
 
 // Size returns the bytes of the stored batches.
 func (a Answer) Size() (bytes int) {
-	for _, raw := range a.Unverified {
+	for _, raw := range a.RawBatches {
 		bytes += len(raw)
 	}
 	return bytes

@@ -34,9 +34,9 @@ type Page struct {
 // stay in the answer's memory. The page begins at from, and has at least one record if the answer has any.
 // With an error, the page has the records before the failed batch.
 func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
-	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.Unverified)), From: from, End: max(from, a.goneTo), More: true}
+	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.RawBatches)), From: from, End: max(from, a.goneTo), More: true}
 	maxRecords, maxBytes := cmp.Or(l.Records, math.MaxInt), cmp.Or(l.Bytes, math.MaxInt)
-	for _, raw := range a.Unverified {
+	for _, raw := range a.RawBatches {
 		b, err := stream.CheckBatch(raw)
 		switch {
 		case err != nil:

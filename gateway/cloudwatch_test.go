@@ -1,8 +1,6 @@
 package gateway
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/test/harness/pack"
 )
 
 func TestCloudWatchAndSTS(t *testing.T) {
@@ -32,10 +32,6 @@ func TestCloudWatchAndSTS(t *testing.T) {
 		behind = `{"Namespace":"app","MetricData":[{"MetricName":"MillisBehindLatest","Value":1500,"Dimensions":[
 			{"Name":"ShardId","Value":"0"},{"Name":"StreamId","Value":"000000000000:s:1"},{"Name":"WorkerIdentifier","Value":"w"}]}]}`
 	)
-	var zipped bytes.Buffer
-	w := gzip.NewWriter(&zipped)
-	fmt.Fprint(w, put)
-	w.Close()
 	for _, c := range []struct {
 		key, service string
 		request      *http.Request
@@ -45,7 +41,7 @@ func TestCloudWatchAndSTS(t *testing.T) {
 		{"ADMIN", "monitoring", form(put + strings.Repeat("&", 20<<10)), 200, "<PutMetricDataResponse "},
 		{"ADMIN", "monitoring", inJSON("PutMetricData", behind), 200, "{}"},
 		{"ADMIN", "monitoring", inJSON("ListMetrics", "{}"), 400, "X-Amzn-Query-Error:[InvalidAction;Sender]"},
-		{"ADMIN", "monitoring", form(zipped.String(), "Content-Encoding", "gzip"), 200, "<PutMetricDataResponse "},
+		{"ADMIN", "monitoring", form(pack.Gzip(put), "Content-Encoding", "gzip"), 200, "<PutMetricDataResponse "},
 		{"ADMIN", "monitoring", inCBOR("\xa2\x69Namespace\x63app\x6aMetricData\x81\xa2\x6aMetricName\x61M\x65Value\x01"), 200, "Smithy-Protocol:[rpc-v2-cbor]"},
 		{"ADMIN", "monitoring", inCBOR("\xa0"), 400, "#MissingRequiredParameterException"},
 		{"ADMIN", "kinesis", form(put), 403, "<Code>SignatureDoesNotMatch<"},

@@ -2,9 +2,7 @@ package gateway
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
-	"crypto/md5"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,13 +13,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"shardstream/gateway/console/search"
 	"shardstream/gateway/kms"
-	"shardstream/internal/payload"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/pack"
 )
 
 // searchAnswer is the answer of a step, or its error.
@@ -78,34 +75,12 @@ func (e *env) finds(q search.Query, want string) searchAnswer {
 	return out
 }
 
-func gzipped(data string) string {
-	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
-	w.Write([]byte(data))
-	w.Close()
-	return b.String()
-}
-
-// aggregated returns a KPL aggregate of pairs of key and data.
-func aggregated(pairs ...string) string {
-	field := func(b []byte, n protowire.Number, value []byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), value)
-	}
-	var b []byte
-	for i := 0; i < len(pairs); i += 2 {
-		b = field(b, 1, []byte(pairs[i]))
-		b = field(b, 3, field(protowire.AppendVarint([]byte{8}, uint64(i/2)), 3, []byte(pairs[i+1])))
-	}
-	sum := md5.Sum(b)
-	return payload.AggregateMagic + string(b) + string(sum[:])
-}
-
 func TestSearchFilters(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
 	const a, b, c, d = `{"id":7,"status":"Failed"}`, `{"id":8,"name":"M\u00fcller"}`, `{"id":9}`, "plain FAILED"
 	start := e.clock.now().UnixMilli()
-	for _, r := range [][2]string{{"user-1", a}, {"user-2", gzipped(b)}, {"outer", aggregated("user-1", gzipped(c), "other", d)}} {
+	for _, r := range [][2]string{{"user-1", a}, {"user-2", pack.Gzip(b)}, {"outer", pack.Aggregate("user-1="+pack.Gzip(c), "other="+d)}} {
 		e.put("s", r[0], r[1])
 		e.clock.advance(time.Second)
 	}
@@ -214,7 +189,7 @@ func TestSearchBySequenceNumber(t *testing.T) {
 	id := e.create("s", 1)
 	created := e.clock.now().Unix()
 	var numbers []string
-	for _, data := range []string{"old", "one", aggregated("k", "two", "k", "parts"), "last"} {
+	for _, data := range []string{"old", "one", pack.Aggregate("k=two", "k=parts"), "last"} {
 		numbers = append(numbers, e.put("s", "k", data)["SequenceNumber"].(string))
 	}
 	e.broker.logs[stream.ShardID{Stream: stream.StreamID(id)}].start = 1
@@ -292,7 +267,7 @@ func TestSearchBoundsItsAnswers(t *testing.T) {
 			t.Errorf("whole %v: %d records, the first with %d of %d bytes", whole, len(out.Records), len(r.Data), r.Size)
 		}
 	}
-	e.put("s", "bomb", gzipped(strings.Repeat("needle", 2<<20)))
+	e.put("s", "bomb", pack.Gzip(strings.Repeat("needle", 2<<20)))
 	if out := e.finds(search.Query{Key: "bomb", Text: strings.Repeat("needle", 9)}, ""); out.Undecoded != 1 {
 		t.Errorf("got %+v", out.Totals)
 	}

@@ -1,8 +1,6 @@
 package cloudwatch
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
 	"maps"
 	"strings"
@@ -10,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/test/harness/pack"
 )
 
 // form returns a request with one datum. In members, "&." stands for that datum.
@@ -51,11 +51,7 @@ var bodies = []struct {
 
 func TestDecode(t *testing.T) {
 	for _, b := range bodies {
-		var zipped bytes.Buffer
-		w := gzip.NewWriter(&zipped)
-		fmt.Fprint(w, b.body)
-		w.Close()
-		for compressed, body := range map[bool][]byte{false: []byte(b.body), true: zipped.Bytes()} {
+		for compressed, body := range map[bool][]byte{false: []byte(b.body), true: pack.Gzip([]byte(b.body))} {
 			in, failure := decode(b.protocol, compressed, body)
 			got := fmt.Sprint(failure)
 			if failure == nil {

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"crypto/md5"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -34,8 +34,7 @@ func TestOnlyAMappingOnAConsumerUnpacksAggregates(t *testing.T) {
 	}
 	l.expect(l.create(""), "202 ")
 	l.expect(l.create(`,"EventSourceArn":"`+*c.Consumer.ConsumerARN+`"`), "202 ")
-	message := []byte("\x0a\x01k\x1a\x08\x08\x00\x1a\x04part")
-	aggregate := fmt.Appendf(nil, "\xf3\x89\x9a\xc2%s%s", message, md5.Sum(message))
+	aggregate := []byte(pack.Aggregate("k=part"))
 	put := &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("a"), Data: aggregate}
 	if _, err := k.PutRecord(t.Context(), put); err != nil {
 		t.Fatal(err)

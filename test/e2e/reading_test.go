@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"bytes"
-	"compress/gzip"
-	"crypto/md5"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -12,20 +9,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
-
-// packed returns a KPL aggregate with two short parts. The second has the key "j", and is compressed.
-func packed(first, second string) string {
-	var zipped bytes.Buffer
-	w := gzip.NewWriter(&zipped)
-	_, _ = w.Write([]byte(second))
-	_ = w.Close()
-	field := func(number byte, value string) string { return string([]byte{number<<3 | 2, byte(len(value))}) + value }
-	message := field(1, "k") + field(1, "j") + field(3, "\x08\x00"+field(3, first)) + field(3, "\x08\x01"+field(3, zipped.String()))
-	sum := md5.Sum([]byte(message))
-	return "\xf3\x89\x9a\xc2" + message + string(sum[:])
-}
 
 func TestTailAndSearch(t *testing.T) {
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
@@ -38,7 +24,7 @@ func TestTailAndSearch(t *testing.T) {
 		return *out.SequenceNumber
 	}
 	proctest.CreateStream(t, k, "s", 1)
-	large, aggregate := strings.Repeat("x", 100<<10), packed(`{"id":3}`, `{"id":4}`)
+	large, aggregate := strings.Repeat("x", 100<<10), pack.Aggregate(`k={"id":3}`, "j="+pack.Gzip(`{"id":4}`))
 	put(large)
 	second := put("Two\x1b\xff")
 	put(aggregate)

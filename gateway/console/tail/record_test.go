@@ -2,35 +2,27 @@ package tail
 
 import (
 	"bytes"
-	"compress/gzip"
-	"crypto/md5"
-	"slices"
 	"strings"
 	"testing"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"shardstream/internal/payload"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/pack"
 )
 
 func TestAggregates(t *testing.T) {
 	const keys, partA, partB = "\x0a\x01a\x0a\x01b", "\x1a\x05\x08\x00\x1a\x01x", "\x1a\x05\x08\x01\x1a\x01y"
-	seal := func(message string) string {
-		sum := md5.Sum([]byte(message))
-		return payload.AggregateMagic + message + string(sum[:])
-	}
 	for name, c := range map[string]struct {
 		data, parts string
 		count       int
 	}{
-		"valid":          {seal(keys + partB + partA), "byax", 2},
-		"too many parts": {seal(keys + strings.Repeat(partA, maxParts+1)), strings.Repeat("ax", maxParts), maxParts + 1},
-		"wrong MD5":      {data: strings.Replace(seal(keys+partA), "x", "z", 1)},
+		"valid":          {pack.Seal(keys + partB + partA), "byax", 2},
+		"too many parts": {pack.Seal(keys + strings.Repeat(partA, maxParts+1)), strings.Repeat("ax", maxParts), maxParts + 1},
+		"wrong MD5":      {data: strings.Replace(pack.Seal(keys+partA), "x", "z", 1)},
 		"no MD5":         {data: payload.AggregateMagic},
-		"unknown key":    {data: seal(partA)},
-		"cut message":    {data: seal(keys + partA + partB[:4])},
+		"unknown key":    {data: pack.Seal(partA)},
+		"cut message":    {data: pack.Seal(keys + partA + partB[:4])},
 	} {
 		r, parts := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: []byte(c.data)}), ""
 		for _, part := range r.Parts {
@@ -43,25 +35,16 @@ func TestAggregates(t *testing.T) {
 }
 
 func TestGzip(t *testing.T) {
-	zip := func(plain string) []byte {
-		var b bytes.Buffer
-		w := gzip.NewWriter(&b)
-		w.Write([]byte(plain))
-		w.Close()
-		return b.Bytes()
-	}
 	for size, shown := range map[int]int{5: 5, payload.MaxLive: MaxData, payload.MaxLive + 1: 0} {
-		stored := zip(strings.Repeat("x", size))
+		stored := pack.Gzip(bytes.Repeat([]byte("x"), size))
 		r := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: stored})
 		if !bytes.Equal(r.Data, stored) || r.Size != len(stored) || string(r.Plain) != strings.Repeat("x", shown) || r.Gzip != (shown > 0) || r.Gzip && r.PlainSize != size {
 			t.Errorf("%d bytes: gzip %v, %d of %d plain bytes", size, r.Gzip, len(r.Plain), r.PlainSize)
 		}
 	}
 	// The parts of an aggregate share the limits.
-	part := protowire.AppendBytes([]byte{0x1a}, protowire.AppendBytes([]byte{0x1a}, zip(strings.Repeat("x", payload.MaxLive/2))))
-	message := append([]byte("\x0a\x01a"), bytes.Repeat(part, 3)...)
-	sum := md5.Sum(message)
-	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: slices.Concat([]byte(payload.AggregateMagic), message, sum[:])}).Parts
+	part := "a=" + pack.Gzip(strings.Repeat("x", payload.MaxLive/2))
+	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: []byte(pack.Aggregate(part, part, part))}).Parts
 	if len(p) != 3 || len(p[0].Plain) != MaxData || !p[1].Gzip || len(p[1].Plain) != 0 || p[2].Gzip {
 		t.Errorf("got %d parts: %.40v", len(p), p)
 	}

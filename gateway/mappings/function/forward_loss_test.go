@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"shardstream/test/harness/pack"
 )
 
 func TestOnlyASequenceNumberFinishesAForwardedRecord(t *testing.T) {
@@ -21,7 +23,7 @@ func TestOnlyASequenceNumberFinishesAForwardedRecord(t *testing.T) {
 
 func TestForwardingSkipsNoAggregate(t *testing.T) {
 	var s remote
-	damaged, large := aggregate("a=1")+"?", aggregate("b=2", "c="+strings.Repeat("3", 3<<20), "d=4")
+	damaged, large := pack.Aggregate("a=1")+"?", pack.Aggregate("b=2", "c="+strings.Repeat("3", 3<<20), "d=4")
 	r := serve(t, toOrders, s.ServeHTTP).Invoke(t.Context(), records("x="+damaged, "y="+large))
 	check(t, "call", r, Failed, "a record of 3145728 bytes")
 	if got := strings.Join(s.stored, " "); r.Done != 1 || got != "b=2 x="+damaged[:8] {

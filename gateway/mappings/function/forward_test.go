@@ -2,7 +2,6 @@ package function
 
 import (
 	"bytes"
-	"crypto/md5"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,9 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"shardstream/internal/payload"
+	"shardstream/test/harness/pack"
 )
 
 // remote is a stream that stores the records of a request in reverse order, as AWS may.
@@ -56,20 +53,6 @@ func records(pairs ...string) (c Call) {
 	return c
 }
 
-// aggregate returns an aggregate of the KPL with a part for each KEY=DATA.
-func aggregate(pairs ...string) string {
-	field := func(b []byte, n protowire.Number, value []byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), value)
-	}
-	var message []byte
-	for i, r := range records(pairs...).Records {
-		index := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), uint64(i))
-		message = field(field(message, 1, []byte(r.PartitionKey)), 3, field(index, 3, r.Data))
-	}
-	sum := md5.Sum(message)
-	return payload.AggregateMagic + string(message) + string(sum[:])
-}
-
 func TestForwardingKeepsTheOrderOfEachKey_E4(t *testing.T) {
 	var pairs []string
 	for i := range 6000 {
@@ -97,9 +80,9 @@ func TestForwardedParts(t *testing.T) {
 		{toOrders, records("a=1", "a=2", "a="), "a=1 a=2 a=", 3},
 		{unordered, records("a=1", "a=2"), "a=2 a=1", 1},
 		{toOrders, Call{Records: []Record{{SequenceNumber: "7"}}}, "7=", 1},
-		{toOrders, records("x="+aggregate("a=1", "b=2", "a=3"), "a=4"), "b=2 a=1 a=3 a=4", 3},
-		{toOrders, records("x=" + aggregate("=1", "=2")), "seq0=2 seq0=1", 1},
-		{toOrders, records("x=" + aggregate("a=1", strings.Repeat("k", 257)+"=2")), "x=" + aggregate("a=1")[:8], 1},
+		{toOrders, records("x="+pack.Aggregate("a=1", "b=2", "a=3"), "a=4"), "b=2 a=1 a=3 a=4", 3},
+		{toOrders, records("x=" + pack.Aggregate("=1", "=2")), "seq0=2 seq0=1", 1},
+		{toOrders, records("x=" + pack.Aggregate("a=1", strings.Repeat("k", 257)+"=2")), "x=" + pack.Aggregate("a=1")[:8], 1},
 	} {
 		var s remote
 		check(t, c.want, serve(t, c.config, s.ServeHTTP).Invoke(t.Context(), c.call), Answered, "")
@@ -113,7 +96,7 @@ func TestForwardingReportsFinishedRecords(t *testing.T) {
 	config, s := toOrders, &remote{refuses: func(data string) bool { return data == "slow" }}
 	var r Result
 	for config.Timeout = 90 * time.Millisecond; !strings.Contains(r.Problem, "not taken") && config.Timeout < time.Minute; config.Timeout *= 2 { // for a slow machine
-		r = serve(t, config, s.ServeHTTP).Invoke(t.Context(), records("a=1", "x="+aggregate("b=2", "c=slow"), "d=3", "c=4"))
+		r = serve(t, config, s.ServeHTTP).Invoke(t.Context(), records("a=1", "x="+pack.Aggregate("b=2", "c=slow"), "d=3", "c=4"))
 	}
 	if check(t, "throttle", r, NotReached, "ProvisionedThroughputExceededException"); r.Done != 1 || slices.Contains(s.stored, "c=4") {
 		t.Errorf("%d are done, and the stream has %q", r.Done, s.stored)

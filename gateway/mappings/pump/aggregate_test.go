@@ -1,31 +1,24 @@
 package pump
 
 import (
-	"crypto/md5"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/payload"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/pack"
 )
 
 // putAggregate puts an aggregate of the KPL into shard 0. Each part has its own key. The world does not follow parts.
 func (w *world) putAggregate(parts ...string) {
-	field := func(b []byte, n protowire.Number, value string) []byte {
-		return protowire.AppendString(protowire.AppendTag(b, n, protowire.BytesType), value)
-	}
-	var body []byte
+	var pairs []string
 	for i, p := range parts {
-		body = field(field(body, 1, fmt.Sprint("k", i)), 3, string(field([]byte{8, byte(i)}, 3, p)))
+		pairs = append(pairs, fmt.Sprintf("k%d=%s", i, p))
 	}
-	sum := md5.Sum(body)
-	r := w.put(0, payload.AggregateMagic+string(body)+string(sum[:]))
+	r := w.put(0, pack.Aggregate(pairs...))
 	r.filtered, r.gone = true, true
 }
 

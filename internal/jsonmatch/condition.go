@@ -29,7 +29,7 @@ var (
 //
 // Numbers compare by value, and everything else as text. If < or > has a number as its operand, only numbers pass, also
 // those in quotes, because cells of CSV files are text. Quotes around the operand are optional. The console's live
-// tail has the grammar of a single test, in gateway/console/web/src/tail/filter.ts.
+// tail has this grammar too. gateway/console/search/testdata/filters.txt has the cases for both.
 func ParseCondition(s string) (Matcher, error) {
 	var alternatives condition
 	for _, alternative := range splitAt(orWord, s) {

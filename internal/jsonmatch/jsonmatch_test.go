@@ -35,55 +35,24 @@ func TestFind(t *testing.T) {
 
 func matches(m Matcher, doc string) bool { return must(m.Match(context.Background(), []byte(doc))) }
 
-func checkMatches[M Matcher](t *testing.T, parse func(string) (M, error), want bool, sources ...string) {
+func checkMatches(t *testing.T, want bool, sources ...string) {
 	t.Helper()
 	for _, source := range sources {
-		if matches(must(parse(source)), order) != want {
+		if matches(must(ParsePattern(source)), order) != want {
 			t.Errorf("%s: want %v", source, want)
 		}
 	}
 }
 
-func TestConditions(t *testing.T) {
-	checkMatches(t, ParseCondition, true,
-		"$", "user.boss", "user.id = 7", "user.id==7.0", `user.id = "7"`, "user.id != x", "user.*=7", "user.ok = true",
-		"user.boss = null", "$.items[*].price > 10", "items[0].price <= 5.5", "status = 'failed'", "status > e", "café = été",
-		`note = a "}" \`, "id = 9007199254740993", "id > 9007199254740992", "debt < -9007199254740992", `user.tags = ["x",["y"]]`)
-	checkMatches(t, ParseCondition, false,
-		"missing", "missing != 1", "user.id != 7", "user.id > 7", "user.id < x", "user.id > NaN", "user.boss > a", "user > a",
-		"items[*].price > 100", "status = Failed", "id = 9007199254740992", "twice = 1")
-}
-
-func TestTextsThatAreNumbersHaveTheirOrder(t *testing.T) {
-	for condition, want := range map[string]bool{"total > 15": false, "total < 15": true, "total >= 5": true, "total = 5": false, "id = 7": false} {
-		m, err := ParseCondition(condition)
-		if err != nil || matches(m, `{"total":"5.00","id":"007"}`) != want {
-			t.Errorf("%s: %v, want %v", condition, err, want)
-		}
-	}
-}
-
-func TestJoinedConditions(t *testing.T) {
-	checkMatches(t, ParseCondition, true,
-		"user.id > 5 and user.id < 10", "status = new OR status = failed", "user.id=7&&$.status", "user.id = 7 or status = x and id = 1",
-		`status != "a and b"`, `status != 'x or y > 1'`, "status != O'Neil and status != d'Arc")
-	checkMatches(t, ParseCondition, false, "user.id > 5 and user.id < 7", "status = new || $.missing", "status > 20", `status = "x or user.id = 7"`)
-	for _, wrong := range []string{"a => 5", "a <> 5", "a =< 5", "a = Smith and Sons", "(a = 1 or b = 2) and c = 3", "a = 1, b = 2", "a = 1 and ", "not a = 1"} {
-		if _, err := ParseCondition(wrong); err == nil {
-			t.Errorf("%s is accepted", wrong)
-		}
-	}
-}
-
 func TestPatterns(t *testing.T) {
-	checkMatches(t, ParsePattern, true,
+	checkMatches(t, true,
 		`{"status":["new","failed"],"user":{"id":[7],"boss":[null],"ok":[true]}}`, `{"café":["été"]}`, `{"user":{"tags":["y"]}}`,
 		`{"items":{"sku":["b-2"],"price":[{"numeric":[">",99,"<=",100]}]}}`, `{"id":[{"numeric":[">",9007199254740992]}]}`,
 		`{"status":[{"prefix":"fa"}]}`, `{"status":[{"suffix":{"equals-ignore-case":"LED"}}]}`, `{"status":[{"equals-ignore-case":"FAILED"}]}`,
 		`{"status":[{"anything-but":["new",1]}]}`, `{"status":[{"anything-but":{"prefix":["n","x"]}}]}`,
 		`{"user":{"boss":[{"exists":true}]}}`, `{"user":[{"exists":false}]}`, `{"no":{"such":[{"exists":false}]}}`, `{"none":[{"exists":false}]}`,
 		`{"$or":[{"status":["new"]},{"user":{"id":[7]}}]}`, `{"status":["new"],"status":["failed"]}`)
-	checkMatches(t, ParsePattern, false,
+	checkMatches(t, false,
 		`{"status":["failed"],"user":{"id":[8]}}`, `{"user":{"id":["7"]}}`, `{"user":{"id":[7.0]}}`, `{"missing":[null]}`,
 		`{"items":{"sku":["A-1"],"price":[1e2]}}`, `{"user":{"id":[{"prefix":"7"}]}}`, `{"status":[{"numeric":[">",0]}]}`,
 		`{"user":{"id":[{"numeric":[">",0,"<",7]}]}}`, `{"status":[{"anything-but":"failed"}]}`, `{"missing":[{"anything-but":"x"}]}`,
@@ -103,6 +72,8 @@ func TestErrorsNameTheMistake(t *testing.T) {
 		_, err = ParseCondition(source)
 		check(source, err, "like user.id = 7")
 	}
+	_, err := ParseCondition("a = 1 and ")
+	check("a final and", err, "not a condition")
 	for source, want := range map[string]string{
 		`{status: 1}`: "not JSON", `[]`: "not an object", `{}`: "not an object", `{"a":{}}`: "needs an object", `{"a":[]}`: "empty",
 		`{"a":{"b":"x"}}`: `"a": "b": needs a list of values, such as ["x"]`, `{"a":[[1]]}`: "plain value",

@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"os"
 	"strings"
 	"testing"
 
@@ -20,12 +21,29 @@ func TestTextInAnyCase(t *testing.T) {
 			t.Fatalf("want %v", want)
 		}
 	})
-	for text, data := range map[string]string{
-		"MÜLLER": `"M\u00fcller"`, `m\u00dcller`: "Müller", "😀": `\ud83d\ude00`, "ΟΔΟΣ": "οδος", `ä\u`: `Ä\u`, `ä\ud83d`: `Ä\ud83d`, `\u0041`: `\U0041`,
-		"O'Neil": `"o\u0027neil"`, "AT&T ä": `AT\u0026T \u00c4`, "a.example/x": `a.example\/x`, `C:\new "x"`: `"C:\\new \"x\""`, `a\/b`: `a\/b`,
-	} {
-		if !newNeedle(text).isIn([]byte(data), &scratch) {
-			t.Errorf("%s is not found in %s", text, data)
+}
+
+func TestCasesSharedWithTheLiveTail(t *testing.T) {
+	cases, err := os.ReadFile("testdata/filters.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var data []byte
+	for line := range strings.SplitSeq(string(cases), "\n") {
+		switch kind, rest, _ := strings.Cut(line, " "); kind {
+		case "", "#":
+		case "data":
+			data = []byte(rest)
+		default:
+			want, text, _ := strings.Cut(rest, " ")
+			got := "invalid"
+			if f, failure := newFilter(map[string]Query{"key": {Key: text}, "text": {Text: text}, "where": {Where: text}}[kind]); failure == nil {
+				matches, _ := f.matchesData(t.Context(), data, new([]byte))
+				got = map[bool]string{true: "yes", false: "no"}[matches && f.key.Matches([]byte("user-7"))]
+			}
+			if got != want {
+				t.Errorf("%s: got %s", line, got)
+			}
 		}
 	}
 }

@@ -1,3 +1,6 @@
+// The page filters its own rows, so that a new filter applies at once to all that have arrived.
+// The cases in gateway/console/search/testdata/filters.txt hold this filter and the search to the same verdicts.
+
 import { isNumber, parseJson } from "./render";
 import type { Row } from "./rows";
 
@@ -9,10 +12,30 @@ export interface FilterTexts {
 
 const stepPattern = /^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])/;
 const comparisonPattern = /^(==?|!=|<=?|>=?)\s*([^=<>\s].*)$/;
-const joinedPattern = /\s(and|or)\s.*[=<>]|&&|\|\|/i;
+const secondOperator = /[=<>].*\S\s+(==?|!=|<=?|>=?)\s/;
 
-/** Returns a test for a condition such as $.items[*].price > 10, or undefined if the syntax is wrong. */
+const hideQuoted = (text: string) => text.replace(/"[^"]*"|\B'[^']*'\B/g, (q) => "x".repeat(q.length));
+
+function splitAt(word: RegExp, text: string) {
+  const found = [...hideQuoted(text).matchAll(word)];
+  const starts = [0, ...found.map((match) => match.index + match[0].length)];
+  return starts.map((start, i) => text.slice(start, found[i]?.index));
+}
+
+/** Returns undefined for a condition that the search refuses. */
 function parseCondition(condition: string) {
+  const parts = splitAt(/\sor\s|\|\|/gi, condition).map((all) => splitAt(/\sand\s|&&/gi, all));
+  const isUnclear = (part: string) =>
+    /^\s*\(/.test(part) ||
+    secondOperator.test(hideQuoted(part)) ||
+    (part !== condition && !/^\s*\$|[=<>]/.test(part));
+  const tests = parts.map((all) => all.map((part) => (isUnclear(part) ? undefined : parseTest(part.trim()))));
+  if (tests.flat().includes(undefined)) return undefined;
+  return (json: unknown) => tests.some((all) => all.every((test) => test!(json)));
+}
+
+/** Parses a single test such as $.items[*].price > 10. It returns undefined if the syntax is wrong. */
+function parseTest(condition: string) {
   let rest = /^[$.[]/.test(condition) ? condition.replace(/^\$/, "") : `.${condition}`;
   const steps: string[] = [];
   for (let step; (step = stepPattern.exec(rest)); rest = rest.slice(step[0].length)) {
@@ -20,10 +43,9 @@ function parseCondition(condition: string) {
   }
   const comparison = comparisonPattern.exec(rest.trim());
   if (rest && !comparison) return undefined;
-  if (comparison && !/^["']/.test(comparison[2]) && joinedPattern.test(comparison[2])) return undefined;
-  return (text: string) =>
+  return (json: unknown) =>
     steps
-      .reduce(descend, [parseJson(text)])
+      .reduce(descend, [json])
       .some((value) => value !== undefined && (!comparison || compare(value, comparison[1], comparison[2])));
 }
 
@@ -35,14 +57,16 @@ function descend(values: unknown[], step: string): unknown[] {
 }
 
 /** Integers stay exact. */
-const toNumber = (text: string) => (/^-?\d+$/.test(text) ? BigInt(text) : Number(text));
+function toNumber(text: string) {
+  if (/^-?\d+$/.test(text)) return BigInt(text);
+  return /^[-+.\de]+$/i.test(text) ? Number(text) : NaN;
+}
 
 /** Compares as internal/jsonmatch does. Quotes around the operand are optional. */
 function compare(value: unknown, operator: string, operand: string) {
   const wanted = operand.replace(/^(["'])(.*)\1$/, "$2");
   const text = typeof value === "string" ? value : JSON.stringify(value);
-  const ordersNumbers = /[<>]/.test(operator) && !isNaN(Number(wanted));
-  if (ordersNumbers && !text.trim()) return false;
+  const ordersNumbers = /[<>]/.test(operator) && !Number.isNaN(toNumber(wanted));
   const [left, right] = isNumber(value) || ordersNumbers ? [text, wanted].map(toNumber) : [text, wanted];
   const equal = left == right; // a bigint can equal a number
   if (operator === "!=") return !equal;
@@ -51,18 +75,29 @@ function compare(value: unknown, operator: string, operand: string) {
   return (operator[0] === "<" && left < right) || (operator[0] === ">" && left > right);
 }
 
-/** Returns a filter that tests each row only once. The filter ignores an invalid path. */
+const fold = (text: string) => text.toLowerCase().replaceAll("ς", "σ");
+const decode = (text: string, escapes: RegExp) => text.replace(escapes, (e) => JSON.parse(`"${e}"`));
+
+/** Finds a text in any case, also if JSON has written its characters as escapes. */
+const contains = (data: string, text: string) =>
+  fold(data).includes(fold(text)) ||
+  fold(decode(data, /\\(u[\da-fA-F]{4}|["\\/bfnrt])/g)).includes(fold(decode(text, /\\u[\da-fA-F]{4}/g)));
+
+/** Returns a filter that tests each row only once. It takes an invalid condition as a single test, or else ignores it. */
 export function compileFilter({ key, text, path }: FilterTexts) {
-  const condition = path.trim() ? parseCondition(path.trim()) : null;
+  const parsed = path.trim() ? parseCondition(path.trim()) : null;
+  const condition = parsed ?? parseTest(path.trim());
   const test = (row: Row) =>
     (!key || (key.endsWith("*") ? row.key.startsWith(key.slice(0, -1)) : row.key === key)) &&
-    (!text || row.text.toLowerCase().includes(text.toLowerCase())) &&
-    (!condition || condition(row.text));
+    (!text || contains(row.text, text)) &&
+    (!condition || condition(parseJson(row.text, Infinity)));
   const results = new WeakMap<Row, boolean>();
   return {
     active: Boolean(key || text || condition),
     pathError:
-      condition === undefined ? "Write a path like $.user.id, or one test like $.total > 10." : undefined,
+      parsed === undefined
+        ? 'Write a path like $.user.id, or tests like total > 10 and name = "A and B".'
+        : undefined,
     matches(row: Row) {
       if (!results.has(row)) results.set(row, test(row));
       return results.get(row)!;

@@ -20,14 +20,14 @@ function fitsDepth(value: unknown, depth: number): boolean {
 }
 
 /** Returns undefined if the text is not JSON. Numbers keep their digits if the browser allows. */
-export function parseJson(text: string): unknown {
+export function parseJson(text: string, depth = maxDepth): unknown {
   try {
     const parsed = JSON.parse(text, (_, value, context?: { source: string }) =>
       rawJSON && typeof value === "number" && String(value) !== context!.source
         ? rawJSON(context!.source)
         : value,
     );
-    return fitsDepth(parsed, maxDepth) ? parsed : undefined;
+    return fitsDepth(parsed, depth) ? parsed : undefined;
   } catch {
     return undefined;
   }

@@ -45,6 +45,9 @@ func checkMatches(t *testing.T, want bool, sources ...string) {
 }
 
 func TestPatterns(t *testing.T) {
+	if !matches(must(ParsePattern(`{"a":[1]}`)), "\ufeff{\"a\":1,\"b\":\"\xe9\"}") {
+		t.Error("a byte order mark or Latin-1 hides a match")
+	}
 	checkMatches(t, true,
 		`{"status":["new","failed"],"user":{"id":[7],"boss":[null],"ok":[true]}}`, `{"café":["été"]}`, `{"user":{"tags":["y"]}}`,
 		`{"items":{"sku":["b-2"],"price":[{"numeric":[">",99,"<=",100]}]}}`, `{"id":[{"numeric":[">",9007199254740992]}]}`,

@@ -37,6 +37,10 @@ func IsGzip(data []byte) bool {
 	return len(data) >= minGzip && string(data[:len(gzipMagic)]) == gzipMagic
 }
 
+// IsPacked reports whether data starts as gzip or as an aggregate. After Parts and Gunzip, such data is damaged, too large
+// or packed twice. No filter sees its content, so a reader must report it.
+func IsPacked(data []byte) bool { return IsGzip(data) || LooksAggregated(data) }
+
 // Gunzip returns the decoded form of gzip data in new memory. It returns data itself and false if data is not gzip,
 // is damaged, or decodes to more than limit bytes.
 func Gunzip(data []byte, limit int) (plain []byte, ok bool) {

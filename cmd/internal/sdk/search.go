@@ -196,7 +196,8 @@ func (s *Search) summarize(took time.Duration) {
 	a, nothing := s.last, s.last.Done && s.out.printed == 0 && !s.Quiet
 	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
 	note(s.expired > 0, "%s expired before the search reached them", text.Plural(s.expired, "record"))
-	note(a.Undecoded > 0, "searched as stored, because the gzip data is damaged or too large: %s", text.Plural(a.Undecoded, "record"))
+	note(a.Undecoded > 0, "searched as stored, because the gzip data or the aggregate is damaged, too large or packed twice: %s",
+		text.Plural(a.Undecoded, "record"))
 	note(nothing && a.ByKey, "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys")
 	parsed, err := stream.ParseSequence(s.Text)
 	note(nothing && err == nil && parsed.Version == 2, "the text looks like a sequence number: --sequence finds its record")

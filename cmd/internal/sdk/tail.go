@@ -91,9 +91,6 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	}
 	if !t.JSON && text.IsTerminal(t.Log) {
 		fmt.Fprintf(t.Log, "reading %s of %s; Ctrl-C stops\n", text.Plural(countWanted(shards), "shard"), t.Stream)
-		if t.byKey && len(shards) > 1 {
-			t.hintLocked(allShardsHint)
-		}
 	}
 	if from.IsSequence() {
 		t.shards[from.shard].from, from = from, TrimHorizon
@@ -124,14 +121,10 @@ func (t *Tail) explainEnd() {
 	switch {
 	case t.out.printed == 0 && t.NoFollow && t.From == Latest && t.Last == 0:
 		t.hintLocked("tail starts after the newest record: add --last 10 for the newest records, or --from trim-horizon for all")
-	case t.out.printed == 0 && t.byKey && len(t.shards) > 1:
-		t.hintLocked(allShardsHint)
 	case !t.NoFollow && t.Until.IsZero() && len(t.Shards) > 0:
 		t.hintLocked("a split or merge has closed the shards of --shard, so they get no further records")
 	}
 }
-
-const allShardsHint = "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys, or if the stream was AUTO"
 
 func (t *Tail) hintLocked(hint string) {
 	if !slices.Contains(t.hinted, hint) {

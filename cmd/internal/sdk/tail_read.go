@@ -141,6 +141,11 @@ func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 		}
 		content := payload.Open(stream.Record{PartitionKey: []byte(r.key), Data: r.data})
 		for i, part := range content.Parts {
+			if payload.LooksAggregated(part.Data) {
+				t.mu.Lock()
+				t.hintLocked("a KPL aggregate that is damaged, or inside another, counts as one record with its outer key")
+				t.mu.Unlock()
+			}
 			if key.Matches(part.PartitionKey) {
 				if content.IsAggregate() {
 					r.key, r.data, r.part = string(part.PartitionKey), part.Data, new(int(i))

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"shardstream/test/harness/pack"
 )
 
 func wantLines(t *testing.T, got []string, want string) {
@@ -171,8 +173,11 @@ func TestTailSelectsShards(t *testing.T) {
 			if f.auto = c.auto; c.fromSequence {
 				tail.From, _ = AtSequence(second)
 			}
-			got, _ := f.run(t, tail)
+			got, log := f.run(t, tail)
 			wantLines(t, got, c.want)
+			if strings.Contains(log, "was AUTO") != (name == "key") {
+				t.Errorf("logged %q", log)
+			}
 			read := ""
 			for n := range f.shards {
 				if f.read[n] {
@@ -185,9 +190,11 @@ func TestTailSelectsShards(t *testing.T) {
 		})
 	}
 	f, _ := build()
+	f.put("outer", pack.Aggregate("c=x")+"damage", time.Now().Add(-time.Second))
 	for hint, tail := range map[string]*Tail{
 		"--last":       {Count: 2, NoFollow: true},
 		"--all-shards": {Last: 2, NoFollow: true, Selection: Selection{Key: "c"}},
+		"is damaged":   {From: TrimHorizon, NoFollow: true, Selection: Selection{Key: "c*"}},
 		"has closed":   {Selection: Selection{Shards: []uint32{1}}},
 	} {
 		if got, log := f.run(t, tail); len(got) > 0 || !strings.Contains(log, hint) {

@@ -98,7 +98,10 @@ func (t *Tail) learnLocked(listed []types.Shard) {
 				s.parents, s.descends = append(s.parents, t.shards[*id].index), s.descends || t.shards[*id].descends
 			}
 		}
-		s.wanted = t.wants(s)
+		if s.wanted = t.wants(s); t.byKey && !s.wanted { // the API does not show whether a stream was AUTO
+			t.hintLocked("--key reads only the shards of its hash: " +
+				"add --all-shards if the producer sets explicit hash keys, or if the stream was AUTO")
+		}
 		t.shards[*s.ShardId], t.lineage = s, append(t.lineage, s)
 	}
 }

@@ -36,8 +36,8 @@ func TestCasesSharedWithTheLiveTail(t *testing.T) {
 			data = []byte(rest)
 		default:
 			want, text, _ := strings.Cut(rest, " ")
-			got := "invalid"
-			if f, failure := newFilter(map[string]Query{"key": {Key: text}, "text": {Text: text}, "where": {Where: text}}[kind]); failure == nil {
+			got, q := "invalid", map[string]Query{"key": {Key: text}, "text": {Text: text}, "where": {Where: text}}[kind]
+			if f, failure := newFilter(q); failure == nil {
 				matches, _ := f.matchesData(t.Context(), data, new([]byte))
 				got = map[bool]string{true: "yes", false: "no"}[matches && f.key.Matches([]byte("user-7"))]
 			}

@@ -59,7 +59,7 @@ type Totals struct {
 	ScannedBytes uint64 `json:"scannedBytes"`
 	Total        uint64 `json:"total"`     // records in the range, in the shards that have answered
 	Shards       uint64 `json:"shards"`    // how many shards the search reads
-	Undecoded    uint64 `json:"undecoded"` // damaged or oversized gzip data, which was searched as stored
+	Undecoded    uint64 `json:"undecoded"` // records and parts that stay packed (payload.IsPacked)
 	ByKey        bool   `json:"byKey"`     // the search leaves out shards because of the key's hash
 }
 

@@ -27,6 +27,7 @@ type Payload struct {
 	// If Gzip is set, Plain is the decoded data, and PlainSize its size before truncation.
 	Plain     []byte `json:"plain,omitempty"`
 	PlainSize int    `json:"plainSize,omitempty"`
+	Undecoded bool   `json:"undecoded,omitempty"` // the data stays packed (payload.IsPacked)
 }
 
 // Record is a stored record. A KPL aggregate has Parts instead of Data.
@@ -50,7 +51,8 @@ type room struct{ data, plain, decoded int }
 func (r *room) take(key, data []byte) Payload {
 	p := Payload{Key: string(key), Data: bytes.Clone(data[:min(len(data), r.data)]), Size: len(data)}
 	r.data -= len(p.Data)
-	if plain, ok := payload.Gunzip(data, r.decoded); ok {
+	plain, ok := payload.Gunzip(data, r.decoded)
+	if p.Undecoded = payload.IsPacked(plain); ok {
 		p.Gzip, p.Plain, p.PlainSize = true, bytes.Clone(plain[:min(len(plain), r.plain)]), len(plain)
 		r.plain, r.decoded = r.plain-len(p.Plain), r.decoded-len(plain)
 	} else if payload.IsGzip(data) {
@@ -68,10 +70,11 @@ func newRecord(s *pb.Shard, o stream.Offset, arrivalMs int64, stored stream.Reco
 				r.Parts = append(r.Parts, left.take(part.PartitionKey, part.Data))
 			}
 		}
-		left = room{}
+		r.Payload = Payload{Key: string(stored.PartitionKey), Size: len(stored.Data)}
+	} else {
+		r.Payload, r.BadAggregate = left.take(stored.PartitionKey, stored.Data), payload.LooksAggregated(stored.Data)
 	}
-	r.BadAggregate = r.PartCount == 0 && payload.LooksAggregated(stored.Data)
-	r.Payload, r.explicitHash = left.take(stored.PartitionKey, stored.Data), stored.ExplicitHash
+	r.explicitHash = stored.ExplicitHash
 	return r
 }
 

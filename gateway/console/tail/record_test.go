@@ -28,7 +28,8 @@ func TestAggregates(t *testing.T) {
 		for _, part := range r.Parts {
 			parts += part.Key + string(part.Data)
 		}
-		if bad := c.count == 0; parts != c.parts || r.PartCount != c.count || r.BadAggregate != bad || bad != (string(r.Data) == c.data) {
+		if bad := c.count == 0; parts != c.parts || r.PartCount != c.count || r.BadAggregate != bad || r.Undecoded != bad ||
+			bad != (string(r.Data) == c.data) {
 			t.Errorf("%s: got %+v", name, r)
 		}
 	}
@@ -45,7 +46,7 @@ func TestGzip(t *testing.T) {
 	// The parts of an aggregate share the limits.
 	part := "a=" + pack.Gzip(strings.Repeat("x", payload.MaxLive/2))
 	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: []byte(pack.Aggregate(part, part, part))}).Parts
-	if len(p) != 3 || len(p[0].Plain) != MaxData || !p[1].Gzip || len(p[1].Plain) != 0 || p[2].Gzip {
+	if len(p) != 3 || len(p[0].Plain) != MaxData || !p[1].Gzip || len(p[1].Plain) != 0 || p[2].Gzip || p[1].Undecoded || !p[2].Undecoded {
 		t.Errorf("got %d parts: %.40v", len(p), p)
 	}
 }

@@ -23,6 +23,7 @@ func TestVerdictsOfFilters(t *testing.T) {
 	for pattern, records := range map[string]map[string]Verdict{
 		`{"data":{"order.status":["paid"]}}`: {`{"order":{"status":"paid"}}`: Passes, `{}`: Differs, "paid": NotJSON, gzip: NotJSON},
 		`{"data.a":[{"exists":false}]}`:      {`{}`: Passes, ` {"a":1}`: Differs, "text": NotJSON, "": NotJSON},
+		`{"data":{"a":[1]}}`:                 {"\ufeff" + `{"a":1}`: NotJSON, "{\"a\":1,\"b\":\"\xe9\"}": Passes},
 		`{"data":[{"prefix":"ERROR"}]}`:      {"ERROR \"\xff\"\n": Passes, `"ERROR"`: Passes, "INFO": Differs},
 		`{"data":[{"anything-but":5}]}`:      {"5": Differs, "6": Passes, "text": Passes, gzip: NotJSON},
 		`{"partitionKey":["k"]}`:             {gzip: Passes},

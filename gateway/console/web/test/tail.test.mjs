@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { aggregate, putRecords } from "./clients.mjs";
 import { screenshot, startDev } from "./harness.mjs";
 
@@ -90,4 +91,13 @@ test("the tail follows a split, filters records and replays them", async (t) => 
 
   await click("CLI command");
   await page.getByText(/^shardstream tail .* --from \S+Z orders$/).waitFor();
+});
+
+test("a filter counts the records that it can't look into", async (t) => {
+  const server = await startDev(t, "--stream", "logs:1");
+  const zipped = (size) => ["k", gzipSync("needle".padEnd(size))];
+  await putRecords(server, "logs", [zipped(10), zipped(2 << 20), ["k", aggregate("k", "plain")]]);
+  const page = await server.open("#/streams/logs/tail");
+  await page.getByLabel("Data contains").fill("needle");
+  await page.getByText(/Found 1 among the 3 .* can’t look into 1 record/).waitFor();
 });

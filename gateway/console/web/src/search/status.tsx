@@ -27,8 +27,8 @@ export function Gaps({ search: { progress, error } }: { search: Search<unknown> 
       )}
       {!!progress?.undecoded && (
         <Notice tone="warn">
-          The search could not look into {plural(progress.undecoded, "gzip record")}: the data is damaged, or
-          too large.
+          The search could not look into {plural(progress.undecoded, "record")}: the gzip data or the
+          aggregate is damaged, too large or packed twice.
         </Notice>
       )}
       {!!progress?.expired && (

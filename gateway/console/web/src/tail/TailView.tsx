@@ -94,9 +94,12 @@ function scope({ rows, received }: Tail, filter: Filter, replay: boolean) {
   }
   const found = `Found ${formatNumber(rows.filter(filter.matches).length)} among the ${kept} in this page.`;
   const truncated = rows.filter(isTruncated).length;
-  return truncated
-    ? `${found} Filters see only the start of ${plural(truncated, "truncated record")}.`
-    : found;
+  const undecoded = rows.filter((row) => row.undecoded).length;
+  return (
+    found +
+    (truncated ? ` Filters see only the start of ${plural(truncated, "truncated record")}.` : "") +
+    (undecoded ? ` Filters can’t look into ${plural(undecoded, "record")} that the tail can’t unpack.` : "")
+  );
 }
 
 /** Lists everything that the tail has not shown. */

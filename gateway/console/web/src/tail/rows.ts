@@ -6,6 +6,8 @@ interface Payload {
   gzip?: boolean;
   plain?: string;
   plainSize?: number;
+  /** The data is still gzip or an aggregate. */
+  undecoded?: boolean;
 }
 
 export interface StoredRecord extends Payload {

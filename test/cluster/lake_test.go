@@ -133,7 +133,7 @@ func TestLakeUnderFaults(t *testing.T) {
 	}
 	want := readEvents(t, proctest.Client(l.Endpoint(0), l.HTTP(proctest.MaxWait)), acknowledged)
 	for _, b := range l.Brokers {
-		loaded, _ := l.Metric(t.Context(), b.Process, "shardstream_archive_downloaded_bytes_total")
+		loaded, _ := b.Metric(t.Context(), "shardstream_archive_downloaded_bytes_total")
 		t.Logf("%s has read %.0f MB from the archive since its last start", b.Name, loaded/1e6)
 	}
 	want.checkObjects(t, filepath.Join(l.s3.Dir, "lake", "kinesis-channel", "objects"))

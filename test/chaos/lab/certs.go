@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"shardstream/test/harness/cluster"
 )
 
 // The lab passes --certs and --insecure as environment variables, because releases without these
@@ -26,7 +28,7 @@ func (l *Lab) initTLS(ctx context.Context) error {
 	if err := l.Certs(ctx, "init"); err != nil {
 		return err
 	}
-	l.operator, err = l.issue(ctx, "operator", "operator")
+	l.nodes.OperatorEnv, err = l.issue(ctx, "operator", "operator")
 	return err
 }
 
@@ -46,9 +48,9 @@ func (l *Lab) Certs(ctx context.Context, args ...string) error {
 
 // AwaitCertificates waits until all processes use certificates that expire after the given time.
 func (l *Lab) AwaitCertificates(ctx context.Context, after time.Time) error {
-	return poll(ctx, func(ctx context.Context) error {
+	return cluster.Poll(ctx, cluster.CommandPause, func(ctx context.Context) error {
 		for _, p := range l.Processes() {
-			expiry, err := l.Metric(ctx, p, `shardstream_certificate_expiry_timestamp_seconds{use="cluster"}`)
+			expiry, err := p.Metric(ctx, `shardstream_certificate_expiry_timestamp_seconds{use="cluster"}`)
 			if err != nil {
 				return err
 			}

@@ -234,8 +234,8 @@ func diskNemeses() []Nemesis {
 				if w.damaged == nil {
 					return "no bit was flipped"
 				}
-				found, err := w.Metric(ctx, w.damaged.Process, "shardstream_log_damage_found_total")
-				open, err2 := w.Metric(ctx, w.damaged.Process, "shardstream_damaged_ranges")
+				found, err := w.damaged.Metric(ctx, "shardstream_log_damage_found_total")
+				open, err2 := w.damaged.Metric(ctx, "shardstream_damaged_ranges")
 				w.Events.Add("found by checksum", fmt.Sprintf("%.0f ranges of %d flipped bits", found, w.flips))
 				switch {
 				case errors.Join(err, err2) != nil:

@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"shardstream/test/harness/proctest"
 )
@@ -127,17 +125,4 @@ func (c *Cluster) spawn(cmd *exec.Cmd) error {
 		return c.Spawn(cmd)
 	}
 	return cmd.Start()
-}
-
-// Terminate ends the node with SIGTERM, if it runs. It fails unless the exit status is 0. When ctx ends, it kills the node.
-func (n *Node) Terminate(ctx context.Context) error {
-	if !n.Running() {
-		return nil
-	}
-	n.Send(syscall.SIGTERM)
-	defer context.AfterFunc(ctx, n.End)()
-	if <-n.Exited; !n.Cmd.ProcessState.Success() {
-		return fmt.Errorf("after SIGTERM, %w", n.Err())
-	}
-	return nil
 }

@@ -2,6 +2,8 @@ package proctest
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -66,6 +68,19 @@ func (p *Process) End() {
 		p.Send(syscall.SIGKILL)
 		<-p.Exited
 	}
+}
+
+// Terminate ends the process with SIGTERM, if it runs. It fails unless the exit status is 0. When ctx ends, it kills the process.
+func (p *Process) Terminate(ctx context.Context) error {
+	if !p.Running() {
+		return nil
+	}
+	p.Send(syscall.SIGTERM)
+	defer context.AfterFunc(ctx, p.End)()
+	if <-p.Exited; !p.Cmd.ProcessState.Success() {
+		return errors.Join(ctx.Err(), fmt.Errorf("after SIGTERM, %w", p.Err()))
+	}
+	return nil
 }
 
 // Send sends a signal, unless the process has ended.

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"shardstream/test/harness/cluster"
 )
 
 // archive gives most seeds an archive, which gets the records of closed shards within seconds. The
@@ -37,9 +39,9 @@ func archive(w *world) {
 	})
 	w.offer("mistake: move the archive, but for one broker", 1.5, func() bool { return intact() && w.isCluster() }, func() {
 		move()
-		w.straggler = w.brokers[1+w.rand.IntN(2)]
-		w.straggler.archive = previous
-		w.note("%s", w.straggler.name)
+		w.straggler = w.Brokers[1+w.rand.IntN(2)]
+		setArchive(w.straggler, previous)
+		w.note("%s", w.straggler.Name)
 		w.start()
 	})
 	finishMove := func() {
@@ -53,7 +55,8 @@ func archive(w *world) {
 			w.copyMissing(previous, w.archive())
 		}
 		w.must(os.RemoveAll(previous))
-		w.straggler.archive, w.straggler = w.archive(), nil
+		setArchive(w.straggler, w.archive())
+		w.straggler = nil
 		w.start()
 	}
 	w.offer("delete the archive's previous location", 4, func() bool { return w.straggler != nil }, finishMove)
@@ -76,7 +79,7 @@ func archive(w *world) {
 			w.failf("%s has left the disks, but the archive has no chunk of it", shard)
 		}
 		w.lost[s.name] = s.filter(func(r record) bool { return r.ShardID == shard })
-		for _, n := range w.brokers { // so that no cache has the chunks, and no log after a crash
+		for _, n := range w.Brokers { // so that no cache has the chunks, and no log after a crash
 			w.restart(n)
 		}
 	})
@@ -103,7 +106,7 @@ func archive(w *world) {
 		var readable bool
 		w.await(func() error {
 			_, readable = w.readWithin(s, time.Second)
-			if st, _ := w.status(); !readable && !st.warnsOf("critical") {
+			if st, _ := w.status(); !readable && !warnsOf(st, "critical") {
 				return fmt.Errorf("reads fail without a critical finding: %v", st.Findings)
 			}
 			return nil
@@ -133,14 +136,26 @@ func archive(w *world) {
 }
 
 // archive returns the archive's location, or "".
-func (s *site) archive() string { return s.brokers[0].archive }
+func (s *site) archive() string {
+	if flags := s.Brokers[0].Flags; flags != nil {
+		return flags[1]
+	}
+	return ""
+}
+
+// setArchive gives a broker its location of the archive, or none, from its next start.
+func setArchive(n *node, location string) {
+	if n.Flags = nil; location != "" {
+		n.Flags = []string{"--archive", location, "--archive-after", "1s"}
+	}
+}
 
 func (s *site) setArchive(location string) {
 	if location != "" {
 		s.w.must(os.MkdirAll(location, 0o755))
 	}
-	for _, n := range s.brokers {
-		n.archive = location
+	for _, n := range s.Brokers {
+		setArchive(n, location)
 	}
 }
 
@@ -168,7 +183,7 @@ func (w *world) describe(s *stream) (d description) {
 func (w *world) awaitArchived(s *stream) (archived bool) {
 	w.await(func() error {
 		st, err := w.status()
-		if err != nil || w.straggler != nil && st.warnsOf("archive") {
+		if err != nil || w.straggler != nil && warnsOf(st, "archive") {
 			return err
 		}
 		if w.rollbacks > 0 {
@@ -186,8 +201,8 @@ func (w *world) awaitArchived(s *stream) (archived bool) {
 
 // removeNamed removes the stamps and chunks that the findings name. The manual says so for a cluster that
 // has started from an old copy.
-func (w *world) removeNamed(st status) {
-	named := regexp.MustCompile(`stamps/[\w-]+/|chunks/[\w./-]+_[\w-]+`).FindAllString(fmt.Sprint(st.Findings), -1)
+func (w *world) removeNamed(st cluster.Status) {
+	named := regexp.MustCompile(`stamps/[\w-]+/|chunks/[\w./-]+_[\w-]+`).FindAllString(findings(st), -1)
 	if len(named) == 0 {
 		return
 	}

@@ -52,13 +52,13 @@ func backups(w *world) {
 		}
 	})
 	w.offer("mistake: restore all brokers but one", 2, func() bool { return restorable() && w.isCluster() }, func() {
-		v.restore(v.newest(), pick(w, w.brokers[1:])) // without the first broker, no other one starts
+		v.restore(v.newest(), pick(w, w.Brokers[1:])) // without the first broker, no other one starts
 	})
 	w.offer("restore for a drill", 2, func() bool { return restorable() && v.drill == nil }, func() {
 		v.drill = newSite(w, "drill", false)
-		v.drill.gatewayFlags = append(v.drill.gatewayFlags, "--no-deliver")
+		v.drill.GatewayFlags = append(v.drill.GatewayFlags, "--no-deliver")
 		b := v.newest()
-		_, err := run("restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.gateway.dir)
+		_, err := w.Run(w.t.Context(), "restore", b.path, "--backup", b.name, "--node-id", "drill", "--data-dir", v.drill.gateway.Dir)
 		w.must(err)
 	})
 	w.offer("mistake: the drill backs up to production's location", 4, func() bool { return v.drill != nil }, func() {
@@ -70,7 +70,7 @@ func backups(w *world) {
 	})
 	w.atEnd(func() { // success must mean restorable, even if no step has tried it
 		if len(v.made) > 0 {
-			_, err := run("restore", v.newest().path, "--backup", v.newest().name, "--dry-run")
+			_, err := w.Run(w.t.Context(), "restore", v.newest().path, "--backup", v.newest().name, "--dry-run")
 			w.must(err)
 		}
 	})
@@ -126,23 +126,23 @@ func (v *vault) backUp() {
 func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 	v.note("of step %d", b.step)
 	v.killAll()
-	v.wipe(v.brokers...)
+	v.wipe(v.Brokers...)
 	var names []string
-	for _, n := range v.brokers {
-		names = append(names, n.name)
+	for _, n := range v.Brokers {
+		names = append(names, n.Name)
 	}
 	if flags = append(flags, "--json", "--nodes", strings.Join(names, ",")); v.archive() != "" && !v.chance(3) {
 		v.note("into the archive")
 		flags = append(flags, "--archive", v.archive())
 	}
 	restore := func(n *node) (string, error) {
-		return run(append([]string{"restore", b.path, "--node-id", n.name, "--data-dir", n.dir}, flags...)...)
+		return v.Run(v.t.Context(), append([]string{"restore", b.path, "--node-id", n.Name, "--data-dir", n.Dir}, flags...)...)
 	}
-	out, err := restore(v.brokers[0])
+	out, err := restore(v.Brokers[0])
 	if err != nil && (b.drilled || v.inDoubt(b.location)) && strings.Contains(err.Error(), "--backup") {
 		v.note("by its name")
 		flags = append(flags, "--backup", b.name)
-		out, err = restore(v.brokers[0])
+		out, err = restore(v.Brokers[0])
 	}
 	v.must(err)
 	var first struct{ Name, ClusterID string }
@@ -151,7 +151,7 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 		v.note("the product chooses another backup")
 	}
 	flags = append(flags, "--backup", first.Name, "--cluster-id", first.ClusterID)
-	for _, n := range v.brokers[1:] {
+	for _, n := range v.Brokers[1:] {
 		_, err := restore(n)
 		v.must(err)
 	}
@@ -169,9 +169,9 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 // startWithout starts a restored cluster in which one broker lacks its share. `cluster recover` must
 // count the records that it would give up. The operator then accepts that loss, or restores the broker.
 func (v *vault) startWithout(forgotten *node, restore func(*node) (string, error)) {
-	v.note("without %s", forgotten.name)
+	v.note("without %s", forgotten.Name)
 	v.wipe(forgotten)
-	v.launch(v.processes()...)
+	v.launch(v.Nodes()...)
 	plan := v.awaitLosses()
 	// The model can't say what is left of a ledger, or read a deleted stream.
 	if slices.ContainsFunc(plan.Shards, func(l loss) bool { return v.streams[l.Stream] == nil }) || v.chance(3) {
@@ -216,7 +216,7 @@ func (w *world) awaitLosses() (plan losses) {
 		if err = errors.Join(err, w.ask(&plan, "cluster", "recover")); err != nil {
 			return err
 		}
-		ready := len(st.Nodes) == len(w.brokers) && len(plan.Silent) == 0 && len(plan.Shards) == st.Shards.Offline
+		ready := len(st.Nodes) == len(w.Brokers) && len(plan.Silent) == 0 && len(plan.Shards) == st.Shards.Offline
 		for _, l := range plan.Shards {
 			ready = ready && len(l.WaitsFor) == 0 && len(l.Copies) > 0
 		}

@@ -22,7 +22,7 @@ type bucket struct {
 
 // channels gives a stream one channel, which delivers to a directory.
 func channels(w *world) {
-	w.gatewayFlags = append(w.gatewayFlags, "--delivery-endpoint", "file://"+w.path("lake"))
+	w.GatewayFlags = append(w.GatewayFlags, "--delivery-endpoint", "file://"+w.path("lake"))
 	all, buckets := newTable[channel](w), map[string]*bucket{}
 	has := func(s *stream) bool { return all[s.name] != nil && w.readable(s) }
 

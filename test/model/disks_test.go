@@ -11,8 +11,8 @@ import (
 // disks restarts and kills processes, loses their disks, and starts them from old copies.
 func disks(w *world) {
 	w.offer("restart a process", 1, always, func() {
-		n := pick(w, w.processes())
-		w.note("%s", n.name)
+		n := pick(w, w.Nodes())
+		w.note("%s", n.Name)
 		if n == w.gateway && !w.intact() {
 			w.kill(n) // it would wait for the reads that it retries
 			w.start()
@@ -22,8 +22,8 @@ func disks(w *world) {
 	})
 	w.offerOn("kill -9 during puts", 2, anyStream, w.crash)
 	w.offer("lose one disk", 1, w.isCluster, func() {
-		n := pick(w, w.brokers)
-		w.note("%s", n.name)
+		n := pick(w, w.Brokers)
+		w.note("%s", n.Name)
 		w.loseDisks(n)
 		w.start()
 	})
@@ -45,16 +45,16 @@ func disks(w *world) {
 	w.offer("copy the data directories", 2, func() bool { return w.intact() && len(w.streams) > 0 && (copied.goBack == nil || copied.age < age()) }, func() {
 		w.killAll()
 		copied.dir, copied.age, copied.goBack = w.path(w.newName("copy")), age(), w.snapshot()
-		for _, n := range w.brokers {
-			w.copyMissing(n.dir, copied.dir+n.name)
+		for _, n := range w.Brokers {
+			w.copyMissing(n.Dir, copied.dir+n.Name)
 		}
 		resume()
 	})
 	w.offer("mistake: start from the old copy", 2, func() bool { return w.intact() && copied.goBack != nil && copied.age == age() }, func() {
 		w.killAll()
-		w.wipe(w.brokers...)
-		for _, n := range w.brokers {
-			w.must(os.Rename(copied.dir+n.name, n.dir))
+		w.wipe(w.Brokers...)
+		for _, n := range w.Brokers {
+			w.must(os.Rename(copied.dir+n.Name, n.Dir))
 		}
 		copied.goBack()
 		w.rollbacks++
@@ -64,11 +64,11 @@ func disks(w *world) {
 
 // crash kills one broker or all processes while a producer puts.
 func (w *world) crash(s *stream) {
-	victims := w.processes()
+	victims := w.Nodes()
 	if !w.chance(3) {
-		victims = []*node{pick(w, w.brokers)}
+		victims = []*node{pick(w, w.Brokers)}
 	}
-	w.note("%d processes, first %s", len(victims), victims[0].name)
+	w.note("%d processes, first %s", len(victims), victims[0].Name)
 	keys := []string{"key-0", "key-1", "key-2", "key-3"}
 	began := make(chan struct{})
 	var producer sync.WaitGroup
@@ -97,7 +97,7 @@ func (w *world) crash(s *stream) {
 func (w *world) loseDisks(nodes ...*node) {
 	w.await(func() error {
 		st, err := w.status()
-		if st.warnsOf("voter") {
+		if warnsOf(st, "voter") {
 			return fmt.Errorf("cluster status: %v", st.Findings)
 		}
 		return err
@@ -109,12 +109,12 @@ func (w *world) loseDisks(nodes ...*node) {
 
 // forceMajority destroys two disks of a cluster whose replicas are in sync. That must lose nothing.
 func (w *world) forceMajority() {
-	survivor := pick(w, w.brokers)
-	gone := slices.DeleteFunc(slices.Clone(w.brokers), func(n *node) bool { return n == survivor })
-	w.note("%s is left", survivor.name)
+	survivor := pick(w, w.Brokers)
+	gone := slices.DeleteFunc(slices.Clone(w.Brokers), func(n *node) bool { return n == survivor })
+	w.note("%s is left", survivor.Name)
 	w.loseDisks(gone...)
 	w.returns++
-	w.follow("cluster recover --gone "+gone[0].name+" --gone "+gone[1].name, func(recovery []string) error {
+	w.follow("cluster recover --gone "+gone[0].Name+" --gone "+gone[1].Name, func(recovery []string) error {
 		w.await(func() error { // the survivor may still believe in the raft leader
 			out, err := w.operate(append(recovery, "--json")...)
 			if !strings.Contains(out, `"founder"`) {

@@ -19,9 +19,9 @@ const secretMark = "/secret"
 // encryption starts and stops the encryption of streams, and rotates their key.
 func encryption(w *world) {
 	ctx, keyring, key := w.t.Context(), w.path("keyring.yaml"), "alias/model"
-	_, err := run("keyring", "init", keyring, "--alias", key)
+	_, err := w.Run(w.t.Context(), "keyring", "init", keyring, "--alias", key)
 	w.must(err)
-	w.gatewayFlags = append(w.gatewayFlags, "--kms-keyring", keyring)
+	w.GatewayFlags = append(w.GatewayFlags, "--kms-keyring", keyring)
 
 	encrypt := func(s *stream) {
 		_, err := w.api.StartStreamEncryption(ctx, &kinesis.StartStreamEncryptionInput{StreamName: &s.name, EncryptionType: types.EncryptionTypeKms, KeyId: &key})
@@ -32,7 +32,7 @@ func encryption(w *world) {
 	isEncrypted := func(s *stream) bool { return s.encrypted }
 	w.offerOn("encrypt a stream", 2, func(s *stream) bool { return !s.encrypted }, encrypt)
 	w.offerOn("rotate a stream's key", 1.5, isEncrypted, func(s *stream) {
-		_, err := run("keyring", "rotate", keyring, key)
+		_, err := w.Run(w.t.Context(), "keyring", "rotate", keyring, key)
 		w.must(err)
 		encrypt(s)
 	})

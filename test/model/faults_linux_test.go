@@ -22,14 +22,14 @@ func (w *world) onFaultyDisks(f func([]*powerfs.Mount)) {
 	}
 	w.endBrokers()
 	var disks []*powerfs.Mount
-	for _, n := range w.brokers {
-		platter := n.dir + "-platter"
-		w.must(errors.Join(os.Rename(n.dir, platter), os.Mkdir(n.dir, 0o755)))
-		disk, err := powerfs.New(n.dir, platter)
+	for _, n := range w.Brokers {
+		platter := n.Dir + "-platter"
+		w.must(errors.Join(os.Rename(n.Dir, platter), os.Mkdir(n.Dir, 0o755)))
+		disk, err := powerfs.New(n.Dir, platter)
 		w.must(err)
 		defer func() {
 			w.must(disk.Close())
-			w.must(errors.Join(os.RemoveAll(filepath.Join(platter, ".powerfs")), datadir.Replace(n.dir, platter)))
+			w.must(errors.Join(os.RemoveAll(filepath.Join(platter, ".powerfs")), datadir.Replace(n.Dir, platter)))
 		}()
 		disks = append(disks, disk)
 	}
@@ -52,8 +52,8 @@ func (w *world) failReads(s *stream) {
 // advise must make room for puts.
 func (w *world) fillDisks(s *stream) {
 	w.onFaultyDisks(func(disks []*powerfs.Mount) {
-		defer func(flags []string) { w.brokerFlags = flags }(w.brokerFlags)
-		w.brokerFlags = append(w.brokerFlags, "--disk-reserve", "2MiB", "--journal-budget", "4MiB")
+		defer func(flags []string) { w.BrokerFlags = flags }(w.BrokerFlags)
+		w.BrokerFlags = append(w.BrokerFlags, "--disk-reserve", "2MiB", "--journal-budget", "4MiB")
 		w.start()
 		ballast, data := w.newName("ballast"), make([]byte, 1_000_000)
 		rand.Read(data)
@@ -67,7 +67,7 @@ func (w *world) fillDisks(s *stream) {
 		for _, disk := range disks {
 			disk.Full(0)
 		}
-		w.launch(w.brokers...)
+		w.launch(w.Brokers...)
 		w.verify(s)
 		w.reported(s)
 		w.follow("stream purge", func(args []string) error {

@@ -40,7 +40,7 @@ func faults(w *world) {
 			w.note("%s", s.name)
 			w.cured() // a second fault could be one too many
 			run(s)
-			w.launch(slices.DeleteFunc(slices.Clone(w.processes()), (*node).runs)...)
+			w.launch(slices.DeleteFunc(w.Nodes(), (*node).Running)...)
 			w.cured()
 			w.start()
 			w.verify(s)
@@ -56,11 +56,9 @@ func faults(w *world) {
 	offer(fullDisks, true, w.fillDisks)
 }
 
-func (n *node) runs() bool { return n.Err() == nil }
-
 // endBrokers kills the brokers that still run.
 func (w *world) endBrokers() {
-	for _, n := range w.brokers {
+	for _, n := range w.Brokers {
 		n.End()
 	}
 	w.http.CloseIdleConnections()
@@ -69,8 +67,8 @@ func (w *world) endBrokers() {
 // whileFrozen calls f while the running brokers among nodes are paused.
 func (w *world) whileFrozen(nodes []*node, f func()) {
 	for _, n := range nodes {
-		_ = n.Cmd.Process.Signal(syscall.SIGSTOP) // fails if the process has ended
-		defer n.Cmd.Process.Signal(syscall.SIGCONT)
+		n.Send(syscall.SIGSTOP)
+		defer n.Send(syscall.SIGCONT)
 	}
 	f()
 }
@@ -79,27 +77,27 @@ func (w *world) whileFrozen(nodes []*node, f func()) {
 // the originals. So only brokers that go on lose records.
 func (w *world) removeFiles(s *stream) {
 	var removes, restores []func() error
-	w.whileFrozen(w.brokers, func() {
-		for _, n := range w.brokers {
-			remove, restore, err := datadir.Swap(n.dir)
+	w.whileFrozen(w.Brokers, func() {
+		for _, n := range w.Brokers {
+			remove, restore, err := datadir.Swap(n.Dir)
 			w.must(err)
 			removes, restores = append(removes, remove), append(restores, restore)
 		}
 	})
 	noticing, cancel := context.WithTimeout(w.t.Context(), verdict.MaxSilence)
 	defer cancel()
-	for _, n := range w.brokers {
+	for _, n := range w.Brokers {
 		select {
 		case <-n.Exited:
 		case <-noticing.Done():
 		}
 	}
-	w.whileFrozen(w.brokers, func() {
+	w.whileFrozen(w.Brokers, func() {
 		for _, remove := range removes {
 			w.must(remove())
 		}
 	})
-	if slices.ContainsFunc(w.brokers, (*node).runs) {
+	if slices.ContainsFunc(w.Brokers, (*node).Running) {
 		_, err := w.tryPut(s, []string{"key-0"})
 		w.note("a broker goes on; error of a put: %v", err)
 	}
@@ -113,9 +111,9 @@ func (w *world) removeFiles(s *stream) {
 // startImpaired starts the brokers during a fault, and kills them again. Each may refuse to start. If
 // a stream is then unreadable, the cluster must report that.
 func (w *world) startImpaired(s *stream) {
-	w.launch(w.brokers...)
+	w.launch(w.Brokers...)
 	w.await(func() error {
-		if slices.ContainsFunc(w.brokers, (*node).runs) {
+		if slices.ContainsFunc(w.Brokers, (*node).Running) {
 			if _, err := w.status(); err != nil {
 				return err
 			}
@@ -134,8 +132,8 @@ func (w *world) startImpaired(s *stream) {
 
 func (w *world) mountLate(s *stream) {
 	w.endBrokers()
-	for _, n := range w.brokers {
-		mount, err := datadir.Unmount(n.dir, "shards")
+	for _, n := range w.Brokers {
+		mount, err := datadir.Unmount(n.Dir, "shards")
 		w.must(err)
 		defer func() { w.must(mount()) }()
 	}
@@ -147,9 +145,9 @@ func (w *world) cutJournal(s *stream) {
 	for range 20 {
 		w.put(s, 1)
 	}
-	n := pick(w, w.brokers)
+	n := pick(w, w.Brokers)
 	w.stop(n)
-	w.must(datadir.CutJournal(n.dir, w.chance(2)))
+	w.must(datadir.CutJournal(n.Dir, w.chance(2)))
 	if w.isCluster() {
 		return
 	}
@@ -169,17 +167,17 @@ func (w *world) returnOlder(s *stream) {
 	shards := w.describe(s).ShardList
 	var order []*node
 	for _, r := range shards[len(shards)-1].Replicas {
-		order = append(order, w.brokers[slices.IndexFunc(w.brokers, func(n *node) bool { return n.name == r.Node })])
+		order = append(order, w.Brokers[slices.IndexFunc(w.Brokers, func(n *node) bool { return n.Name == r.Node })])
 	}
 	older := order[0]
-	w.note("%s", older.name)
-	w.whileFrozen(order[:1], func() { w.must(datadir.Copy(older.dir, older.dir+"-older")) })
+	w.note("%s", older.Name)
+	w.whileFrozen(order[:1], func() { w.must(datadir.Copy(older.Dir, older.Dir+"-older")) })
 	for range 5 {
 		w.put(s, 10)
 	}
 	w.settle()
-	w.kill(w.brokers...)
-	w.must(datadir.Replace(older.dir, older.dir+"-older"))
+	w.kill(w.Brokers...)
+	w.must(datadir.Replace(older.Dir, older.Dir+"-older"))
 	w.launch(order[2], older)
 	// If the metadata shows that the disk is old, these two have no majority.
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
@@ -190,21 +188,22 @@ func (w *world) returnOlder(s *stream) {
 }
 
 func (w *world) startLinkedCopy(s *stream) {
-	n, trial := pick(w, w.brokers), newSite(w, w.newName("trial"), w.isCluster())
-	twin := trial.brokers[0]
-	twin.name, twin.dir = n.name, n.dir+"-trial"
+	n, trial := pick(w, w.Brokers), newSite(w, w.newName("trial"), w.isCluster())
+	defer trial.Close()
+	twin := trial.Brokers[0]
+	twin.Name, twin.Dir = n.Name, n.Dir+"-trial"
 	w.stop(n)
-	unlink, err := datadir.LinkJournal(n.dir)
-	w.must(errors.Join(err, datadir.Copy(n.dir, twin.dir)))
+	unlink, err := datadir.LinkJournal(n.Dir)
+	w.must(errors.Join(err, datadir.Copy(n.Dir, twin.Dir)))
 	w.start()
 	trial.launch(twin)
 	w.put(s, 8)
 	w.await(func() error {
-		if twin.runs() {
+		if twin.Running() {
 			return errors.New("the copy runs on the original's journal")
 		}
 		return nil
 	})
 	w.stop(n)
-	w.must(errors.Join(unlink(), os.RemoveAll(twin.dir)))
+	w.must(errors.Join(unlink(), os.RemoveAll(twin.Dir)))
 }

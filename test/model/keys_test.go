@@ -57,7 +57,7 @@ func (p *policy) has(effect string, k *key) bool {
 func keys(w *world) {
 	ctx, policies := w.t.Context(), newTable[policy](w)
 	all := []*key{{name: "reader", actions: actionLists[2]}, {name: "writer", actions: actionLists[3]}, {name: "other", streams: []string{"elsewhere"}}}
-	w.gatewayFlags = append(w.gatewayFlags, "--auth", "sigv4", "--credentials", w.path("keys.yaml"))
+	w.GatewayFlags = append(w.GatewayFlags, "--auth", "sigv4", "--credentials", w.path("keys.yaml"))
 	w.writeKeys(all)
 
 	edit := func(change func(*key)) func() {

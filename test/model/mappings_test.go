@@ -51,7 +51,7 @@ func mappings(w *world) {
 	h := &handler{got: map[string][]string{}}
 	server := httptest.NewServer(h)
 	w.t.Cleanup(server.Close)
-	w.gatewayFlags = append(w.gatewayFlags, "--function", "handle="+server.URL)
+	w.GatewayFlags = append(w.GatewayFlags, "--function", "handle="+server.URL)
 	all := newTable[mapping](w)
 	has := func(s *stream) bool { return all[s.name] != nil && !s.deleted && w.readable(s) }
 	paused := func(s *stream) bool { return has(s) && all[s.name].paused }

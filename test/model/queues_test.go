@@ -16,7 +16,7 @@ type queue struct {
 
 // queues gives a stream one queue, and plays its workers.
 func queues(w *world) {
-	w.gatewayFlags = append(w.gatewayFlags, "--queues-on-provisioned")
+	w.GatewayFlags = append(w.GatewayFlags, "--queues-on-provisioned")
 	w.queues = newTable[queue](w)
 	has := func(s *stream) bool { return w.queues[s.name] != nil && w.readable(s) }
 

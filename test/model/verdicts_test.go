@@ -18,12 +18,12 @@ func verdicts(w *world) {
 
 func (w *world) watch() *verdict.Watcher {
 	var targets []verdict.Target
-	for _, n := range w.processes() {
+	for _, n := range w.Nodes() {
 		job := verdict.BrokerJob
-		if n.dir == "" {
+		if n.Dir == "" {
 			job = verdict.GatewayJob
 		}
-		targets = append(targets, verdict.Target{Job: job, Name: n.name, URL: "http://" + n.admin + "/metrics"})
+		targets = append(targets, verdict.Target{Job: job, Name: n.Name, URL: "http://" + n.Admin + "/metrics"})
 	}
 	watcher := verdict.Watch(w.t.Context(), verdict.Cluster{
 		Rules: verdict.RulesFor(w.t, "../.."), HTTP: w.http, Targets: func() []verdict.Target { return targets },

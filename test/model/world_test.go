@@ -22,7 +22,6 @@ type world struct {
 	*site // production
 	t     *testing.T
 	seed  uint64
-	dir   string
 	rand  *rand.Rand // new for each step, so that the choices of one step do not shift those of the next
 
 	watcher *verdict.Watcher
@@ -64,7 +63,7 @@ type promise struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, seed: seed, dir: t.TempDir(), checking: "start", lost: map[string][]record{}}
+	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}}
 	w.rand = w.source("setup")
 	w.streams = newTable[stream](w)
 	w.site = newSite(w, "production", seed%2 == 1)
@@ -205,8 +204,7 @@ func (w *world) await(try func() error) {
 	}
 }
 
-// report prints the steps of a run that has failed. If SHARDSTREAM_KEEP names a directory, report
-// copies the run's logs and data there.
+// report prints the steps of a run that has failed.
 func (w *world) report() {
 	if !w.t.Failed() {
 		return
@@ -219,13 +217,6 @@ func (w *world) report() {
 		fmt.Fprintf(&b, "\n%4d  %s", i, step)
 	}
 	w.t.Logf("the steps of seed %d:%s", w.seed, &b)
-	for _, n := range w.processes() {
-		w.t.Logf("the log of %s ends with:\n%s", n.name, n.LastLines(8))
-	}
-	if keep := os.Getenv("SHARDSTREAM_KEEP"); keep != "" {
-		to := filepath.Join(keep, fmt.Sprint("model-", w.seed, "-", time.Now().Unix()))
-		w.t.Logf("copying logs and data to %s: error %v", to, os.CopyFS(to, os.DirFS(w.dir)))
-	}
 	w.t.Logf("to repeat: SHARDSTREAM_SEED=%d SHARDSTREAM_STEPS=%d go test -count=1 ./test/model -run TestModel", w.seed, len(w.began))
 }
 
@@ -235,7 +226,7 @@ func (w *world) newName(kind string) string {
 	return fmt.Sprint(kind, "-", w.names)
 }
 
-func (w *world) path(name ...string) string { return filepath.Join(w.dir, filepath.Join(name...)) }
+func (w *world) path(name ...string) string { return filepath.Join(w.Dir, filepath.Join(name...)) }
 
 // chance returns true once in n times.
 func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }

@@ -49,7 +49,7 @@ func takeOver(t *testing.T, s *site) {
 	s.stop(t, syscall.SIGTERM)
 	s.start(t, s.program)
 	w.fill(t, s)
-	if len(s.nodes()) > 1 {
+	if len(s.Brokers) > 1 {
 		s.provokeSnapshots(t)
 	}
 	s.split(t, "orders")
@@ -100,9 +100,9 @@ func (s *site) provokeSnapshots(t *testing.T) {
 	}
 	check(t, calls.Wait())
 	s.await(t, func() error {
-		for _, n := range s.nodes() {
-			if found, _ := filepath.Glob(s.path(n.name, "raft", "snapshots", "*.snap")); len(found) == 0 {
-				return fmt.Errorf("broker %s has no snapshot", n.name)
+		for _, n := range s.Brokers {
+			if found, _ := filepath.Glob(s.path(n.Name, "raft", "snapshots", "*.snap")); len(found) == 0 {
+				return fmt.Errorf("broker %s has no snapshot", n.Name)
 			}
 		}
 		return nil
@@ -158,8 +158,8 @@ func restoreBackups(t *testing.T, s *site) {
 		if len(nodes) > 0 {
 			args = append(args, "--nodes", strings.Join(nodes, ","))
 		}
-		for i, n := range r.nodes() {
-			if report := r.json(t, append(args, "--node-id", n.name, "--data-dir", r.path(n.name))...); i == 0 {
+		for i, n := range r.Brokers {
+			if report := r.json(t, append(args, "--node-id", n.Name, "--data-dir", r.path(n.Name))...); i == 0 {
 				args = append(args, "--cluster-id", text(report, "clusterId"))
 			}
 		}
@@ -172,7 +172,7 @@ func restoreBackups(t *testing.T, s *site) {
 				t.Error("the restore has written no records to the archive")
 			}
 			r.start(t, today)
-			if len(r.nodes()) == 1 { // a restored cluster may use its predecessor's location
+			if len(r.Brokers) == 1 { // a restored cluster may use its predecessor's location
 				r.run(t, "backup", r.path("backups"))
 			}
 			w.shows(t, r, before, true)

@@ -16,6 +16,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"shardstream/test/harness/cluster"
 )
 
 // ownRoutes are the routes of the API's port that the code does not name as "METHOD PATH".
@@ -27,27 +29,28 @@ var ownRoutes = []string{"GET /_shardstream/healthz", "GET /_shardstream/readyz"
 func (f facts) addServers(t *testing.T, p program, routes, targets []string) {
 	t.Helper()
 	has := p.features(t)
-	cluster := newSite(t, p, has, three...)
-	cluster.env = append(cluster.env, "SHARDSTREAM_PPROF=true", "SHARDSTREAM_ALLOW_FAULTS=true", "SHARDSTREAM_AUDIT_LOG="+cluster.path("audit.log"))
-	cluster.start(t, p)
-	w := begin(t, cluster)
-	w.fill(t, cluster)
-	cluster.awaitArchived(t)
-	for name, answer := range w.view(t, cluster) {
+	replicated := newSite(t, p, has, three...)
+	replicated.Env = append(replicated.Env,
+		"SHARDSTREAM_PPROF=true", "SHARDSTREAM_ALLOW_FAULTS=true", "SHARDSTREAM_AUDIT_LOG="+replicated.path("audit.log"))
+	replicated.start(t, p)
+	w := begin(t, replicated)
+	w.fill(t, replicated)
+	replicated.awaitArchived(t)
+	for name, answer := range w.view(t, replicated) {
 		f.addOutput(name, answer)
 	}
-	f.addOperations(t, cluster, targets)
-	f.addRoutes(t, cluster, routes, cluster.servers[0], cluster.servers[len(three)])
-	f.addMetrics(t, cluster, w)
-	f.addCommands(t, cluster)
-	f.addRetries(t, cluster, w)
-	cluster.stop(t, syscall.SIGKILL)
-	f.addOutput("log verify", cluster.json(t, "log", "verify", cluster.path(three[0])))
+	f.addOperations(t, replicated, targets)
+	f.addRoutes(t, replicated, routes, replicated.Nodes()[0], replicated.Nodes()[len(three)])
+	f.addMetrics(t, replicated, w)
+	f.addCommands(t, replicated)
+	f.addRetries(t, replicated, w)
+	replicated.stop(t, syscall.SIGKILL)
+	f.addOutput("log verify", replicated.json(t, "log", "verify", replicated.path(three[0])))
 
 	dev := newSite(t, p, has)
-	dev.env = append(dev.env, "SHARDSTREAM_SHARD_LIMITS=aws")
+	dev.Env = append(dev.Env, "SHARDSTREAM_SHARD_LIMITS=aws")
 	dev.start(t, p)
-	f.addRoutes(t, dev, routes, dev.servers[0])
+	f.addRoutes(t, dev, routes, dev.Nodes()[0])
 	f.addThrottles(t, dev)
 	f.addBehaviour(t, dev)
 	f.addOutput("cluster recover of dev", dev.json(t, "cluster", "recover"))
@@ -150,7 +153,7 @@ func (f facts) addOperations(t *testing.T, s *site, targets []string) {
 
 // addRoutes adds the routes that answer on the API's port and on the admin ports of some servers. A path
 // without a slash at its start belongs to the console's API, and counts only for a cluster.
-func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*server) {
+func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*cluster.Node) {
 	t.Helper()
 	values := strings.NewReplacer("{stream}", "orders", "{id}", "1", "{part}", "version")
 	for _, route := range routes {
@@ -163,7 +166,7 @@ func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*ser
 			}
 			return nil
 		}
-		switch api := servers[len(servers)-1].role + " api"; {
+		switch api := string(servers[len(servers)-1].Role) + " api"; {
 		case strings.HasPrefix(path, "/_shardstream/"):
 			try(api, request{method: method, url: s.endpoint + path})
 		case strings.HasPrefix(path, "/"):
@@ -173,7 +176,7 @@ func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*ser
 				path += "?seconds=0.01"
 			}
 			for _, n := range servers {
-				try(n.role+" admin", request{method: method, url: n.admin + path})
+				try(string(n.Role)+" admin", request{method: method, url: "http://" + n.Admin + path})
 			}
 		case len(servers) > 1:
 			r := request{method: method, url: s.endpoint + "/_shardstream/api/" + path + consoleQueries[path], body: consoleBodies[route], key: admin, service: "kinesis"}
@@ -238,9 +241,9 @@ func (f facts) addRetries(t *testing.T, s *site, w *work) {
 		}
 		leader := text(list(s.json(t, "stream", "describe", "again"), "shardList")[0], "leader")
 		if i := slices.Index(three, leader); i >= 0 {
-			s.servers[i].Signal(t, syscall.SIGSTOP)
+			s.Nodes()[i].Signal(t, syscall.SIGSTOP)
 			w.put(t, s, "again")
-			s.servers[i].Signal(t, syscall.SIGCONT)
+			s.Nodes()[i].Signal(t, syscall.SIGCONT)
 		}
 		return errors.New("the gateway has repeated no call")
 	})
@@ -265,8 +268,8 @@ func (f facts) addThrottles(t *testing.T, s *site) {
 // the toolchain and the system, so one of each stands for them.
 func (f facts) scrape(t *testing.T, s *site) {
 	t.Helper()
-	for _, n := range s.servers {
-		_, body := s.send(t, request{method: http.MethodGet, url: n.admin + "/metrics"})
+	for _, n := range s.Nodes() {
+		_, body := s.send(t, request{method: http.MethodGet, url: "http://" + n.Admin + "/metrics"})
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err := parser.TextToMetricFamilies(bytes.NewReader(body))
 		check(t, err)

@@ -4,13 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +15,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/fileerrors"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -35,11 +33,7 @@ type cluster struct {
 	encrypts bool
 }
 
-type node struct {
-	*proctest.Process
-	dir, admin string
-	args       []string
-}
+type node = harness.Node
 
 // newCluster prepares a cluster without starting it. With 0 brokers, it has a `dev` node. It gets a copy of
 // the files and records of a stopped cluster, unless from is nil.
@@ -51,30 +45,25 @@ func newCluster(t *testing.T, brokers int, from *cluster) *cluster {
 		must(t, os.CopyFS(dir, os.DirFS(from.dir)))
 		c.acked = slices.Clone(from.acked)
 	}
-	count := max(brokers, 1)
-	ports := slices.Collect(slices.Chunk(proctest.Addresses(t, 5*count), count))
-	api, admin, grpc, raft, gossip := ports[0], ports[1], ports[2], ports[3], ports[4]
-	for i := range count {
-		name := fmt.Sprint("n", i)
-		n := &node{dir: filepath.Join(dir, name), admin: admin[i], args: []string{"dev", "--listen", api[i]}}
-		if brokers > 0 {
-			n.args = []string{
-				"broker", "--gateway-listen", api[i], "--raft-listen", raft[i], "--gossip-listen", gossip[i],
-				"--join", strings.Join(gossip, ","), "--bootstrap-expect", strconv.Itoa(brokers),
-			}
-		}
-		// With these sizes, a few puts cause spills, checkpoints and new journal files.
-		n.args = append(n.args, "--node-id", name, "--data-dir", n.dir, "--http-listen", admin[i], "--grpc-listen", grpc[i],
-			"--journal-budget", "512KiB", "--tail-cache", "256KiB", "--disk-reserve", "1MiB", "--transition-delay", "0s", "--request-timeout", "1s")
-		c.nodes = append(c.nodes, n)
+	site := &harness.Cluster{Dir: dir, Program: program}
+	t.Cleanup(site.Close)
+	site.Env = proctest.ClientEnv("dev", "dev", "GOGC=800") // a run is short, and processor time limits the sweep
+	// With these sizes, a few puts cause spills, checkpoints and new journal files.
+	site.BrokerFlags = []string{"--journal-budget", "512KiB", "--tail-cache", "256KiB", "--disk-reserve", "1MiB"}
+	site.GatewayFlags = []string{"--transition-delay", "0s", "--request-timeout", "1s"}
+	for _, n := range site.AddFounders(harness.Names(brokers)...) {
+		n.WithGateway = true
 	}
-	c.k = proctest.Client("http://"+api[0], c.http)
+	if brokers == 0 {
+		site.Add(harness.Dev, "node-1")
+	}
+	c.nodes, c.k = site.Brokers, proctest.Client(site.Brokers[0].Endpoint(), c.http)
 	return c
 }
 
 // withKeys makes a `dev` node create a certificate and a keyring in its data directory.
 func withKeys(c *cluster) {
-	c.nodes[0].args, c.encrypts = append(c.nodes[0].args, "--tls"), true
+	c.nodes[0].Flags, c.encrypts = append(c.nodes[0].Flags, "--tls"), true
 	c.http.Transport = &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	c.k = proctest.Client(strings.Replace(*c.k.Options().BaseEndpoint, "http:", "https:", 1), c.http)
 }
@@ -82,22 +71,21 @@ func withKeys(c *cluster) {
 // start starts all nodes that do not run. The injector, which may be nil, gets the first node's operations.
 func (c *cluster) start(in *fileerrors.Injector) {
 	for i, n := range c.nodes {
-		if n.Process != nil && n.Err() == nil {
+		if n.Running() {
 			continue
 		}
-		cmd, log := exec.Command(program, n.args...), filepath.Join(c.t.TempDir(), "log")
-		cmd.Env = proctest.ClientEnv("dev", "dev", "GOGC=800") // a run is short, and processor time limits the sweep
+		n.Log = filepath.Join(c.t.TempDir(), "log") // each run is judged by its own log
 		if i == 0 && in != nil {
-			n.Process = startIntercepted(c.t, log, cmd, n.dir, in)
+			n.Process = startIntercepted(c.t, n.Log, n.Command(), n.Dir, in)
 		} else {
-			n.Process = proctest.Start(c.t, "node", log, cmd)
+			n.Start(c.t)
 		}
 	}
 }
 
 // stop stops the first node in order, if it still runs.
 func (c *cluster) stop() {
-	_ = c.nodes[0].Cmd.Process.Signal(syscall.SIGTERM)
+	c.nodes[0].Send(syscall.SIGTERM)
 	c.nodes[0].Wait(c.t)
 }
 
@@ -139,16 +127,9 @@ func (c *cluster) do(excused func() bool, steps ...step) {
 }
 
 // ready fails until the first node is ready. A broker with peers is then in sync.
-func (c *cluster) ready(context.Context) error {
-	response, err := c.http.Get("http://" + c.nodes[0].admin + "/readyz")
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return errors.New("/readyz: " + response.Status)
-	}
-	return nil
+func (c *cluster) ready(ctx context.Context) error {
+	_, err := c.nodes[0].Get(ctx, "/readyz")
+	return err
 }
 
 // restartAndCount starts the first node without a fault. Each shard must take a record, and serve all that it has acknowledged.

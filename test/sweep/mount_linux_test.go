@@ -16,7 +16,7 @@ func mountLate(t *testing.T, brokers int, from *cluster, folders ...string) {
 				t.Run(strings.ReplaceAll(folder, "/", ":")+","+state, func(t *testing.T) {
 					t.Parallel()
 					c := newCluster(t, brokers, from)
-					dir, away := filepath.Join(c.nodes[0].dir, folder), filepath.Join(c.dir, "away")
+					dir, away := filepath.Join(c.nodes[0].Dir, folder), filepath.Join(c.dir, "away")
 					must(t, os.Rename(dir, away))
 					if state == "empty" {
 						must(t, os.Mkdir(dir, 0o700))

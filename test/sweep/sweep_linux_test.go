@@ -70,7 +70,7 @@ func used(t *testing.T, brokers int) *cluster {
 		c.stop()
 		// With two snapshots, the next one removes a file.
 		for pattern, want := range map[string]int{"raft/snapshots/*.snap": 2, "shards/1/*/*.seg": 1, "shards/shared/*.tails": 1} {
-			if found, _ := filepath.Glob(filepath.Join(c.nodes[0].dir, pattern)); len(found) < want {
+			if found, _ := filepath.Glob(filepath.Join(c.nodes[0].Dir, pattern)); len(found) < want {
 				return fmt.Errorf("the work does not create %s", pattern)
 			}
 		}
@@ -122,7 +122,7 @@ func diskID(t *testing.T, n *node) string {
 	var identity struct {
 		DiskID string `json:"disk_id"`
 	}
-	text, err := os.ReadFile(filepath.Join(n.dir, "identity.json"))
+	text, err := os.ReadFile(filepath.Join(n.Dir, "identity.json"))
 	must(t, err, json.Unmarshal(text, &identity))
 	return identity.DiskID
 }

@@ -227,17 +227,22 @@ func (s *Spawner) start(program string, args []string, log, inherited *os.File) 
 	if inherited != nil {
 		cmd.ExtraFiles = []*os.File{inherited}
 	}
-	// In its own process group a child gets no signal from Ctrl-C: this process stops
-	// the children in order.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	dieWithParent(cmd.SysProcAttr)
 	// Children must not inherit the settings of this command.
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "SHARDSTREAM_") {
 			cmd.Env = append(cmd.Env, v)
 		}
 	}
+	return cmd, s.Spawn(cmd)
+}
+
+// Spawn starts a command.
+func (s *Spawner) Spawn(cmd *exec.Cmd) error {
+	// In its own process group a child gets no signal from Ctrl-C: this process stops
+	// the children in order.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	dieWithParent(cmd.SysProcAttr)
 	started := make(chan error)
 	s.requests <- func() { started <- cmd.Start() }
-	return cmd, <-started
+	return <-started
 }

@@ -97,7 +97,7 @@ func puts(ctx context.Context, g *servers.Group, sys system) (figures []figure, 
 		if err != nil {
 			return figures, fmt.Errorf("%s: %w", l.name, err)
 		}
-		roles, err := sys.roles(ctx)
+		roles, err := sys.roles(ctx, g)
 		if err != nil {
 			return figures, err
 		}
@@ -123,7 +123,7 @@ func burst(ctx context.Context, g *servers.Group, sys system) (figures []figure,
 	if err := wait.For(ctx, time.Second); err != nil {
 		return nil, err
 	}
-	idle, err := sys.roles(ctx)
+	idle, err := sys.roles(ctx, g)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func burst(ctx context.Context, g *servers.Group, sys system) (figures []figure,
 			end += r.RecordsPerSecond / 3
 		}
 	}
-	busy, err := sys.roles(ctx)
+	busy, err := sys.roles(ctx, g)
 	return append(figures, figure{rowBurstEnd, end},
 		figure{"idle: brokers that lead", float64(len(idle.leaders))}, figure{"at the end: brokers that lead", float64(len(busy.leaders))}), err
 }

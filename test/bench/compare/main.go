@@ -43,7 +43,6 @@ var (
 	journal   = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
 	stallRate = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
 	shards    = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
-	basePort  = flag.Int("base-port", 4700, "the first of 40 ports to use")
 )
 
 // A comparison is the plan for one table.
@@ -56,12 +55,12 @@ type comparison struct {
 }
 
 func comparisons() []comparison {
-	all := cluster("all", "`all`", *program, separateGateway, "--acknowledge", "all")
-	two := cluster("two", "`two`", *program, separateGateway, "--acknowledge", "two")
-	allSpread := cluster("all-spread", "`all`, spread", *program, separateGateway, "--acknowledge", "all", "--leaders", "spread")
-	twoSpread := cluster("two-spread", "`two`, spread", *program, separateGateway, "--acknowledge", "two", "--leaders", "spread")
-	builtIn := cluster("built-in", "`all`, `--gateway-listen`", *program, builtInGateways, "--acknowledge", "all")
-	earlier := cluster("before", "before", *before, separateGateway)
+	all := threeNodes("all", "`all`", *program, separateGateway, "--acknowledge", "all")
+	two := threeNodes("two", "`two`", *program, separateGateway, "--acknowledge", "two")
+	allSpread := threeNodes("all-spread", "`all`, spread", *program, separateGateway, "--acknowledge", "all", "--leaders", "spread")
+	twoSpread := threeNodes("two-spread", "`two`, spread", *program, separateGateway, "--acknowledge", "two", "--leaders", "spread")
+	builtIn := threeNodes("built-in", "`all`, `--gateway-listen`", *program, builtInGateways, "--acknowledge", "all")
+	earlier := threeNodes("before", "before", *before, separateGateway)
 	node, earlierNode := oneNode("node", "one node", *program), oneNode("node-before", "one node, before", *before)
 	burstRounds := (*rounds + 1) / 2
 	var jetStreams []system
@@ -197,7 +196,7 @@ func (c comparison) run(ctx context.Context) (columns []column, ok bool) {
 }
 
 func (c comparison) once(ctx context.Context, s system) ([]figure, error) {
-	g, err := servers.NewGroup()
+	g, err := servers.NewGroup(s.program)
 	if err != nil {
 		return nil, err
 	}

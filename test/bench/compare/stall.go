@@ -46,7 +46,7 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 	var played turns
 	worst := make(map[string]bench.Latency) // by the roles of the stalled server; "turn" has all turns
 	for {
-		r, err := sys.roles(ctx)
+		r, err := sys.roles(ctx, g)
 		if err != nil {
 			return nil, err
 		}

@@ -5,9 +5,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +16,8 @@ import (
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/test/bench/servers"
+	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/proctest"
 )
 
 type system struct {
@@ -35,22 +35,11 @@ type roles struct {
 }
 
 // roles asks a cluster of Shardstream who leads. Other systems have no roles.
-func (s system) roles(ctx context.Context) (r roles, err error) {
+func (s system) roles(ctx context.Context, g *servers.Group) (r roles, err error) {
 	if !s.clustered {
 		return r, nil
 	}
-	var status struct {
-		Raft  struct{ Leader string }
-		Nodes []struct {
-			Node  string
-			Leads int
-		}
-	}
-	// The command also fails if it only finds something wrong with the cluster.
-	out, err := exec.CommandContext(ctx, s.program, "cluster", "status", "--json", "--broker", strings.Join(brokerAddresses(grpcPort), ",")).Output()
-	if json.Unmarshal(out, &status) != nil {
-		return r, fmt.Errorf("cluster status: %v: %s", err, out)
-	}
+	status, err := g.Status(ctx)
 	for _, n := range status.Nodes {
 		number, _ := strconv.Atoi(strings.TrimPrefix(n.Node, "node-"))
 		if n.Node == status.Raft.Leader {
@@ -60,7 +49,7 @@ func (s system) roles(ctx context.Context) (r roles, err error) {
 			r.leaders = append(r.leaders, number)
 		}
 	}
-	return r, nil
+	return r, err
 }
 
 // of returns the names of a server's roles.
@@ -81,93 +70,51 @@ type stream interface {
 	Put(ctx context.Context, l bench.Load, batch int) (*bench.Result, error)
 }
 
-// address returns a port of a server. Brokers have the numbers 1 to 3, and any other server has 0.
-func address(server, port int) string { return fmt.Sprint("127.0.0.1:", *basePort+10*server+port) }
-
-const (
-	grpcPort = iota
-	raftPort
-	gossipPort
-	adminPort
-	kinesisPort
-)
-
-func brokerAddresses(port int) []string {
-	return []string{address(1, port), address(2, port), address(3, port)}
-}
-
-func readyURL(gateway string) string { return "http://" + gateway + "/_shardstream/readyz" }
-
-// A layout starts Shardstream's processes, and returns the addresses of their Kinesis API.
-type layout func(g *servers.Group, program string, brokerFlags []string) ([]string, error)
+// A layout adds Shardstream's processes, and returns those that serve the Kinesis API.
+type layout func(*servers.Group) []*cluster.Node
 
 func shardstream(key, name, program string, l layout, flags []string) system {
 	return system{key: key, name: name, program: program, start: func(ctx context.Context, g *servers.Group) (stream, error) {
-		gateways, err := l(g, program, slices.Concat([]string{"--journal-budget", strconv.Itoa(*journal)}, flags))
-		if err == nil {
-			err = g.Await(ctx)
-		}
-		if err != nil {
+		g.BrokerFlags = slices.Concat([]string{"--pprof", "--journal-budget", strconv.Itoa(*journal)}, flags)
+		g.GatewayFlags = []string{"--pprof", "--transition-delay", "0s"}
+		gateways := l(g)
+		if err := cluster.Up(ctx, g.Nodes()...); err != nil {
 			return nil, err
 		}
 		return open(ctx, g, gateways...)
 	}}
 }
 
-func cluster(key, name, program string, l layout, flags ...string) system {
+func threeNodes(key, name, program string, l layout, flags ...string) system {
 	if key != "before" {
 		flags = append(flags, strings.Fields(*brokerFlags)...)
 	}
-	s := shardstream(key, name, program, l, flags)
+	s := shardstream(key, name, program, l, append(flags, "--shutdown-timeout", "1s"))
 	s.clustered = true
 	return s
 }
 
 func oneNode(key, name, program string) system { return shardstream(key, name, program, dev, nil) }
 
-func dev(g *servers.Group, program string, flags []string) ([]string, error) {
-	api := address(0, kinesisPort)
-	return []string{api}, g.Start(readyURL(api), program, append([]string{
-		"dev", "--data-dir", g.DataDir(1), "--listen", api,
-		"--grpc-listen", address(0, grpcPort), "--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s",
-	}, flags...)...)
+func dev(g *servers.Group) []*cluster.Node { return []*cluster.Node{g.Add(cluster.Dev, "node-1")} }
+
+func separateGateway(g *servers.Group) []*cluster.Node {
+	g.AddFounders(cluster.Names(3)...)
+	return []*cluster.Node{g.Add(cluster.Gateway, "gateway")}
 }
 
-func startBroker(g *servers.Group, n int, ready, program string, flags []string) error {
-	return g.Start(ready, program, append([]string{
-		"broker", "--node-id", fmt.Sprint("node-", n), "--data-dir", g.DataDir(n), "--advertise", "127.0.0.1",
-		"--grpc-listen", address(n, grpcPort), "--raft-listen", address(n, raftPort), "--gossip-listen", address(n, gossipPort),
-		"--http-listen", address(n, adminPort), "--pprof", "--shutdown-timeout", "1s",
-		"--join", strings.Join(brokerAddresses(gossipPort), ","), "--bootstrap-expect", "3",
-	}, flags...)...)
-}
-
-func separateGateway(g *servers.Group, program string, flags []string) ([]string, error) {
-	for n := 1; n <= 3; n++ {
-		if err := startBroker(g, n, "http://"+address(n, adminPort)+"/readyz", program, flags); err != nil {
-			return nil, err
-		}
+func builtInGateways(g *servers.Group) []*cluster.Node {
+	for _, n := range g.AddFounders(cluster.Names(3)...) {
+		n.WithGateway = true
 	}
-	api := address(0, kinesisPort)
-	return []string{api}, g.Start(readyURL(api), program, "gateway", "--listen", api, "--brokers", strings.Join(brokerAddresses(grpcPort), ","),
-		"--http-listen", address(0, adminPort), "--pprof", "--transition-delay", "0s", "--shutdown-delay", "0s")
-}
-
-func builtInGateways(g *servers.Group, program string, flags []string) ([]string, error) {
-	apis := brokerAddresses(kinesisPort)
-	for i, api := range apis {
-		if err := startBroker(g, i+1, readyURL(api), program, append(flags, "--gateway-listen", api, "--transition-delay", "0s")); err != nil {
-			return nil, err
-		}
-	}
-	return apis, nil
+	return g.Brokers
 }
 
 // open creates the stream. Puts spread their connections over the gateways.
-func open(ctx context.Context, g *servers.Group, gateways ...string) (stream, error) {
+func open(ctx context.Context, g *servers.Group, gateways ...*cluster.Node) (stream, error) {
 	cfg := bench.Config{Name: "compare", Shards: *shards, Keep: true}
 	for _, gateway := range gateways {
-		target, err := client.NewTarget("http://" + gateway)
+		target, err := client.NewTarget(gateway.Endpoint())
 		if err != nil {
 			return nil, err
 		}
@@ -187,13 +134,16 @@ func open(ctx context.Context, g *servers.Group, gateways ...string) (stream, er
 
 func emulator(name, program string) system {
 	return system{key: name, name: name, program: program, peer: true, start: func(ctx context.Context, g *servers.Group) (stream, error) {
-		if err := g.Start("", program, "--port", strconv.Itoa(*basePort+kinesisPort)); err != nil {
+		port := g.Ports(1)
+		n := g.Add(cluster.Other, name, "--port", strconv.Itoa(port))
+		n.API = proctest.Loopback(port)
+		if err := n.Launch(); err != nil {
 			return nil, err
 		}
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		for { // kinesalite has no URL that reports readiness
-			if s, err := open(ctx, g, address(0, kinesisPort)); err == nil || wait.For(ctx, 100*time.Millisecond) != nil {
+			if s, err := open(ctx, g, n); err == nil || wait.For(ctx, 100*time.Millisecond) != nil {
 				return s, err
 			}
 		}
@@ -202,7 +152,7 @@ func emulator(name, program string) system {
 
 func jetStream(streams int) system {
 	start := func(ctx context.Context, g *servers.Group) (stream, error) {
-		c, err := g.StartNATS(ctx, *natsServer, *basePort)
+		c, err := g.StartNATS(ctx, *natsServer)
 		leaders := make(natsStreams, streams)
 		for i := 0; i < streams && err == nil; i++ {
 			leaders[i], err = c.Create(ctx, fmt.Sprint("STREAM.CREATE.s", i), fmt.Sprintf(`{"name":"s%d","storage":"file","num_replicas":3}`, i))

@@ -4,9 +4,6 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os/exec"
-	"slices"
 	"time"
 
 	"shardstream/internal/bench"
@@ -101,8 +98,8 @@ func (s *system) steadyPuts(ctx context.Context, name string) (putCosts, error) 
 }
 
 func (s *system) journalSyncs(ctx context.Context) (sum float64, err error) {
-	for _, broker := range s.servers[:len(s.servers)-1] {
-		n, err := broker.metric(ctx, "shardstream_journal_syncs_total")
+	for _, broker := range s.group.Brokers {
+		n, err := broker.Metric(ctx, "shardstream_journal_syncs_total")
 		if err != nil {
 			return 0, err
 		}
@@ -113,14 +110,8 @@ func (s *system) journalSyncs(ctx context.Context) (sum float64, err error) {
 
 // rebalance moves the stream's shards to all brokers.
 func (s *system) rebalance(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	first := s.servers[0]
-	address := first.args[slices.Index(first.args, "--grpc-listen")+1]
-	if out, err := exec.CommandContext(ctx, first.program, "cluster", "rebalance", "--wait", "--broker", address).CombinedOutput(); err != nil {
-		return fmt.Errorf("cluster rebalance: %w: %s", err, out)
-	}
-	return nil
+	_, err := s.group.Operate(ctx, "cluster", "rebalance", "--wait")
+	return err
 }
 
 // The sizes of startDimension.
@@ -139,7 +130,7 @@ var startDimension = dimension{
 		err := s.startBroker(ctx)
 		for checkpoints := 0.0; checkpoints == 0 && err == nil; {
 			if _, _, err = s.put(ctx, "", bench.Load{Connections: 4, Duration: time.Second}, 500); err == nil {
-				checkpoints, err = s.servers[0].metric(ctx, "shardstream_log_checkpoints_total")
+				checkpoints, err = s.group.Brokers[0].Metric(ctx, "shardstream_log_checkpoints_total")
 			}
 		}
 		if err != nil {

@@ -106,7 +106,7 @@ func (s *system) idle(ctx context.Context, d time.Duration) error {
 	if err := cmp.Or(err, errMemory); err != nil {
 		return err
 	}
-	s.note("idle broker, % of a core", 100*(c.processor-c.gateway)/float64(len(s.servers)-1)/d.Seconds())
+	s.note("idle broker, % of a core", 100*(c.processor-c.gateway)/float64(len(s.group.Brokers))/d.Seconds())
 	s.note(rowIdleAll, 100*c.processor/d.Seconds())
 	s.note(rowIdleGateway, 100*c.gateway/d.Seconds())
 	s.note("memory of all servers, MB", float64(memory)/1e6)

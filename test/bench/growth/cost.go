@@ -7,9 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"shardstream/test/harness/cluster"
 )
 
 // A cost is what the servers have used.
@@ -61,10 +61,10 @@ func valueOf(lines []byte, name string) float64 {
 // costOf returns the cost while f runs, which takes about d. name is for the profiles' files; if it is empty, there are none.
 func (s *system) costOf(ctx context.Context, name string, d time.Duration, f func() error) (cost, error) {
 	var profiling sync.WaitGroup
-	errs := make([]error, len(s.servers))
-	for i, v := range s.servers {
+	errs := make([]error, len(s.group.Nodes()))
+	for i, v := range s.group.Nodes() {
 		if s.profile != "" && name != "" {
-			profiling.Go(func() { errs[i] = v.saveProfile(ctx, s.profile+"-"+name, d) })
+			profiling.Go(func() { errs[i] = saveProfile(ctx, v, s.profile+"-"+name, d) })
 		}
 	}
 	a, errBefore := s.used()
@@ -75,40 +75,10 @@ func (s *system) costOf(ctx context.Context, name string, d time.Duration, f fun
 		cmp.Or(ctx.Err(), errBefore, errAfter, err, errors.Join(errs...))
 }
 
-func (v server) saveProfile(ctx context.Context, name string, d time.Duration) error {
-	profile, err := v.get(ctx, fmt.Sprint("/debug/pprof/profile?seconds=", math.Ceil(d.Seconds())))
+func saveProfile(ctx context.Context, v *cluster.Node, name string, d time.Duration) error {
+	profile, err := v.Get(ctx, fmt.Sprint("/debug/pprof/profile?seconds=", math.Ceil(d.Seconds())))
 	if err = cmp.Or(err, os.MkdirAll(*profiles, 0o755)); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(*profiles, name+"-"+v.name+".pprof"), profile, 0o644)
-}
-
-// get returns a page of the admin port.
-func (v server) get(ctx context.Context, path string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+v.admin+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	request.Close = true // a kept connection would not survive a restart
-	answer, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s of %s: %s", path, v.name, answer.Status)
-	}
-	return io.ReadAll(answer.Body)
-}
-
-// metric returns a metric that has no labels.
-func (v server) metric(ctx context.Context, name string) (float64, error) {
-	page, err := v.get(ctx, "/metrics")
-	value := valueOf(page, name)
-	if err == nil && math.IsNaN(value) {
-		err = fmt.Errorf("%s has no metric %s", v.name, name)
-	}
-	return value, err
+	return os.WriteFile(filepath.Join(*profiles, name+"-"+v.Name+".pprof"), []byte(profile), 0o644)
 }

@@ -81,9 +81,9 @@ var shardsDimension = dimension{
 		if err != nil {
 			return err
 		}
-		before, errBefore := s.servers[0].metric(ctx, appended)
+		before, errBefore := s.group.Brokers[0].Metric(ctx, appended)
 		r, c, err := s.put(ctx, "puts", bench.Load{Connections: 4, Duration: seconds(30)}, 500) // long enough for rounds of the log's mover
-		stored, errAfter := s.servers[0].metric(ctx, appended)
+		stored, errAfter := s.group.Brokers[0].Metric(ctx, appended)
 		memory, _, errMemory := s.group.Usage()
 		if err := cmp.Or(err, errBefore, errAfter, errMemory); err != nil {
 			return err
@@ -98,7 +98,7 @@ var shardsDimension = dimension{
 
 		// During a round, the mover has records on the disk twice.
 		for ; ; wait.For(ctx, time.Second/4) {
-			shared, err := s.servers[0].metric(ctx, "shardstream_log_shared_bytes")
+			shared, err := s.group.Brokers[0].Metric(ctx, "shardstream_log_shared_bytes")
 			if err != nil {
 				return err
 			}

@@ -2,10 +2,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,6 +14,7 @@ import (
 	"shardstream/internal/bench"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	"shardstream/test/harness/cluster"
 )
 
 // renewalRates are per second. The last is the default pace of KCL 3.
@@ -64,23 +63,24 @@ func (f *fleet) failover(ctx context.Context, s *deployment, rate int, ofStore b
 		return "", err
 	}
 	_ = wait.For(ctx, 2*time.Second) // the playground starts the broker again
-	return ms, retry(ctx, 500*time.Millisecond, func() error { _, err := operate(ctx, "cluster", "status"); return err })
+	_, err = s.AwaitStatus(ctx, cluster.Healthy)
+	return ms, err
 }
 
 func (f *fleet) killLeader(ctx context.Context, s *deployment, ofStore bool) (ms string, err error) {
-	store, err := leaders(ctx, "leases/store")
+	store, err := s.Shards(ctx, "leases/store")
 	if err != nil {
 		return "", err
 	}
-	victim, write, shard := store[0], f.touch, 0
+	victim, write, shard := store[0].Leader, f.touch, 0
 	if !ofStore {
-		nodes, err := leaders(ctx, "work")
+		work, err := s.Shards(ctx, "work")
 		if err != nil {
 			return "", err
 		}
 		// If possible, the store keeps its leader, so that its load goes on.
-		shard = max(0, slices.IndexFunc(nodes, func(node string) bool { return node != store[0] }))
-		victim, write = nodes[shard], f.put
+		shard = max(0, slices.IndexFunc(work, func(sh cluster.Shard) bool { return sh.Leader != store[0].Leader }))
+		victim, write = work[shard].Leader, f.put
 	}
 	content, err := os.ReadFile(filepath.Join(s.Dir, "playground", victim, "pid"))
 	if err != nil {
@@ -95,39 +95,6 @@ func (f *fleet) killLeader(ctx context.Context, s *deployment, ofStore bool) (ms
 	}
 	began, c := time.Now(), f.kinesis.NewConn()
 	defer c.Close()
-	err = retry(ctx, 10*time.Millisecond, func() error { return write(ctx, c, shard) })
+	err = cluster.Poll(ctx, cluster.RequestPause, func(context.Context) error { return write(ctx, c, shard) })
 	return text.Count(time.Since(began).Milliseconds()), err
-}
-
-func retry(ctx context.Context, pause time.Duration, try func() error) error {
-	for {
-		if err := try(); err == nil || wait.For(ctx, pause) != nil {
-			return err
-		}
-	}
-}
-
-// operate runs an operator's command on the playground.
-func operate(ctx context.Context, args ...string) ([]byte, error) {
-	out, err := exec.CommandContext(ctx, *program, append(args, "--broker", fmt.Sprint("127.0.0.1:", *basePort+10))...).Output()
-	if err != nil {
-		err = fmt.Errorf("%s: %w", strings.Join(args, " "), err)
-	}
-	return out, err
-}
-
-// leaders returns the leader of each shard of a stream.
-func leaders(ctx context.Context, stream string) (nodes []string, err error) {
-	out, err := operate(ctx, "stream", "describe", stream, "--json")
-	if err != nil {
-		return nil, err
-	}
-	var description struct{ ShardList []struct{ Leader string } }
-	if json.Unmarshal(out, &description) != nil || len(description.ShardList) == 0 {
-		return nil, fmt.Errorf("stream describe shows no shards of %s", stream)
-	}
-	for _, s := range description.ShardList {
-		nodes = append(nodes, s.Leader)
-	}
-	return nodes, nil
 }

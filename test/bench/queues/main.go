@@ -26,7 +26,6 @@ import (
 var (
 	program    = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	natsServer = flag.String("nats-server", "nats-server", "the program to compare with")
-	basePort   = flag.Int("base-port", 4600, "the first of 40 ports to use")
 	duration   = flag.Duration("duration", 3*time.Second, "time for each row of busy workers; 0 skips the table")
 	idlers     = flag.Int("idle", 10_000, "number of idle workers; 0 skips the table")
 	leases     = flag.Bool("leases", false, "measure the lease store instead, for -duration a row")
@@ -91,7 +90,7 @@ func main() {
 
 // run measures new servers with empty data directories.
 func (sys system) run(ctx context.Context, m measurement) error {
-	g, err := servers.NewGroup()
+	g, err := servers.NewGroup(*program)
 	if err != nil {
 		return err
 	}

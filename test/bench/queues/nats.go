@@ -12,7 +12,7 @@ import (
 )
 
 func natsCluster(ctx context.Context, s *deployment) (bench.Queue, error) {
-	c, err := s.StartNATS(ctx, *natsServer, *basePort)
+	c, err := s.StartNATS(ctx, *natsServer)
 	if err != nil {
 		return nil, err
 	}

@@ -2,13 +2,14 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"strconv"
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
 	"shardstream/test/bench/servers"
+	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/proctest"
 )
 
 // deployment is a system that runs.
@@ -19,24 +20,23 @@ type deployment struct {
 }
 
 func oneNode(ctx context.Context, s *deployment) (bench.Queue, error) {
-	return s.shardstream(ctx, "--listen", "dev", "--data-dir", filepath.Join(s.Dir, "data"), "--grpc-listen", "127.0.0.1:0")
+	return s.shardstream(ctx, s.Add(cluster.Dev, "dev"))
 }
 
 func threeNodes(ctx context.Context, s *deployment) (bench.Queue, error) {
-	s.replicated = true
-	return s.shardstream(ctx, "--gateway-listen", "playground", "--restart="+strconv.FormatBool(*leases),
-		"--dir", filepath.Join(s.Dir, "playground"), "--base-port", strconv.Itoa(*basePort))
+	base := s.Ports(60)
+	n := s.Add(cluster.Other, "playground", "playground", "--restart="+strconv.FormatBool(*leases),
+		"--dir", filepath.Join(s.Dir, "playground"), "--base-port", strconv.Itoa(base), "--gateway-listen", proctest.Loopback(base))
+	n.API = proctest.Loopback(base)
+	s.replicated, s.Brokers = true, []*cluster.Node{{GRPC: proctest.Loopback(base + 10)}}
+	return s.shardstream(ctx, n)
 }
 
-func (s *deployment) shardstream(ctx context.Context, listenFlag string, args ...string) (bench.Queue, error) {
-	address := fmt.Sprint("127.0.0.1:", *basePort)
-	if err := s.Start("http://"+address+"/_shardstream/readyz", *program, append(args, listenFlag, address)...); err != nil {
+func (s *deployment) shardstream(ctx context.Context, n *cluster.Node) (bench.Queue, error) {
+	if err := cluster.Up(ctx, n); err != nil {
 		return nil, err
 	}
-	if err := s.Await(ctx); err != nil {
-		return nil, err
-	}
-	target, err := client.NewTarget("http://" + address)
+	target, err := client.NewTarget(n.Endpoint())
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ package servers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,99 +12,66 @@ import (
 	"time"
 
 	"shardstream/internal/child"
+	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/proctest"
 )
 
-// Group holds the processes of one system.
-type Group struct {
-	Dir       string // a temporary directory for logs and data
-	spawner   *child.Spawner
-	processes []*child.Process
-	cleanups  []func()
-}
+// Group holds the processes of one system in a temporary directory. They die with the benchmark.
+type Group struct{ *cluster.Cluster }
 
 // NewGroup returns an empty group that the caller must close.
-func NewGroup() (*Group, error) {
+func NewGroup(program string) (*Group, error) {
 	dir, err := os.MkdirTemp("", "shardstream-bench")
 	if err != nil {
 		return nil, err
 	}
-	return &Group{Dir: dir, spawner: child.NewSpawner()}, nil
+	spawner := child.NewSpawner()
+	g := &Group{&cluster.Cluster{Dir: dir, Program: program, Spawn: spawner.Spawn, Env: proctest.ClientEnv("dev", "dev")}}
+	g.Cleanup(spawner.Close)
+	return g, nil
 }
 
-// DataDir returns the data directory for the server with this number.
-func (g *Group) DataDir(number int) string { return filepath.Join(g.Dir, fmt.Sprint("data-", number)) }
+// DataDir returns the data directory of the server node-NUMBER.
+func (g *Group) DataDir(number int) string { return filepath.Join(g.Dir, fmt.Sprint("node-", number)) }
 
-// Start starts a server. ready is a URL that answers 200 when the server is ready.
-func (g *Group) Start(ready, program string, args ...string) error {
-	name := fmt.Sprint("server-", len(g.processes)+1)
-	p := &child.Process{Name: name, Dir: filepath.Join(g.Dir, name), Program: program, Args: args, Ready: ready}
-	g.processes = append(g.processes, p)
-	return p.Start(g.spawner, make(chan *child.Process, 1))
-}
-
-// Await waits until all servers are ready, for at most a minute.
-func (g *Group) Await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for _, p := range g.processes {
-		if err := p.AwaitReady(ctx); errors.Is(err, context.DeadlineExceeded) {
-			return fmt.Errorf("%s is not ready after a minute; its log ends with:\n%s", p.Name, p.LastLines())
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// PIDs returns the servers' process ids, in the order of their starts.
-func (g *Group) PIDs() (pids []int) {
-	for _, p := range g.processes {
-		pids = append(pids, p.PID())
-	}
-	return pids
-}
-
-// Stop stops the servers.
+// Stop stops the servers, and kills those that need more than 10 seconds.
 func (g *Group) Stop() {
-	child.Stop(g.processes)
-	g.processes = nil
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	_ = g.Terminate(ctx) // other products have their own exit statuses
 }
-
-// Cleanup registers f for Close, which calls f after the servers have stopped.
-func (g *Group) Cleanup(f func()) { g.cleanups = append(g.cleanups, f) }
 
 // Close stops the servers and removes their data.
 func (g *Group) Close() {
 	g.Stop()
-	for _, f := range g.cleanups {
-		f()
-	}
-	g.spawner.Close()
+	g.Cluster.Close()
 	os.RemoveAll(g.Dir)
+}
+
+// PIDs returns the servers' process ids. A playground only supervises, so its children count instead.
+func (g *Group) PIDs() (pids []int) {
+	files, _ := filepath.Glob(filepath.Join(g.Dir, "playground/*/pid"))
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		pid, _ := strconv.Atoi(strings.TrimSpace(string(text))) // Usage fails for 0
+		pids = append(pids, pid)
+	}
+	if pids == nil {
+		for _, n := range g.Nodes() {
+			pids = append(pids, n.Cmd.Process.Pid)
+		}
+	}
+	return pids
 }
 
 // Usage returns the resident memory in bytes and the processor time of all servers together.
 func (g *Group) Usage() (memory int, processor time.Duration, err error) {
-	// A playground only supervises, so its children count instead.
-	files, _ := filepath.Glob(filepath.Join(g.Dir, "playground/*/pid"))
-	if len(files) == 0 {
-		files, _ = filepath.Glob(filepath.Join(g.Dir, "*/pid"))
-	}
-	for _, file := range files {
-		pid, err := os.ReadFile(file)
+	for _, pid := range g.PIDs() {
+		used, resident, err := proctest.Usage(pid)
 		if err != nil {
 			return 0, 0, err
 		}
-		stat, err := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/stat")
-		if err != nil {
-			return 0, 0, err
-		}
-		field := func(number int) int { // as numbered in proc_pid_stat(5)
-			n, _ := strconv.Atoi(strings.Fields(string(stat))[number-1])
-			return n
-		}
-		memory += field(24) * os.Getpagesize()
-		processor += time.Duration(field(14)+field(15)) * 10 * time.Millisecond
+		memory, processor = memory+resident, processor+used
 	}
 	return memory, processor, nil
 }

@@ -11,12 +11,14 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"shardstream/internal/bench/client"
 	"shardstream/internal/wait"
+	"shardstream/test/harness/cluster"
 )
 
 // natsConfig names each server after its address, so that the name of a leader is enough to dial it.
@@ -31,10 +33,9 @@ jetstream { store_dir: %[4]q, sync_interval: always }
 cluster { name: bench, listen: 127.0.0.1:%[3]d, routes: [%[5]s] }
 `
 
-// StartNATS starts three servers on ports from basePort+10 to basePort+32, and returns a connection
-// to the first. The group closes the connection.
-func (g *Group) StartNATS(ctx context.Context, program string, basePort int) (*NATSConn, error) {
-	ports := []int{basePort + 10, basePort + 20, basePort + 30}
+// StartNATS starts three servers, and returns a connection to the first. The group closes the connection.
+func (g *Group) StartNATS(ctx context.Context, program string) (*NATSConn, error) {
+	ports := []int{g.Ports(3), g.Ports(3), g.Ports(3)}
 	routes := ""
 	for _, port := range ports {
 		routes += fmt.Sprintf("nats://127.0.0.1:%d\n", port+2)
@@ -44,11 +45,10 @@ func (g *Group) StartNATS(ctx context.Context, program string, basePort int) (*N
 		if err := os.WriteFile(dir+".conf", fmt.Appendf(nil, natsConfig, port, port+1, port+2, dir, routes), 0o600); err != nil {
 			return nil, err
 		}
-		if err := g.Start(fmt.Sprintf("http://127.0.0.1:%d/healthz", port+1), program, "-c", dir+".conf"); err != nil {
-			return nil, err
-		}
+		n := g.Add(cluster.Other, filepath.Base(dir), "-c", dir+".conf")
+		n.Program, n.ReadyURL = program, fmt.Sprintf("http://127.0.0.1:%d/healthz", port+1)
 	}
-	if err := g.Await(ctx); err != nil {
+	if err := cluster.Up(ctx, g.Nodes()...); err != nil {
 		return nil, err
 	}
 	c, err := DialNATS(fmt.Sprint("127.0.0.1:", ports[0]))

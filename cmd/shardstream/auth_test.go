@@ -11,7 +11,6 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/test/harness/certs"
-
 	"shardstream/test/harness/proctest"
 )
 
@@ -99,28 +98,6 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 			t.Setenv("SHARDSTREAM_"+strings.ToUpper(strings.ReplaceAll(c.setting, "-", "_")), "")
 			check()
 		})
-	}
-}
-
-// TestOnlyAnOverwrittenFileCanBeCutOff removes the last line of a credentials file in both ways.
-func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
-	const short = "keys:\n- access-key: A\n  secret-key: s\n"
-	path := filepath.Join(t.TempDir(), "keys.yaml")
-	parse := credentialsParser(path, "")
-	isFree := func(text string) bool {
-		s, err := parse([][]byte{[]byte(text)})
-		must(t, err)
-		return s.Find([]byte("A")).IsFree("")
-	}
-	writeFile(t, path, "")
-	if isFree(short+"  actions: []\n") || isFree(short) {
-		t.Error("the key of an overwritten file has lost its limit")
-	}
-	isFree(short + "  actions: []\n")
-	writeFile(t, path+".new", "")
-	must(t, os.Rename(path+".new", path))
-	if !isFree(short) {
-		t.Error("the key of a replaced file keeps its limit")
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"shardstream/cmd/internal/serve"
 )
 
 // TestGatewayOfABroker encrypts a stream through the gateway in a broker's process.
@@ -55,8 +57,8 @@ func TestGatewayFlagsAreTheSame(t *testing.T) {
 		}
 		return names
 	}
-	inBroker := of(brokerCmd{})
-	for _, name := range of(gatewayCmd{}) {
+	inBroker := of(serve.BrokerCmd{})
+	for _, name := range of(serve.GatewayCmd{}) {
 		if !slices.Contains(inBroker, name) && !slices.Contains(own, name) {
 			t.Errorf("broker --gateway-listen has no flag for %s", name)
 		}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	pb "shardstream/proto/shardstream/v1"
@@ -66,65 +64,6 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 	}
 }
 
-// TestRecoverWarnsOfMissingRecords checks the warning for a shard whose best copy is damaged.
-// Followers can't copy a hole, so a shard that needs two copies accepts no puts.
-func TestRecoverWarnsOfMissingRecords(t *testing.T) {
-	for floor, warns := range map[uint32]bool{1: false, 2: true} {
-		v := healthtest.LostShard()
-		v.Meta.Stream(1).Shards[0].MinInSync = floor
-		damage := map[string][]*pb.Damage{"node-3": {{Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: 3}, Start: 10, End: 14}}}
-		var out strings.Builder
-		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, damage, nil)}}))
-		if got := strings.Contains(out.String(), "accept no puts. Split it"); got != warns {
-			t.Errorf("floor %d:\n%s", floor, out.String())
-		}
-	}
-}
-
-func TestRecoverWarnsOfALoneSurvivor(t *testing.T) {
-	v := healthtest.LoneSurvivor()
-	expect := func(want string, gone ...string) {
-		t.Helper()
-		var out strings.Builder
-		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, gone)}}))
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("want %q in:\n%s", want, out.String())
-		}
-	}
-	expect("the newest records may be only on broker node-1 or on broker node-2, which is down")
-	expect("lacks 0\n  "+mayLag, "node-1", "node-2")
-	s := v.Meta.Stream(1).Shards[0]
-	s.LastInSync, s.InSync, s.Replicas = s.InSync, []uint64{9}, nil
-	expect("have only one copy that was in sync.\n"+mayLag, "node-1", "node-2")
-}
-
-func TestRecoverExplainsAShardWithoutCopies(t *testing.T) {
-	v := healthtest.MissingShare()
-	v.Nodes["node-1"].Status.Replicas = nil
-	var out strings.Builder
-	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
-	if !strings.Contains(out.String(), "continue with an empty copy") || !strings.Contains(out.String(), "THE BACKUP HAS THESE RECORDS") {
-		t.Error(out.String())
-	}
-}
-
-func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
-	v := healthtest.LostShard()
-	v.Meta.Stream(1).Queue = &pb.Queue{Name: "work"}
-	var out strings.Builder
-	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
-	if !strings.Contains(out.String(), "(ledger of queue work) is offline") || !strings.Contains(out.String(), "the queue delivers") {
-		t.Error(out.String())
-	}
-	s := proto.CloneOf(v.Meta.Stream(1).Stream)
-	s.Name, s.Queue, s.LeaseStore = "leases/store", &pb.Queue{}, true
-	v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{s}}})
-	must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{Shards: health.Losses(v, nil, nil)}}))
-	if !strings.Contains(out.String(), "(ledger of the lease store) is offline") || !strings.Contains(out.String(), "leases and checkpoints") {
-		t.Error(out.String())
-	}
-}
-
 // TestRecoverNamesBrokersThatItLeavesOut checks that recover names fenced brokers and brokers with
 // unknown damage. It can't compare their copies, which may have the most records.
 func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
@@ -137,7 +76,7 @@ func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 			fakes := serveView(t, v)
 			prepare(v, fakes["node-3"])
 			_, out, _ := runCLI(t, "", "cluster", "recover", "--broker", fakes["node-1"].address, "--json")
-			var report clusterRecovery
+			var report health.Examination
 			if err := json.Unmarshal([]byte(out), &report); err != nil {
 				t.Fatalf("%v in %s", err, out)
 			}
@@ -172,8 +111,8 @@ func TestClusterRecover(t *testing.T) {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 	code, out, _ = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--json")
-	var report clusterRecovery
-	if err := json.Unmarshal([]byte(out), &report); err != nil || code != exitOK || report.Accepting != 10 || len(at.proposed) != 1 {
+	var report struct{ AcceptLoss int }
+	if err := json.Unmarshal([]byte(out), &report); err != nil || code != exitOK || report.AcceptLoss != 10 || len(at.proposed) != 1 {
 		t.Errorf("status %d, %v: %s", code, err, out)
 	}
 	code, _, errs = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--yes")

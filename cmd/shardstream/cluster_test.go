@@ -204,6 +204,10 @@ func TestClusterMembers(t *testing.T) {
 	}
 	fakes := serveView(t, v)
 	code, out, errs := runCLI(t, "", "cluster", "members", "--json", "--broker", fakes["node-1"].address)
+	type memberRow struct {
+		Node, State, Gossip, Zone, GRPCAddress, GossipAddress, RaftAddress, HTTPAddress, RaftRole string
+		Incarnation                                                                               int
+	}
 	var report struct {
 		Cluster string
 		Members []memberRow
@@ -212,10 +216,10 @@ func TestClusterMembers(t *testing.T) {
 		t.Fatalf("status %d, stderr %q, %v", code, errs, err)
 	}
 	want := []memberRow{
-		{Node: "node-1", State: "live", Gossip: "alive", GRPC: fakes["node-1"].address, GossipAt: "10.0.0.1:7072", Role: "leader"},
-		{Node: "node-2", State: "fenced", Gossip: "dead", Zone: "rack-b", GRPC: fakes["node-2"].address, GossipAt: "10.0.0.2:7072", Role: "voter"},
-		{Node: "node-3", State: "live", GRPC: fakes["node-3"].address, Role: "voter"},
-		{Node: "node-4", Gossip: "alive", Zone: "rack-d", GRPC: "10.0.0.4:7070", GossipAt: "10.0.0.4:7072"},
+		{Node: "node-1", State: "live", Gossip: "alive", GRPCAddress: fakes["node-1"].address, GossipAddress: "10.0.0.1:7072", RaftRole: "leader"},
+		{Node: "node-2", State: "fenced", Gossip: "dead", Zone: "rack-b", GRPCAddress: fakes["node-2"].address, GossipAddress: "10.0.0.2:7072", RaftRole: "voter"},
+		{Node: "node-3", State: "live", GRPCAddress: fakes["node-3"].address, RaftRole: "voter"},
+		{Node: "node-4", Gossip: "alive", Zone: "rack-d", GRPCAddress: "10.0.0.4:7070", GossipAddress: "10.0.0.4:7072"},
 	}
 	if report.Cluster != "cluster-1" || !slices.Equal(report.Members, want) {
 		t.Errorf("got %+v", report)
@@ -257,14 +261,20 @@ func TestStreamListAndDescribe(t *testing.T) {
 	}
 	code, out, errs = runCLI(t, "", "stream", "describe", "orders", "--json", broker)
 	var report struct {
-		streamRow
-		ShardList []shardRow
+		Name      string
+		ShardList []struct {
+			Leader, Acknowledge string
+			HW                  *int `json:"highWatermark"`
+			HashRange           [2]string
+			InSync              []string
+			Replicas            []struct{ RemainingBytes, DurableEnd int }
+		}
 	}
 	if err := json.Unmarshal([]byte(out), &report); err != nil || code != exitOK || errs != "" {
 		t.Fatalf("status %d, stderr %q, %v", code, errs, err)
 	}
 	s := report.ShardList[0]
-	if report.Name != "orders" || s.Leader != "node-1" || *s.HW != 17 || !slices.Equal(s.InSync, []string{"node-1", "node-2"}) || s.Replicas[2].Remaining != 3<<20 || *s.Replicas[1].DurableEnd != 17 {
+	if report.Name != "orders" || s.Leader != "node-1" || *s.HW != 17 || !slices.Equal(s.InSync, []string{"node-1", "node-2"}) || s.Replicas[2].RemainingBytes != 3<<20 || s.Replicas[1].DurableEnd != 17 {
 		t.Errorf("%+v", report)
 	}
 	if s := report.ShardList[2]; s.Leader != "" || s.Acknowledge != "two" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {

@@ -8,10 +8,14 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
 )
 
+const offerFiles = ":files"
+
 func TestComplete(t *testing.T) {
-	root := kong.Must(new(cli)).Model.Node
+	program := &kong.Context{Kong: kong.Must(new(commandLine))}
 	for line, want := range map[string]string{
 		"wor":                           "work", // work-guard is hidden
 		"--log-level debug clu":         "cluster",
@@ -43,8 +47,10 @@ func TestComplete(t *testing.T) {
 		"work -j 4 q -- cat --log-leve": offerFiles,
 	} {
 		var got []string
-		for _, offer := range complete(root, strings.Split(line, " ")) {
-			word, _, _ := strings.Cut(offer, "\t")
+		var offers strings.Builder
+		must(t, (&cli.CompleteCmd{Words: strings.Split(line, " ")}).Run(&cli.Env{Stdout: &offers}, program))
+		for offer := range strings.Lines(offers.String()) {
+			word, _, _ := strings.Cut(strings.TrimSuffix(offer, "\n"), "\t")
 			got = append(got, word)
 		}
 		if strings.Join(got, " ") != want {

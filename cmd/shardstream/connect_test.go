@@ -11,12 +11,15 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/alecthomas/kong"
 
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
 	"shardstream/internal/mtls"
 	"shardstream/test/harness/certs"
 )
@@ -40,43 +43,69 @@ func closedPort(t *testing.T) string {
 	return l.Addr().String()
 }
 
+// parseWith parses a command line after it has set the endpoint and the broker in the places of two ranks.
+// It gives the defaults these addresses too, because other programs may use the real ones.
+func parseWith(t *testing.T, endpoint, broker string, ranks [2]cli.Rank, args ...string) *kong.Context {
+	parser, file := newParser(t, new(commandLine), io.Discard), filepath.Join(t.TempDir(), "config")
+	command, err := kong.Trace(parser.Kong, args)
+	must(t, err)
+	for _, f := range command.Flags() {
+		i := slices.Index([]string{"endpoint", "broker"}, f.Name)
+		if i < 0 {
+			continue
+		}
+		switch f.Default = []string{endpoint, broker}[i]; ranks[i] {
+		case cli.ByFile:
+			writeFile(t, file, f.Name+": "+f.Default)
+			args = append(args, "--config", file)
+		case cli.ByVariable:
+			t.Setenv(f.Envs[0], f.Default)
+			defer os.Unsetenv(f.Envs[0])
+		case cli.ByFlag:
+			args = append(args, "--"+f.Name, f.Default)
+		}
+	}
+	command, err = parser.Parse(args)
+	must(t, err)
+	return command
+}
+
 func TestOneCommandReachesOneCluster(t *testing.T) {
 	first, second := startNode(t, "--stream=first:1"), startNode(t, "--stream=second:1")
 	plain, locked := startNode(t, "--stream=plain:1", "--console=off"), startNode(t, withKeys(t)...)
 	closed := &devNode{endpoint: "http://" + closedPort(t), broker: closedPort(t)}
 
-	// The test gives the defaults other addresses, because other programs may use the real ones.
 	for i, c := range []struct {
 		gateway      *devNode
-		gatewayRank  rank
+		gatewayRank  cli.Rank
 		brokers      *devNode
-		brokersRank  rank
-		need         need
+		brokersRank  cli.Rank
+		need         connect.Need
 		want, stderr string
 	}{
-		{first, byDefault, first, byDefault, toRead, "brokers", ""},
-		{closed, byDefault, first, byDefault, toChange, "brokers", ""},
-		{locked, byDefault, locked, byDefault, toOperate, "brokers", ""},
-		{first, byDefault, closed, byDefault, toRead, "gateway", ""},
-		{second, byDefault, first, byDefault, toRead, "gateway", ""},
-		{first, byVariable, first, byDefault, toOperate, "brokers", ""},
-		{plain, byVariable, plain, byDefault, toOperate, "brokers", ""},
-		{second, byVariable, first, byDefault, toChange, "gateway", ""},
-		{plain, byVariable, first, byDefault, toRead, "gateway", ""},
-		{second, byVariable, first, byDefault, toOperate, "different clusters", ""},
-		{locked, byVariable, first, byDefault, toRead, "brokers", "may be another cluster"},
-		{locked, byVariable, first, byDefault, toOperate, "can't tell", ""},
-		{locked, byVariable, locked, byFile, toOperate, "brokers", ""},
-		{second, byVariable, first, byFile, toRead, "different clusters", ""},
-		{first, byVariable, closed, byVariable, toRead, "connection refused", ""},
-		{second, byVariable, first, byFlag, toRead, "brokers", ""},
-		{second, byFlag, first, byVariable, toRead, "gateway", ""},
-		{second, byFlag, first, byFlag, toRead, "different clusters", ""},
+		{first, cli.ByDefault, first, cli.ByDefault, connect.ToRead, "brokers", ""},
+		{closed, cli.ByDefault, first, cli.ByDefault, connect.ToChange, "brokers", ""},
+		{locked, cli.ByDefault, locked, cli.ByDefault, connect.ToOperate, "brokers", ""},
+		{first, cli.ByDefault, closed, cli.ByDefault, connect.ToRead, "gateway", ""},
+		{second, cli.ByDefault, first, cli.ByDefault, connect.ToRead, "gateway", ""},
+		{first, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "brokers", ""},
+		{plain, cli.ByVariable, plain, cli.ByDefault, connect.ToOperate, "brokers", ""},
+		{second, cli.ByVariable, first, cli.ByDefault, connect.ToChange, "gateway", ""},
+		{plain, cli.ByVariable, first, cli.ByDefault, connect.ToRead, "gateway", ""},
+		{second, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "different clusters", ""},
+		{locked, cli.ByVariable, first, cli.ByDefault, connect.ToRead, "brokers", "may be another cluster"},
+		{locked, cli.ByVariable, first, cli.ByDefault, connect.ToOperate, "can't tell", ""},
+		{locked, cli.ByVariable, locked, cli.ByFile, connect.ToOperate, "brokers", ""},
+		{second, cli.ByVariable, first, cli.ByFile, connect.ToRead, "different clusters", ""},
+		{first, cli.ByVariable, closed, cli.ByVariable, connect.ToRead, "connection refused", ""},
+		{second, cli.ByVariable, first, cli.ByFlag, connect.ToRead, "brokers", ""},
+		{second, cli.ByFlag, first, cli.ByVariable, connect.ToRead, "gateway", ""},
+		{second, cli.ByFlag, first, cli.ByFlag, connect.ToRead, "different clusters", ""},
 	} {
-		f := clusterFlags{brokers: brokerFlags{Broker: []string{c.brokers.broker}, from: origin{rank: c.brokersRank}}}
-		f.Endpoint, f.Region, f.from.rank = c.gateway.endpoint, "us-east-1", c.gatewayRank
+		command := parseWith(t, c.gateway.endpoint, c.brokers.broker, [2]cli.Rank{c.gatewayRank, c.brokersRank}, "stream", "list")
+		f := command.Selected().Target.FieldByName("ClusterFlags").Interface().(connect.ClusterFlags)
 		var stderr bytes.Buffer
-		v, _, err := f.reach(&env{ctx: t.Context(), stderr: &stderr}, c.need)
+		v, _, err := f.Reach(&cli.Env{Ctx: t.Context(), Stderr: &stderr}, c.need)
 		got := map[bool]string{true: "brokers", false: "gateway"}[v != nil]
 		if err != nil {
 			got = err.Error()
@@ -147,8 +176,10 @@ shardstream =
 	expectCLI(t, "stream list --profile none", exitUsage, `no section \[profile none\]`)
 	t.Setenv("AWS_PROFILE", "app")
 	expectCLI(t, "stream tags orders", exitFailure, "no stream orders at "+other.endpoint)
-	if advice := new(endpointFlags).advice(); !strings.Contains(advice, "add --profile app") {
-		t.Error(advice)
+	byDefault := connect.EndpointFlags{Endpoint: "http://" + closedPort(t), Region: "us-east-1"}
+	err := byDefault.CallConsole(&cli.Env{Ctx: t.Context()}, http.MethodGet, "faults", nil, nil)
+	if !strings.Contains(fmt.Sprint(err), "add --profile app") {
+		t.Error(err)
 	}
 	t.Setenv("SHARDSTREAM_PROFILE", "app")
 	expectCLI(t, "tail orders --no-follow", exitOK)
@@ -168,7 +199,7 @@ func TestProfileHasItsOwnAuthority(t *testing.T) {
 
 // A command's own AfterApply would hide that of its flags, and the command would ignore its profile.
 func TestEveryCommandReadsItsProfile(t *testing.T) {
-	parser, err := kong.New(new(cli))
+	parser, err := kong.New(new(commandLine))
 	must(t, err)
 	for _, command := range parser.Model.Leaves(false) {
 		profile := command.Target.FieldByName("Profile")
@@ -200,14 +231,12 @@ endpoint_url = %s
 	expectCLI(t, "stream purge old --profile ops --endpoint "+locked.endpoint, exitFailure, "can't tell")
 	expectCLI(t, "stream delete orders --yes --profile ops --broker "+closed, exitFailure, "can't tell")
 
-	// The test gives the default another address, because other programs may use the real one.
-	f := streamFlags{Name: "orders"}
-	f.Endpoint, f.Region, f.brokers = n.endpoint, "us-east-1", brokerFlags{Broker: []string{closed}, from: origin{rank: byVariable}}
-	e := &env{ctx: t.Context(), stdout: io.Discard, stderr: io.Discard}
-	if _, err := f.find(e); !strings.Contains(fmt.Sprint(err), "can't tell") {
+	ranks := [2]cli.Rank{cli.ByDefault, cli.ByVariable}
+	e := &cli.Env{Ctx: t.Context(), Stdout: io.Discard, Stderr: io.Discard}
+	if err := parseWith(t, n.endpoint, closed, ranks, "stream", "mode", "orders").Run(e); !strings.Contains(fmt.Sprint(err), "can't tell") {
 		t.Errorf("with only brokers in a variable, the default endpoint gave %v", err)
 	}
-	must(t, (&streamCreateCmd{streamFlags: streamFlags{"new", f.clusterFlags}}).Run(e))
+	must(t, parseWith(t, n.endpoint, closed, ranks, "stream", "create", "new").Run(e))
 
 	t.Setenv("SHARDSTREAM_PROFILE", "locked")
 	t.Setenv("SHARDSTREAM_BROKER", n.broker)

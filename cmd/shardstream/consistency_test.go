@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
 )
 
 func TestEachCommandHasJSON(t *testing.T) {
@@ -19,12 +21,13 @@ func TestEachCommandHasJSON(t *testing.T) {
 		"help":       "prints text for people",
 		"completion": "prints a shell script",
 	}
-	for _, n := range kong.Must(new(cli)).Model.Leaves(true) {
-		reason, exempt := without[commandPath(n)]
-		if has := findFlag(n, "--json") != nil; has && exempt {
-			t.Errorf("%s has --json, but is listed as: %s", commandPath(n), reason)
+	for _, n := range kong.Must(new(commandLine)).Model.Leaves(true) {
+		reason, exempt := without[cli.CommandPath(n)]
+		has := slices.ContainsFunc(helpGroups.FlagsOf(n), func(f *kong.Flag) bool { return f.Name == "json" })
+		if has && exempt {
+			t.Errorf("%s has --json, but is listed as: %s", cli.CommandPath(n), reason)
 		} else if !has && !exempt {
-			t.Errorf("%s lacks --json: embed jsonFlag", commandPath(n))
+			t.Errorf("%s lacks --json: embed cli.JSONFlag", cli.CommandPath(n))
 		}
 	}
 }
@@ -32,20 +35,20 @@ func TestEachCommandHasJSON(t *testing.T) {
 func TestLongHelpIsGrouped(t *testing.T) {
 	const mostUngrouped = 10
 	unused := maps.Clone(flagGroups)
-	for _, n := range kong.Must(new(cli)).Model.Leaves(true) {
+	for _, n := range kong.Must(new(commandLine)).Model.Leaves(true) {
 		var ungrouped []string
-		for _, f := range groupFlags(n) {
+		for _, f := range helpGroups.FlagsOf(n) {
 			if f.Group == nil {
 				ungrouped = append(ungrouped, f.Name)
 			}
 		}
-		path := commandPath(n)
+		path := cli.CommandPath(n)
 		if flagGroups[path] == nil {
-			path = commandPath(n.Parent)
+			path = cli.CommandPath(n.Parent)
 		}
 		delete(unused, path)
 		if flagGroups[path] != nil && len(ungrouped) > 0 || len(ungrouped) > mostUngrouped {
-			t.Errorf("%s: add these flags to flagGroups: %s", commandPath(n), strings.Join(ungrouped, " "))
+			t.Errorf("%s: add these flags to flagGroups: %s", cli.CommandPath(n), strings.Join(ungrouped, " "))
 		}
 	}
 	if len(unused) > 0 {

@@ -17,10 +17,10 @@ func skipOtherCommands(args []string) kong.Option {
 		return kong.IgnoreFields()
 	}
 	var others []string
-	for field := range reflect.TypeFor[cli]().Fields() {
+	for field := range reflect.TypeFor[commandLine]().Fields() {
 		if _, isCommand := field.Tag.Lookup("cmd"); isCommand && field.Name != "Dev" {
 			others = append(others, field.Name)
 		}
 	}
-	return kong.IgnoreFields(`^cli\.(` + strings.Join(others, "|") + `)$`)
+	return kong.IgnoreFields(`^commandLine\.(` + strings.Join(others, "|") + `)$`)
 }

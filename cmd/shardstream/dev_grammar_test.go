@@ -20,7 +20,7 @@ func TestOnlyPlainDevSkipsOtherCommands(t *testing.T) {
 		{"", "", false},
 	} {
 		t.Setenv("SHARDSTREAM_CONFIG", c.config)
-		commands := kong.Must(new(cli), skipOtherCommands(strings.Fields(c.args))).Model.Children
+		commands := kong.Must(new(commandLine), skipOtherCommands(strings.Fields(c.args))).Model.Children
 		if skips := len(commands) == 1; skips != c.skips || commands[0].Name != "dev" {
 			t.Errorf("%+v: %d commands", c, len(commands))
 		}

@@ -1,80 +1,83 @@
 package main
 
-// helpGroup is a heading of the help with its commands or flags. A name with a final * is a prefix.
-type helpGroup struct{ title, names string }
+import (
+	"shardstream/cmd/internal/cli"
+)
 
-var commandGroups = []helpGroup{
-	{"Run servers", "dev playground broker gateway"},
-	{"Work with streams", "stream put tail search consumers"},
-	{"Process and deliver records", "queue work function channel mapping"},
-	{"Test and measure", "fault bench"},
-	{"Operate a cluster", "cluster backup restore archive access certs keyring log support-bundle"},
-	{"About this program", "help completion version"},
+var helpGroups = cli.HelpGroups{Commands: commandGroups, Flags: flagGroups, Shared: sharedFlagGroups}
+
+var commandGroups = []cli.Group{
+	{Title: "Run servers", Names: "dev playground broker gateway"},
+	{Title: "Work with streams", Names: "stream put tail search consumers"},
+	{Title: "Process and deliver records", Names: "queue work function channel mapping"},
+	{Title: "Test and measure", Names: "fault bench"},
+	{Title: "Operate a cluster", Names: "cluster backup restore archive access certs keyring log support-bundle"},
+	{Title: "About this program", Names: "help completion version"},
 }
 
 // sharedFlagGroups end the help of every command.
-var sharedFlagGroups = []helpGroup{
-	{"Connection", "endpoint profile region broker certs"},
-	{"Flags of all commands", "help config log-format log-level version"},
+var sharedFlagGroups = []cli.Group{
+	{Title: "Connection", Names: "endpoint profile region broker certs"},
+	{Title: "Flags of all commands", Names: "help config log-format log-level version"},
 }
 
 // flagGroups has the groups of each command with many flags, or of its parent.
-var flagGroups = map[string][]helpGroup{
+var flagGroups = map[string][]cli.Group{
 	"dev": serverGroups(
-		helpGroup{common, "listen data-dir stream"},
-		helpGroup{forTests, "ephemeral ready-file exit-with-parent allow-reset " + testFlags},
+		cli.Group{Title: common, Names: "listen data-dir stream"},
+		cli.Group{Title: forTests, Names: "ephemeral ready-file exit-with-parent allow-reset " + testFlags},
 	),
 	"broker": serverGroups(
-		helpGroup{common, "node-id data-dir join bootstrap-expect advertise zone certs"},
-		helpGroup{"Ports", "grpc-listen raft-listen gossip-listen gateway-listen"},
+		cli.Group{Title: common, Names: "node-id data-dir join bootstrap-expect advertise zone certs"},
+		cli.Group{Title: "Ports", Names: "grpc-listen raft-listen gossip-listen gateway-listen"},
 	),
-	"gateway": serverGroups(helpGroup{common, "brokers listen certs"}),
+	"gateway": serverGroups(cli.Group{Title: common, Names: "brokers listen certs"}),
 	"bench": {
-		{"Load", "connections workers consumers duration rate batch size keys records limit poll http2"},
-		{"Result", "verify alone json"},
-		{"Stream", "stream shards auto keep yes"},
-		{"Connection", "endpoint profile region sign insecure"},
+		{Title: "Load", Names: "connections workers consumers duration rate batch size keys records limit poll http2"},
+		{Title: "Result", Names: "verify alone json"},
+		{Title: "Stream", Names: "stream shards auto keep yes"},
+		{Title: "Connection", Names: "endpoint profile region sign insecure"},
 	},
 	"put": {
-		{common, "create create-stream format quiet json"},
-		{"Partition keys", "key-json key-column key-* partition-key"},
-		{"CSV", "separator columns skip-lines"},
-		{"Speed and retries", "batch concurrency give-up-after"},
+		{Title: common, Names: "create create-stream format quiet json"},
+		{Title: "Partition keys", Names: "key-json key-column key-* partition-key"},
+		{Title: "CSV", Names: "separator columns skip-lines"},
+		{Title: "Speed and retries", Names: "batch concurrency give-up-after"},
 	},
 	"tail": {
-		{"Which records", "from last until shard key all-shards count no-follow"},
-		{"Output", "format json deaggregate gunzip"},
-		{"Speed and retries", "limit poll-interval give-up-after"},
+		{Title: "Which records", Names: "from last until shard key all-shards count no-follow"},
+		{Title: "Output", Names: "format json deaggregate gunzip"},
+		{Title: "Speed and retries", Names: "limit poll-interval give-up-after"},
 	},
 	"search": {
-		{"Which records", "from until shard key all-shards where pattern regexp sequence"},
-		{"Output", "format json quiet"},
-		{"Stop and continue", "count continue give-up-after"},
+		{Title: "Which records", Names: "from until shard key all-shards where pattern regexp sequence"},
+		{Title: "Output", Names: "format json quiet"},
+		{Title: "Stop and continue", Names: "count continue give-up-after"},
 	},
 	"channel create": {
-		{common, "stream bucket create-stream from freshness format compression json"},
-		{"Objects", "key-template storage-class"},
-		{"Iceberg tables", "table schema partition-column table-bucket"},
-		{"Dead letters and logs", "dead-letter-* logging"},
-		{"Rights and encryption", "role bucket-owner kms-key"},
+		{Title: common, Names: "stream bucket create-stream from freshness format compression json"},
+		{Title: "Objects", Names: "key-template storage-class"},
+		{Title: "Iceberg tables", Names: "table schema partition-column table-bucket"},
+		{Title: "Dead letters and logs", Names: "dead-letter-* logging"},
+		{Title: "Rights and encryption", Names: "role bucket-owner kms-key"},
 	},
 	"mapping create": {
-		{common, "stream create-stream from paused json"},
-		{"Batches", "batch-* parallel tumbling-window"},
-		{"Filters", "filter dry-run last"},
-		{"Failures", "retries max-age bisect partial-failures on-failure"},
+		{Title: common, Names: "stream create-stream from paused json"},
+		{Title: "Batches", Names: "batch-* parallel tumbling-window"},
+		{Title: "Filters", Names: "filter dry-run last"},
+		{Title: "Failures", Names: "retries max-age bisect partial-failures on-failure"},
 	},
 	"backup": {
-		{common, "keep verify dry-run json"},
-		{"Alerts", "alert-after forget"},
-		{"Backups of other clusters", "drop-cluster yes"},
-		{"S3", "s3-*"},
+		{Title: common, Names: "keep verify dry-run json"},
+		{Title: "Alerts", Names: "alert-after forget"},
+		{Title: "Backups of other clusters", Names: "drop-cluster yes"},
+		{Title: "S3", Names: "s3-*"},
 	},
 	"restore": {
-		{common, "data-dir list long dry-run json"},
-		{"Which backup", "backup until from-cluster"},
-		{"Clusters of several brokers", "nodes node-id cluster-id"},
-		{"S3 and the archive", "s3-* archive*"},
+		{Title: common, Names: "data-dir list long dry-run json"},
+		{Title: "Which backup", Names: "backup until from-cluster"},
+		{Title: "Clusters of several brokers", Names: "nodes node-id cluster-id"},
+		{Title: "S3 and the archive", Names: "s3-* archive*"},
 	},
 }
 
@@ -85,16 +88,16 @@ const (
 )
 
 // serverGroups returns a server's own groups, and then those that dev, broker and gateway share.
-func serverGroups(own ...helpGroup) []helpGroup {
-	return append(own, []helpGroup{
-		{"Access and TLS", "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
-		{"Console and monitoring", "console* http-listen pprof grpc-listen"},
-		{"Streams and queues", "account-id keep-deleted queues-on-provisioned on-demand-*"},
-		{"Channels and mappings", "function function-timeout delivery-* deliver* iceberg-* schemas"},
-		{"Encryption of streams", "kms-*"},
-		{"Archive", "archive*"},
-		{"Storage and replication", "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},
-		{"Requests and shutdown", "request-timeout max-in-flight shutdown-*"},
-		{forTests, testFlags},
+func serverGroups(own ...cli.Group) []cli.Group {
+	return append(own, []cli.Group{
+		{Title: "Access and TLS", Names: "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
+		{Title: "Console and monitoring", Names: "console* http-listen pprof grpc-listen"},
+		{Title: "Streams and queues", Names: "account-id keep-deleted queues-on-provisioned on-demand-*"},
+		{Title: "Channels and mappings", Names: "function function-timeout delivery-* deliver* iceberg-* schemas"},
+		{Title: "Encryption of streams", Names: "kms-*"},
+		{Title: "Archive", Names: "archive*"},
+		{Title: "Storage and replication", Names: "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},
+		{Title: "Requests and shutdown", Names: "request-timeout max-in-flight shutdown-*"},
+		{Title: forTests, Names: testFlags},
 	}...)
 }

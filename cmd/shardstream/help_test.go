@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
 )
 
 func helpOf(t *testing.T, words ...string) string {
@@ -73,14 +75,14 @@ func TestHelpHasTheCommonThingsFirst(t *testing.T) {
 func TestHelpShowsNoGoTypes(t *testing.T) {
 	leak := regexp.MustCompile(`--\S+=(U?INT|FLOAT|STRING|BOOL|FRESHNESS|"")\S*`)
 	var help strings.Builder
-	parser := kong.Must(new(cli), kong.Help(printHelp), kong.Writers(&help, nil))
+	parser := newParser(t, new(commandLine), &help).Kong
 	for _, n := range parser.Model.Leaves(true) {
-		command, err := kong.Trace(parser, strings.Fields(commandPath(n)))
+		command, err := kong.Trace(parser, strings.Fields(cli.CommandPath(n)))
 		must(t, err)
 		help.Reset()
 		must(t, command.PrintUsage(false))
 		if found := leak.FindAllString(help.String(), -1); len(found) > 0 {
-			t.Errorf("%s: %q", commandPath(n), found)
+			t.Errorf("%s: %q", cli.CommandPath(n), found)
 		}
 	}
 }

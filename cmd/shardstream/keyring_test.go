@@ -5,9 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	pb "shardstream/proto/shardstream/v1"
 )
 
 func TestKeyring(t *testing.T) {
@@ -52,27 +49,5 @@ func TestKeyring(t *testing.T) {
 	status, _, stderr := runCLI(t, "", "keyring", "add", path, "--alias", "orders")
 	if status != exitUsage || !strings.Contains(stderr, "alias orders occurs twice") {
 		t.Errorf("status %d, %q", status, stderr)
-	}
-}
-
-// TestDataKeysOfAStream checks the time until which an operator must keep a wrapping key.
-func TestDataKeysOfAStream(t *testing.T) {
-	const at = 1_795_507_200_000
-	var out strings.Builder
-	const day = 24 * 3_600_000
-	// The cluster was down for ten days, and has now been down for another day.
-	cluster, now := &pb.ClusterInfo{GapsMs: []int64{at + day, at + 11*day}, NowMs: at + 12*day}, time.UnixMilli(at+13*day)
-	printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{RetentionHours: 48, DataKeys: []*pb.DataKey{
-		{Id: 2, KeyId: "alias/a", CreatedMs: at, RetiredMs: at + 3_600_000},
-		{Id: 3, KeyId: "alias/b", CreatedMs: at + 3_600_000},
-	}}, now))
-	if got := out.String(); got != "data key 2, wrapped by alias/a: used until 2026-11-24T09:00:00.000Z, needed until 2026-12-08T09:00:00.000Z\n"+
-		"data key 3, wrapped by alias/b: in use since 2026-11-24T09:00:00.000Z\n"+
-		"An outage or a longer retention postpones these dates. Backups need their keys for as long as they exist.\n\n" {
-		t.Errorf("%q", got)
-	}
-	out.Reset()
-	if printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{}, now)); out.Len() > 0 {
-		t.Errorf("%q of a stream that was never encrypted", out.String())
 	}
 }

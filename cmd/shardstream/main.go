@@ -1,10 +1,7 @@
 // Command shardstream contains the servers, clients and operator tools in one binary.
 //
-// This package turns flags, environment and a configuration file into the Config
-// structs of other packages, handles signals, and starts and stops the parts of each
-// subcommand in order. The behaviour of brokers and gateways is in other packages. The
-// exit status is 0 if the command is done or was asked to stop, 1 after a failure, and 2
-// for bad usage.
+// This package lists the commands, and gives the chosen one its process: signals, log, metrics and traces.
+// The commands are in the packages serve, use and operate of cmd/internal.
 package main
 
 import (
@@ -12,82 +9,78 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
+	"reflect"
+	"slices"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/alecthomas/kong"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"shardstream/admin/support"
 	"shardstream/broker"
-	"shardstream/internal/foreign"
-	"shardstream/internal/text"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/operate"
+	"shardstream/cmd/internal/serve"
+	"shardstream/cmd/internal/use"
 	"shardstream/internal/tracing"
 )
 
-// Exit statuses, part of the command line's contract.
-const (
-	exitOK      = 0
-	exitFailure = 1
-	exitUsage   = 2
-)
-
-// cli is the command line. The manual shows the subcommands in this order. A flag without the tag env:"-"
+// commandLine is the command line. The manual shows the subcommands in this order. A flag without the tag env:"-"
 // is also SHARDSTREAM_<FLAG> in the environment and a key in the file of --config. A subcommand's
 // Run method runs it, and its Help method returns what help prints below the first line.
-type cli struct {
+type commandLine struct {
 	ConfigFile string `name:"config" placeholder:"FILE" help:"YAML file with flags as keys: at the top for all commands, or below a command's name."`
 	LogFormat  string `enum:"text,json" default:"text" help:"Format of the log on stderr: text or json."`
 	LogLevel   string `enum:"debug,info,warn,error" default:"info" help:"Minimum level to log: debug, info, warn or error."`
 
 	ShowVersion versionFlag `name:"version" env:"-" help:"Print the version."`
 
-	Dev        devCmd        `cmd:"" help:"Run a single node: a durable Kinesis endpoint on this machine."`
-	Gateway    gatewayCmd    `cmd:"" help:"Run a gateway: the Kinesis API in front of brokers."`
-	Broker     brokerCmd     `cmd:"" help:"Run one storage node of a cluster."`
-	Playground playgroundCmd `cmd:"" help:"Run a cluster on this machine to try it out."`
-	Fault      faultCmd      `cmd:"" help:"Inject faults to see how a cluster and your application behave."`
-	Put        putCmd        `cmd:"" help:"Put lines, JSON or CSV from files or stdin into a stream."`
-	Tail       tailCmd       `cmd:"" help:"Print a stream's records as they arrive."`
-	Search     searchCmd     `cmd:"" help:"Find records by time, key, text, JSON or sequence number."`
-	Queue      queueCmd      `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
-	Channel    channelCmd    `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
-	Mapping    mappingCmd    `cmd:"" help:"Call Lambda handlers with the records of streams, and show how far they are."`
-	Work       workCmd       `cmd:"" help:"Run a command for each record of a queue."`
-	Function   functionCmd   `cmd:"" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
-	WorkGuard  workGuardCmd  `cmd:"" hidden:""`
-	Bench      benchCmd      `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
-	Cluster    clusterCmd    `cmd:"" help:"Operate a cluster."`
-	Stream     streamCmd     `cmd:"" help:"Create, inspect, change and delete streams."`
-	Consumers  consumersCmd  `cmd:"" aliases:"consumer" help:"Show how far consumers are behind, and rewind them."`
-	Archive    archiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
-	Backup     backupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
-	Restore    restoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
-	Access     accessCmd     `cmd:"" help:"Check what access keys and roles may do."`
-	Certs      certsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
-	Keyring    keyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
-	Log        logCmd        `cmd:"" help:"Check the data directory of a stopped node."`
-	Kubernetes kubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
-	Version    versionCmd    `cmd:"" help:"Print the version."`
+	Dev        serve.DevCmd          `cmd:"" help:"Run a single node: a durable Kinesis endpoint on this machine."`
+	Gateway    serve.GatewayCmd      `cmd:"" help:"Run a gateway: the Kinesis API in front of brokers."`
+	Broker     serve.BrokerCmd       `cmd:"" help:"Run one storage node of a cluster."`
+	Playground serve.PlaygroundCmd   `cmd:"" help:"Run a cluster on this machine to try it out."`
+	Fault      use.FaultCmd          `cmd:"" help:"Inject faults to see how a cluster and your application behave."`
+	Put        use.PutCmd            `cmd:"" help:"Put lines, JSON or CSV from files or stdin into a stream."`
+	Tail       use.TailCmd           `cmd:"" help:"Print a stream's records as they arrive."`
+	Search     use.SearchCmd         `cmd:"" help:"Find records by time, key, text, JSON or sequence number."`
+	Queue      use.QueueCmd          `cmd:"" help:"Create and inspect queues, and restore their dead letters."`
+	Channel    use.ChannelCmd        `cmd:"" help:"Deliver streams to S3 buckets and Iceberg tables, and show how far they are."`
+	Mapping    use.MappingCmd        `cmd:"" help:"Call Lambda handlers with the records of streams, and show how far they are."`
+	Work       use.WorkCmd           `cmd:"" help:"Run a command for each record of a queue."`
+	Function   use.FunctionCmd       `cmd:"" help:"Run an unchanged Lambda handler for event source mappings, without Docker."`
+	WorkGuard  use.WorkGuardCmd      `cmd:"" hidden:""`
+	Bench      use.BenchCmd          `cmd:"" help:"Measure a Kinesis endpoint under load, and check what it has stored."`
+	Cluster    operate.ClusterCmd    `cmd:"" help:"Operate a cluster."`
+	Stream     use.StreamCmd         `cmd:"" help:"Create, inspect, change and delete streams."`
+	Consumers  use.ConsumersCmd      `cmd:"" aliases:"consumer" help:"Show how far consumers are behind, and rewind them."`
+	Archive    operate.ArchiveCmd    `cmd:"" help:"Check the archive, and give up its lost chunks."`
+	Backup     operate.BackupCmd     `cmd:"" help:"Copy a running cluster to a directory or an S3 bucket."`
+	Restore    operate.RestoreCmd    `cmd:"" help:"Create the data directories of a new cluster from a backup."`
+	Access     operate.AccessCmd     `cmd:"" help:"Check what access keys and roles may do."`
+	Certs      operate.CertsCmd      `cmd:"" help:"Create and renew the certificates of a cluster."`
+	Keyring    operate.KeyringCmd    `cmd:"" help:"Create and change a file of encryption keys."`
+	Log        operate.LogCmd        `cmd:"" help:"Check the data directory of a stopped node."`
+	Kubernetes operate.KubernetesCmd `cmd:"" hidden:"" help:"Run a job of the Helm chart."`
+	Version    versionCmd            `cmd:"" help:"Print the version."`
 
-	SupportBundle supportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
-	Help          helpCmd          `cmd:"" help:"Show the help of a command."`
-	Completion    completionCmd    `cmd:"" help:"Print a completion script for bash, zsh or fish."`
-	Complete      completeCmd      `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
-	Manual        manualCmd        `cmd:"" hidden:"" help:"Print the reference of all commands."`
+	SupportBundle operate.SupportBundleCmd `cmd:"" help:"Collect settings, logs, profiles and metrics of a cluster in one archive."`
+	Help          cli.HelpCmd              `cmd:"" help:"Show the help of a command."`
+	Completion    cli.CompletionCmd        `cmd:"" help:"Print a completion script for bash, zsh or fish."`
+	Complete      cli.CompleteCmd          `cmd:"" hidden:"" help:"Complete a command line, for the completion scripts."`
+	Manual        cli.ManualCmd            `cmd:"" hidden:"" help:"Print the reference of all commands."`
 }
 
 // versionFlag ends the parsing as --help does, so it needs no command and no arguments.
 type versionFlag bool
 
 func (versionFlag) BeforeReset(parser *kong.Kong) error {
-	err := new(versionCmd).Run(&env{stdout: parser.Stdout})
+	err := new(versionCmd).Run(&cli.Env{Stdout: parser.Stdout})
 	if err == nil {
-		parser.Exit(exitOK)
+		parser.Exit(cli.ExitOK)
 	}
 	return err
 }
@@ -99,31 +92,6 @@ and in a YAML file (--config FILE). A flag overrides the environment, and the en
 
 Exit status: 0 done or asked to stop, 1 failure, 2 bad usage.`
 
-// env is the part of the process that a subcommand may use, so that tests can replace it.
-type env struct {
-	ctx    context.Context // ends when the process is asked to stop
-	stdin  io.Reader
-	stdout io.Writer
-	stderr io.Writer
-	log    *slog.Logger
-
-	metrics *prometheus.Registry
-	support *support.Source
-	tracer  *tracing.Tracer // nil if traces are off
-	running sync.WaitGroup
-}
-
-// background runs f until the command ends or is asked to stop.
-func (e *env) background(f func(context.Context)) { e.running.Go(func() { f(e.ctx) }) }
-
-// progress returns the writer for a progress line: stderr if the line is wanted.
-func (e *env) progress(wanted bool) io.Writer {
-	if wanted {
-		return e.stderr
-	}
-	return io.Discard
-}
-
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// A second signal ends the process at once, in case the stop hangs.
@@ -131,110 +99,73 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// usageError is a mistake in the command line. Its exit status is 2.
-type usageError struct{ err error }
-
-func (e usageError) Error() string { return e.err.Error() }
-func (e usageError) Unwrap() error { return e.err }
-
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
-
 // run parses args, runs the command until it is done or ctx ends, and returns the exit
 // status.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	var c cli
-	file := &configFile{}
-	helped := false
-	parser, err := kong.New(
-		&c,
-		kong.Name("shardstream"),
-		kong.Description(description),
-		kong.Writers(stdout, stderr),
-		kong.DefaultEnvars("SHARDSTREAM"),
-		kong.Resolvers(file),
-		readTypedValues(file),
-		skipOtherCommands(args),
-		kong.Help(printHelp),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
-		kong.Exit(func(int) { helped = true }),
-	)
+	var c commandLine
+	parser, err := cli.NewParser(&c, helpGroups, kong.Description(description), kong.Writers(stdout, stderr), skipOtherCommands(args))
 	if err != nil {
 		fmt.Fprintf(stderr, "shardstream: %v\n", err)
-		return exitFailure
+		return cli.ExitFailure
 	}
-	if len(args) == 0 {
-		args = []string{"--help"}
+	command, status := parser.Command(args)
+	if command == nil {
+		return status
 	}
-	command, err := parser.Parse(args)
-	switch {
-	case helped:
-		return exitOK
-	case file.err != nil:
-		fmt.Fprintf(stderr, "shardstream: %v\n", file.err)
-		return exitUsage
-	case err != nil:
-		return failParse(parser, err)
-	}
-	path := commandPath(command.Selected())
+	path := cli.CommandPath(command.Selected())
 	ctx, release := stopInOrder(ctx, path)
 	defer release()
-	recent := new(support.Recent)
-	logger := newLogger(stderr, recent, c.LogFormat, c.LogLevel)
+	recent, build := new(support.Recent), readBuildInfo()
+	logger := cli.NewLogger(stderr, recent, c.LogFormat, c.LogLevel)
 	var tracer *tracing.Tracer
 	if path == "dev" || path == "broker" || path == "gateway" {
 		// A platform may set the variables for all its programs, so a mistake must not stop a node.
-		if tracer, err = tracing.Open(ctx, "shardstream-"+path, readBuildInfo().short(), logger); err != nil {
+		if tracer, err = tracing.Open(ctx, "shardstream-"+path, build.Short(), logger); err != nil {
 			logger.Warn("traces are off", "error", err)
 		}
 		defer tracer.Close()
 	}
 	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
 		life, end := context.WithCancel(ctx)
-		e := &env{ctx: life, stdin: stdin, stdout: stdout, stderr: stderr, log: logger, metrics: newMetrics(), tracer: tracer}
-		e.support = &support.Source{Version: readBuildInfo(), Settings: settingsOf(command), Log: recent, Metrics: e.metrics}
+		e := &cli.Env{Ctx: life, Stdin: stdin, Stdout: stdout, Stderr: stderr, Log: logger, Build: build}
+		e.Metrics, e.Tracer = newMetrics(build), tracer
+		e.Support = &support.Source{Version: build, Settings: settingsOf(command), Log: recent, Metrics: e.Metrics}
 		err = command.Run(e)
 		end()
-		e.running.Wait()
+		e.Wait()
 	}
-	var usage usageError
-	switch {
-	case err == nil:
-		return exitOK
-	case errors.As(err, &usage):
-		return failUsage(stderr, file.addOrigin(command, err), path)
-	case errors.Is(err, errSaid):
-		return exitFailure
-	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return exitOK // asked to stop
-	}
-	fmt.Fprintf(stderr, "shardstream %s: %s\n", path, foreign.Reveal(err))
-	return exitFailure
+	return parser.Finish(ctx, command, err)
 }
 
-func failUsage(stderr io.Writer, err error, path string) int {
-	name := strings.TrimSpace("shardstream " + path)
-	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
-	return exitUsage
-}
-
-// commandPath returns a command's full name, such as "log verify".
-func commandPath(n *kong.Node) string {
-	if n == nil || n.Type != kong.CommandNode {
-		return ""
+// BeforeReset makes the command ignore AWS's variables if they are empty, as AWS's tools do. kong calls it.
+func (*commandLine) BeforeReset(command *kong.Context) error {
+	for _, f := range command.Flags() {
+		f.Envs = slices.DeleteFunc(slices.Clone(f.Envs), func(variable string) bool {
+			value, set := os.LookupEnv(variable)
+			return set && value == "" && strings.HasPrefix(variable, "AWS_")
+		})
+		f.Tag.Envs = f.Envs
 	}
-	return strings.TrimSpace(commandPath(n.Parent) + " " + n.Name)
+	return nil
 }
 
-// newLogger returns the process's logger. bundle gets each line too, but no foreign text. The parser has checked format and level.
-func newLogger(stderr, bundle io.Writer, format, level string) *slog.Logger {
-	var l slog.Level
-	_ = l.UnmarshalText([]byte(level))
-	handler := func(w io.Writer, replace func([]string, slog.Attr) slog.Attr) slog.Handler {
-		options := &slog.HandlerOptions{Level: l, ReplaceAttr: replace}
-		if format == "json" {
-			return slog.NewJSONHandler(text.JSONWriter{To: w}, options)
+// settingsOf returns the flags of the command that runs, wherever their values come from.
+func settingsOf(command *kong.Context) map[string]string {
+	settings := map[string]string{"command": cli.CommandPath(command.Selected())}
+	for _, f := range command.Flags() {
+		if v := reflect.Indirect(f.Target); v.IsValid() && f.Name != "help" {
+			settings[f.Name] = fmt.Sprint(v)
 		}
-		return slog.NewTextHandler(w, options)
 	}
-	return slog.New(slog.NewMultiHandler(handler(bundle, nil), handler(stderr, foreign.RevealAttr)))
+	return settings
+}
+
+func newMetrics(build cli.BuildInfo) *prometheus.Registry {
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_build_info", Help: "Always 1. The labels name the program's release.",
+		ConstLabels: prometheus.Labels{"version": build.Version, "commit": build.Commit[:min(12, len(build.Commit))], "go_version": build.Go},
+	}, func() float64 { return 1 }))
+	return metrics
 }

@@ -3,11 +3,18 @@ package main
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
 )
+
+const exitOK, exitFailure, exitUsage = 0, 1, 2
 
 // must ends the test if err is not nil.
 func must(t *testing.T, err error) {
@@ -22,6 +29,14 @@ func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	must(t, os.WriteFile(path+"~", []byte(text), 0o600))
 	must(t, os.Rename(path+"~", path))
+}
+
+// newParser returns the program's parser for a grammar.
+func newParser(t *testing.T, grammar any, out io.Writer, options ...kong.Option) *cli.Parser {
+	t.Helper()
+	p, err := cli.NewParser(grammar, helpGroups, append(options, kong.Writers(out, out))...)
+	must(t, err)
+	return p
 }
 
 func runCLI(t *testing.T, stdin string, args ...string) (status int, stdout, stderr string) {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -89,8 +88,12 @@ func TestMarkedRecordReachesOnlyReaders(t *testing.T) {
 	client, err := sdk.Connect(t.Context(), sdk.Target{Endpoint: n.endpoint, Region: "us-east-1"})
 	must(t, err)
 	payroll := arn.ARN{Partition: "aws", Service: "kinesis", Region: "us-east-1", AccountID: "000000000000", Resource: "stream/payroll"}
-	shut := channelCreateCmd{Name: "shut", Role: "r", Bucket: "shut", Format: "json", Freshness: time.Second}
-	_, err = client.CreateChannel(t.Context(), shut.input(payroll)) // the command would delete a FAILED channel
+	var shut kinesis.CreateChannelInput // the command would delete a FAILED channel
+	must(t, json.Unmarshal(fmt.Appendf(nil, `{"ChannelName": "shut", "ServiceExecutionRoleARN": "arn:aws:iam::000000000000:role/r",
+		"StreamConfigurationList": [{"StreamARN": %q, "RecordConfiguration": {"RecordFormatType": "JSON"}}],
+		"S3DestinationConfiguration": {"DataFreshnessInSeconds": 1, "DeadLetterQueueS3Configuration": %s, "StorageConfiguration": %[2]s}}`,
+		payroll, `{"BucketARN": "arn:aws:s3:::shut", "ExpectedBucketOwner": "000000000000", "CompressionType": "NONE"}`), &shut))
+	_, err = client.CreateChannel(t.Context(), &shut)
 	must(t, err)
 	run("queue receive jobs", exitOK, recordMark)
 	policy := fmt.Sprintf(`{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "kinesis:GetRecords", "Resource": %q,

@@ -1,6 +1,8 @@
 package main
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestProfileServesBenchBackupAndSupportBundle(t *testing.T) {
 	t.Chdir(t.TempDir())

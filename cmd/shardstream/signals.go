@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"os"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
+
+	"shardstream/cmd/internal/cli"
 )
 
 // orderly lists the commands, or groups of commands, that serve or have something to finish before they
@@ -25,17 +26,10 @@ func stopInOrder(ctx context.Context, path string) (_ context.Context, release f
 	}
 	// The commands of work share its output. If work went on without that output, they would fail for each record.
 	if path != "work" {
-		surviveClosedOutput()
+		cli.SurviveClosedOutput()
 	}
 	if signal.Ignored(syscall.SIGHUP) { // as under nohup
 		return ctx, release
 	}
 	return signal.NotifyContext(ctx, syscall.SIGHUP)
 }
-
-// brokenPipes is never read.
-var brokenPipes = make(chan os.Signal, 1)
-
-// surviveClosedOutput makes writes to a closed stdout or stderr fail instead of ending the process.
-// signal.Ignore does not serve, because child processes would inherit its effect.
-func surviveClosedOutput() { signal.Notify(brokenPipes, syscall.SIGPIPE) }

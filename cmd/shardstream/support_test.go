@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
 )
 
@@ -120,7 +121,7 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	}
 	g.printed(`console:CollectSupport.*support/log`) // the audit log
 
-	v, err := (&brokerFlags{Broker: []string{address}, Certs: "certs/alice"}).look(t.Context())
+	v, err := (&connect.BrokerFlags{Broker: []string{address}, Certs: "certs/alice"}).Look(t.Context())
 	must(t, err)
 	secrets := []string{"planted", base64.StdEncoding.EncodeToString([]byte("planted-record"))}
 	for _, key := range [][]byte{v.Meta.Cluster.TokenKey, v.Meta.StreamByName("s").DataKeys[0].Wrapped} {

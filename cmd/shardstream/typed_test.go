@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"reflect"
 	"regexp"
@@ -60,16 +62,22 @@ var goType = regexp.MustCompile(`\b(u?int\d*|float\d*|bool|strconv|unmarshal|env
 func TestEachFlagTakesEachForm(t *testing.T) {
 	t.Setenv("HOME", "/home/ann")
 	checked := 0
-	must(t, kong.Visit(kong.Must(new(cli), readTypedValues(nil)).Model, func(n kong.Visitable, next kong.Next) error {
+	must(t, kong.Visit(kong.Must(new(commandLine)).Model, func(n kong.Visitable, next kong.Next) error {
 		v, ok := n.(*kong.Value)
-		if !ok || v.Flag == nil && v.IsSlice() {
+		if !ok || v.Flag == nil && v.IsSlice() || v.Name == "help" {
 			return next(nil)
 		}
-		read := func(text string) (got, problem string) {
-			m, target := v.Mapper.(*typedMapper), reflect.New(v.Target.Type()).Elem()
-			m.given = remarks{}
-			must(t, v.Parse(kong.ScanAsType(kong.FlagValueToken, text), target))
-			return strings.Trim(fmt.Sprint(reflect.Indirect(target)), "[]"), strings.Join(m.given.errors, "")
+		read := func(text string) (got, problem string) { // in a program that has only this flag
+			only := *v
+			only.Flag, only.Target = &kong.Flag{Value: &only}, reflect.New(v.Target.Type()).Elem()
+			parser := newParser(t, new(struct{}), io.Discard, kong.PostBuild(func(k *kong.Kong) error {
+				k.Model.Flags = []*kong.Flag{only.Flag}
+				return nil
+			}))
+			if _, err := parser.Parse([]string{"--" + v.Name + "=" + text}); err != nil {
+				return "", err.Error()
+			}
+			return strings.Trim(fmt.Sprint(reflect.Indirect(only.Target)), "[]"), ""
 		}
 		good, bad := formsOf(v)
 		for text, want := range good {
@@ -79,7 +87,7 @@ func TestEachFlagTakesEachForm(t *testing.T) {
 			}
 		}
 		for _, text := range bad {
-			if _, problem := read(text); !strings.HasPrefix(problem, v.ShortSummary()+" ") || goType.MatchString(problem) {
+			if _, problem := read(text); !strings.HasPrefix(problem, "--"+v.Name+" ") || goType.MatchString(problem) {
 				t.Errorf("%s %q: the error is %q", v.ShortSummary(), text, problem)
 			}
 		}
@@ -91,14 +99,14 @@ func TestEachFlagTakesEachForm(t *testing.T) {
 }
 
 // parseDev parses a command line of dev with this config file. It returns the log too.
-func parseDev(t *testing.T, config string, args ...string) (c *cli, log string, err error) {
+func parseDev(t *testing.T, config string, args ...string) (c *commandLine, log string, err error) {
 	t.Helper()
 	writeFile(t, "c.yaml", config)
 	var out strings.Builder
-	c, file := new(cli), new(configFile)
-	parser := kong.Must(c, kong.Writers(&out, &out), kong.DefaultEnvars("SHARDSTREAM"), kong.Resolvers(file), readTypedValues(file))
-	_, err = parser.Parse(append([]string{"dev", "--config", "c.yaml"}, args...))
-	must(t, file.err)
+	c = new(commandLine)
+	if command, _ := newParser(t, c, &out).Command(append([]string{"dev", "--config", "c.yaml"}, args...)); command == nil {
+		err = errors.New(out.String())
+	}
 	return c, out.String(), err
 }
 

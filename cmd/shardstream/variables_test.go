@@ -10,7 +10,7 @@ import (
 
 // Kong splits a name at its digits, so a flag with a digit needs the tag env.
 func TestEachSettingHasTheDocumentedVariable(t *testing.T) {
-	parser, err := kong.New(new(cli), kong.DefaultEnvars("SHARDSTREAM"))
+	parser, err := kong.New(new(commandLine), kong.DefaultEnvars("SHARDSTREAM"))
 	must(t, err)
 	must(t, kong.Visit(parser.Model, func(n kong.Visitable, next kong.Next) error {
 		if f, ok := n.(*kong.Flag); ok && len(f.Envs) > 0 {

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"shardstream/cmd/internal/cli"
 )
 
 //go:embed VERSION
@@ -19,17 +21,8 @@ type versionCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
-type buildInfo struct {
-	Version  string `json:"version"`
-	Commit   string `json:"commit,omitempty"`
-	Time     string `json:"commitTime,omitempty"` // of the commit, RFC 3339
-	Modified bool   `json:"modified,omitempty"`   // built from a work tree with uncommitted changes
-	Go       string `json:"go"`
-	Platform string `json:"platform"`
-}
-
-func readBuildInfo() buildInfo {
-	b := buildInfo{
+func readBuildInfo() cli.BuildInfo {
+	b := cli.BuildInfo{
 		Version: cmp.Or(version, strings.TrimSpace(versionFile)),
 		Go:      runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
@@ -50,18 +43,10 @@ func readBuildInfo() buildInfo {
 	return b
 }
 
-// short returns the version and the commit as one word.
-func (b buildInfo) short() string {
-	if b.Commit == "" {
-		return b.Version
-	}
-	return b.Version + "-" + b.Commit[:min(7, len(b.Commit))]
-}
-
-func (c *versionCmd) Run(e *env) error {
+func (c *versionCmd) Run(e *cli.Env) error {
 	b := readBuildInfo()
 	if c.JSON {
-		return printLine(e.stdout, b)
+		return cli.PrintLine(e.Stdout, b)
 	}
 	line := "shardstream " + b.Version
 	if b.Commit != "" {
@@ -71,6 +56,6 @@ func (c *versionCmd) Run(e *env) error {
 		}
 		line += ")"
 	}
-	_, err := fmt.Fprintf(e.stdout, "%s %s %s\n", line, b.Go, b.Platform)
+	_, err := fmt.Fprintf(e.Stdout, "%s %s %s\n", line, b.Go, b.Platform)
 	return err
 }

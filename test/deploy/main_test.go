@@ -149,14 +149,18 @@ func flagsOf(t *testing.T, name string) map[string]string {
 // defaultsOf reads the defaults from the struct tags of the command.
 func defaultsOf(t *testing.T, name string) map[string]string {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, "cmd/shardstream", strings.Fields(name)[0]+".go"), nil, parser.SkipObjectResolution)
+	path := filepath.Join(root, "cmd/internal/operate", strings.Fields(name)[0]+".go")
+	if name == "dev" || name == "broker" || name == "gateway" {
+		path = filepath.Join(root, "cmd/internal/serve", name+".go")
+	}
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defaults := map[string]string{}
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.TypeSpec)
-		if !ok || spec.Name.Name != name+"Cmd" {
+		if !ok || !strings.EqualFold(spec.Name.Name, name+"Cmd") {
 			return true
 		}
 		for _, f := range spec.Type.(*ast.StructType).Fields.List {

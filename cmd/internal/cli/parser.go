@@ -1,0 +1,108 @@
+// Package cli reads the command line, and has what all commands share: settings, help, output and exit statuses.
+//
+// A command is a struct with kong's tags. Its Run method gets an Env, and its Help method returns what
+// the help prints below the first line.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/internal/foreign"
+)
+
+// Exit statuses, part of the command line's contract.
+const (
+	ExitOK      = 0
+	ExitFailure = 1
+	ExitUsage   = 2
+)
+
+// usageError is a mistake in the command line. Its exit status is 2.
+type usageError struct{ err error }
+
+func (e usageError) Error() string { return e.err.Error() }
+func (e usageError) Unwrap() error { return e.err }
+
+// Usagef is like fmt.Errorf, for a mistake in the command line.
+func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+
+// ErrSaid ends a command with exit status 1 if its output already says why.
+var ErrSaid = errors.New("not healthy")
+
+// Parser takes a command's settings from flags, variables and the file of --config. It serves one command line.
+type Parser struct {
+	*kong.Kong
+	file   configFile
+	helped bool // --help or --version has printed its answer
+}
+
+// NewParser returns a parser that fills grammar, a pointer to a struct with kong's tags.
+func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser, err error) {
+	p = new(Parser)
+	p.Kong, err = kong.New(grammar, append(
+		options,
+		kong.Name("shardstream"),
+		kong.DefaultEnvars("SHARDSTREAM"),
+		kong.Resolvers(&p.file),
+		readTypedValues(&p.file),
+		kong.Help(help.print),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true, NoExpandSubcommands: true, WrapUpperBound: 100}),
+		kong.Exit(func(int) { p.helped = true }),
+	)...)
+	return p, err
+}
+
+// Command returns the command that args name. If it has printed help or a mistake instead, it returns nil and the exit status.
+func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
+	if len(args) == 0 {
+		args = []string{"--help"}
+	}
+	command, err := p.Parse(args)
+	switch {
+	case p.helped:
+		return nil, ExitOK
+	case p.file.err != nil:
+		fmt.Fprintf(p.Stderr, "shardstream: %v\n", p.file.err)
+		return nil, ExitUsage
+	case err != nil:
+		return nil, failParse(p.Kong, err)
+	}
+	return command, ExitOK
+}
+
+// Finish prints the error of a command that ran with ctx, and returns the exit status.
+func (p *Parser) Finish(ctx context.Context, command *kong.Context, err error) (status int) {
+	path := CommandPath(command.Selected())
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.As(err, new(usageError)):
+		return failUsage(p.Stderr, p.file.addOrigin(command, err), path)
+	case errors.Is(err, ErrSaid):
+		return ExitFailure
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return ExitOK // asked to stop
+	}
+	fmt.Fprintf(p.Stderr, "shardstream %s: %s\n", path, foreign.Reveal(err))
+	return ExitFailure
+}
+
+func failUsage(stderr io.Writer, err error, path string) int {
+	name := strings.TrimSpace("shardstream " + path)
+	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
+	return ExitUsage
+}
+
+// CommandPath returns a command's full name, such as "log verify".
+func CommandPath(n *kong.Node) string {
+	if n == nil || n.Type != kong.CommandNode {
+		return ""
+	}
+	return strings.TrimSpace(CommandPath(n.Parent) + " " + n.Name)
+}

@@ -1,0 +1,129 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/internal/values"
+)
+
+// convert returns a value in the form that kong reads. The flag's Go type, enum and placeholder decide how.
+func convert(v *kong.Value, word string) (plain, warning string, err error) {
+	t := v.Target.Type()
+	if t.Kind() == reflect.Pointer || v.IsSlice() {
+		t = t.Elem()
+	}
+	switch zero, placeholder := reflect.Zero(t), v.Tag.PlaceHolder; {
+	case v.Enum != "":
+		plain, err = values.Choice(word, v.EnumSlice())
+	case t == reflect.TypeFor[time.Duration]():
+		d, err := values.Duration(word)
+		return d.String(), "", err
+	case t.Kind() == reflect.Bool:
+		on, err := values.Bool(word)
+		return strconv.FormatBool(on), "", err
+	case (zero.CanInt() || zero.CanUint()) && placeholder == "BYTES" && !strings.HasPrefix(word, "-"):
+		return convertSize(v, t, word)
+	case zero.CanInt() || zero.CanUint():
+		plain, err = convertWhole(t, word)
+		if octal, bad := strconv.ParseInt(word, 0, 64); err == nil && bad == nil && strconv.FormatInt(octal, 10) != plain {
+			return plain, fmt.Sprintf("this is %s, but releases before 1.0.0 read %d: leave out the leading 0", plain, octal), nil
+		}
+	case zero.CanFloat():
+		plain, err = convertFloat(word)
+	case word == "": // turns many things off
+	case placeholder == "HOST:PORT":
+		_, port, _ := net.SplitHostPort(v.Default)
+		plain, err = values.Address(word, cmp.Or(port, "4567"))
+	case placeholder == "URL":
+		plain, err = convertURL(v, word)
+	case placeholder == "ORIGIN":
+		plain = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(word), "/"))
+		if url, err := values.URL(plain); err == nil {
+			plain = url
+		}
+	case placeholder == "DIR" || placeholder == "LOCATION" || strings.HasPrefix(placeholder, "FILE"):
+		return convertPath(v, word)
+	default:
+		plain = word
+	}
+	return plain, "", err
+}
+
+func convertWhole(t reflect.Type, word string) (string, error) {
+	n, err := values.Whole(word)
+	switch zero := reflect.Zero(t); {
+	case err != nil:
+		return "", err
+	case zero.CanUint() && n.Sign() < 0:
+		return "", errors.New("want 0 or more")
+	case zero.CanUint() && n.BitLen() > t.Bits(), zero.CanInt() && (!n.IsInt64() || zero.OverflowInt(n.Int64())):
+		return "", errors.New("the number is too large")
+	}
+	return n.String(), nil
+}
+
+func convertFloat(word string) (string, error) {
+	if n, err := values.Whole(word); err == nil {
+		word = n.String()
+	}
+	word = strings.ReplaceAll(strings.TrimSpace(word), "_", "")
+	if _, err := strconv.ParseFloat(word, 64); err != nil {
+		return "", errors.New("want a number such as 100 or 0.5")
+	}
+	return word, nil
+}
+
+// convertSize warns of a number without a unit that is so far below the default that it probably means MiB.
+func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning string, err error) {
+	if strings.HasSuffix(v.Name, "rate") {
+		word = strings.TrimSuffix(word, "/s")
+	}
+	n, err := values.Size(word)
+	if err != nil {
+		return "", "", err
+	}
+	plain, err = convertWhole(t, strconv.FormatInt(n, 10))
+	if usual, _ := strconv.ParseInt(v.Default, 10, 64); word == plain && n > 0 && n < min(usual>>10, 64<<10) {
+		warning = fmt.Sprintf("this is a number of bytes, and the default is %s: write %dMiB if you meant that, or %[2]dB", values.FormatSize(usual), n)
+	}
+	return plain, warning, err
+}
+
+// convertURL also takes and names the other forms that the flag's help offers.
+func convertURL(v *kong.Value, word string) (string, error) {
+	const directory = "file:///"
+	takesDirectory := strings.Contains(v.Help, directory)
+	if takesDirectory && strings.HasPrefix(word, directory) {
+		return word, nil
+	}
+	url, err := values.URL(word)
+	if err != nil && strings.Contains(v.Help, "'aws'") {
+		err = fmt.Errorf("%w, or aws", err)
+	}
+	if err != nil && takesDirectory {
+		err = fmt.Errorf("%w, or %sDIR", err, directory)
+	}
+	return url, err
+}
+
+// convertPath keeps a path that exists below a directory named ~. Older releases created that directory,
+// and it may hold a node's data.
+func convertPath(v *kong.Value, word string) (plain, warning string, err error) {
+	plain, err = values.Path(word)
+	if plain != word && v.Tag.Type != "existingfile" {
+		if _, absent := os.Lstat(word); absent == nil {
+			return word, fmt.Sprintf("using ./%s, because it exists; to use the home directory, move it there", word), nil
+		}
+	}
+	return plain, "", err
+}

@@ -1,0 +1,219 @@
+// Package connect turns a command's flags and profile into clients: of a gateway, of brokers, of the archive and of the key service.
+//
+// Commands embed its structs of flags. kong calls AfterApply on each exported struct that is embedded, from the
+// outermost, so a second call must change nothing. It calls only the outermost method of an unexported struct.
+package connect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/alecthomas/kong"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin"
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/mtls"
+	"shardstream/internal/values"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// EndpointFlags name a gateway, or AWS.
+type EndpointFlags struct {
+	Endpoint string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint, or 'aws' for AWS's endpoint in the region (${default})."`
+	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
+	Profile  string `placeholder:"NAME" help:"Take the key, the region and the endpoint from this profile of ~/.aws/config."`
+
+	from      cli.Origin // of Endpoint
+	invalid   error      // why the variable with the endpoint is unusable
+	alsoTried error      // why the command does not use the brokers
+	stderr    io.Writer
+}
+
+// AfterApply is called by kong.
+func (f *EndpointFlags) AfterApply(command *kong.Context) error {
+	p, err := loadProfile(command, f.Profile)
+	return cmp.Or(err, f.apply(p))
+}
+
+func (f *EndpointFlags) apply(p profile) (err error) {
+	f.stderr = p.command.Stderr
+	if _, replaces := p.overrides("region", p.Region); replaces {
+		f.Region = p.Region
+	}
+	var replaces bool
+	if f.from, replaces = p.overrides("endpoint", p.Endpoint); replaces {
+		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
+			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
+		}
+	} else if f.invalid = cli.PostponedError(p.command); f.invalid != nil {
+		f.Endpoint = "..." // for messages
+	}
+	return nil
+}
+
+func (f EndpointFlags) title() string {
+	return fmt.Sprintf("endpoint %s (%s)", f.Endpoint, f.from.Text)
+}
+
+// IsDefault reports whether the endpoint has the address of a gateway on this machine with default flags.
+func (f EndpointFlags) IsDefault() bool {
+	u, err := url.Parse(f.Endpoint)
+	return err == nil && (u.Host == "127.0.0.1:4567" || u.Host == "localhost:4567")
+}
+
+// Err returns why the variable with the endpoint is unusable, or nil.
+func (f EndpointFlags) Err() error { return f.invalid }
+
+// Client returns a client of the endpoint.
+func (f EndpointFlags) Client(ctx context.Context) (*kinesis.Client, error) {
+	if f.invalid != nil {
+		return nil, f.invalid
+	}
+	target := sdk.Target{Region: f.Region, Profile: f.Profile, Warnings: f.stderr}
+	if f.Endpoint == "aws" {
+		return sdk.Connect(ctx, target)
+	}
+	u, err := url.Parse(f.Endpoint)
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
+		return nil, cli.Usagef("--endpoint %s: want http://HOST:PORT or https://HOST:PORT, or aws", f.Endpoint)
+	}
+	target.Endpoint, target.Advice = f.Endpoint, f.advice()
+	return sdk.Connect(ctx, target)
+}
+
+// CallConsole calls a route of the console's API.
+func (f EndpointFlags) CallConsole(e *cli.Env, method, path string, in, out any) error {
+	client, err := f.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	return sdk.CallConsole(e.Ctx, client, method, path, in, out)
+}
+
+// advice returns the hint for an endpoint at which nothing listens.
+func (f EndpointFlags) advice() string {
+	advice := "the address is " + f.from.Text + ": check it, and that the gateway runs"
+	if name := os.Getenv("AWS_PROFILE"); f.from.Rank == cli.ByDefault && f.Profile == "" && name != "" {
+		advice = "the address is the default, because AWS_PROFILE gives only the key: add --profile " + name + ", or name a gateway with --endpoint"
+	} else if f.from.Rank == cli.ByDefault {
+		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
+	}
+	if f.alsoTried != nil {
+		advice += ". No broker answers either: " + f.alsoTried.Error()
+	}
+	return advice
+}
+
+// BrokerFlags name the brokers through which a command finds the cluster.
+type BrokerFlags struct {
+	Broker  []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One that answers is enough (${default})."`
+	Certs   string   `placeholder:"DIR" help:"Your folder from 'shardstream certs issue operator', if the cluster uses TLS."`
+	Profile string   `placeholder:"NAME" help:"Take the brokers and the folder from this profile of ~/.aws/config."`
+
+	from, certsFrom cli.Origin // of Broker and Certs
+}
+
+// AfterApply is called by kong.
+func (f *BrokerFlags) AfterApply(command *kong.Context) error {
+	p, err := loadProfile(command, f.Profile)
+	if err := cmp.Or(err, f.apply(p)); err != nil {
+		return err
+	}
+	if f.from.Rank == cli.ByDefault && cli.OriginOf(command, "profile").Rank == cli.ByFlag && f.Profile != "" {
+		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/streams.md shows", f.Profile)
+	}
+	return nil
+}
+
+func (f *BrokerFlags) apply(p profile) (err error) {
+	var replaces bool
+	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
+		f.Broker = strings.Split(p.Broker, ",")
+		for i, address := range f.Broker {
+			if f.Broker[i], err = values.Address(strings.TrimSpace(address), "7070"); err != nil {
+				return fmt.Errorf("profile %s: broker %s: %w", p.name, address, err)
+			}
+		}
+	}
+	if f.certsFrom, replaces = p.overrides("certs", p.Certs); replaces {
+		f.Certs, err = values.Path(p.Certs)
+	} else if f.Certs == "" {
+		f.certsFrom = cli.Origin{}
+	}
+	return err
+}
+
+// Identity reads the directory of --certs. It returns nil without that flag.
+func (f *BrokerFlags) Identity() (*mtls.Identity, error) {
+	if f.Certs == "" {
+		return nil, nil
+	}
+	id, err := mtls.Open(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{mtls.Operator, mtls.Broker}})
+	if err != nil {
+		return nil, fmt.Errorf("--certs %s: %w", f.Certs, err)
+	}
+	return id, nil
+}
+
+// Look reads the metadata from the first broker that answers.
+func (f *BrokerFlags) Look(ctx context.Context) (*health.View, error) {
+	if len(f.Broker) == 0 {
+		return nil, cli.Usagef("--broker: no broker is named")
+	}
+	id, err := f.Identity()
+	if err != nil {
+		return nil, err
+	}
+	v, err := health.Look(ctx, id, f.Broker)
+	if err != nil { // brokers that start without a majority serve no metadata
+		if lost := health.FindLostMajority(ctx, id, f.Broker); lost != nil {
+			err = fmt.Errorf("%s. To do: %s", lost.Finding().What, lost.Finding().Do)
+		} else if strings.Contains(err.Error(), "connection refused") && f.from.Text != "" {
+			err = fmt.Errorf("%w; the address is %s: name a running broker with --broker", err, f.from.Text)
+		}
+	}
+	return v, err
+}
+
+// LookAround reads the metadata and asks every node for its status, which includes the node's
+// replicas and its measurement of the consumers if replicas is true.
+func (f *BrokerFlags) LookAround(ctx context.Context, replicas bool) (*health.View, error) {
+	v, err := f.Look(ctx)
+	if err == nil {
+		v.AskNodes(ctx, &pb.NodeStatusRequest{Replicas: replicas, Lag: replicas})
+		if v.Raft().Leader == "" {
+			v.Lost = health.FindLostMajority(ctx, v.TLS, f.Broker)
+		}
+	}
+	return v, err
+}
+
+// Propose proposes a command at the brokers of --broker; see admin.Propose.
+func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (index uint64, err error) {
+	id, err := f.Identity()
+	if err != nil {
+		return 0, err
+	}
+	if len(f.Broker) == 0 {
+		return 0, cli.Usagef("--broker: no broker is named")
+	}
+	return admin.Propose(ctx, id, f.Broker, cmd)
+}
+
+// Reachable replaces an unspecified host in a listen address with the loopback address.
+func Reachable(listen string) string {
+	host, port, err := net.SplitHostPort(listen)
+	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return listen
+}

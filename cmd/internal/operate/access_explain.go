@@ -1,0 +1,75 @@
+package operate
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/gateway/operation"
+)
+
+type accessExplainCmd struct {
+	Who        string `arg:"" help:"An access key, role/NAME, or role/NAME/SESSION."`
+	StreamName string `arg:"" name:"stream" help:"Name of the stream. It need not exist."`
+	connect.EndpointFlags
+	cli.JSONFlag
+}
+
+func (accessExplainCmd) Help() string {
+	return `Asks a gateway about each operation on the stream, and on its consumers, queues, channels and mappings. Each answer
+names the line of the gateway's credentials file or the policy's statement that decides it. The answer is "depends" if requests
+can differ, for example under a condition on their address. Only an unrestricted key may ask about others.
+
+Examples:
+  shardstream access explain AKIDORDERS orders
+  shardstream access explain role/writer orders --json`
+}
+
+func (c *accessExplainCmd) Run(e *cli.Env) error {
+	if c.StreamName == "" {
+		return cli.Usagef("the name of the stream is empty")
+	}
+	var answer operation.Explanation
+	path := "streams/" + url.PathEscape(c.StreamName) + "/access?who=" + url.QueryEscape(c.Who)
+	if err := c.CallConsole(e, http.MethodGet, path, nil, &answer); err != nil {
+		return err
+	}
+	return c.Print(e, answer, func(w io.Writer) { printExplanation(w, answer) })
+}
+
+// printExplanation groups the actions of each resource by their reason.
+func printExplanation(w io.Writer, x operation.Explanation) {
+	const width = 100
+	order := map[string]int{operation.Depends: 1, operation.Denied: 2}
+	place := make(map[string]int)
+	for i, r := range x.Rights {
+		place[r.Resource] = i
+	}
+	rights := slices.SortedStableFunc(slices.Values(x.Rights), func(a, b operation.Right) int {
+		return cmp.Or(place[a.Resource]-place[b.Resource], order[a.Answer]-order[b.Answer], cmp.Compare(a.Reason, b.Reason))
+	})
+	var lines []string
+	var previous operation.Right
+	for _, r := range rights {
+		if r.Resource != previous.Resource {
+			lines = append(lines, r.Resource)
+		}
+		action := strings.TrimPrefix(r.Action, "kinesis:")
+		switch last := len(lines) - 1; {
+		case r.Resource != previous.Resource || r.Ruling != previous.Ruling:
+			lines = append(lines, "  "+r.Answer+": "+r.Reason, "    "+action)
+		case len(lines[last])+len(action) >= width:
+			lines = append(lines, "    "+action)
+		default:
+			lines[last] += " " + action
+		}
+		previous = r
+	}
+	fmt.Fprintln(w, strings.Join(append(lines, x.Notes...), "\n"))
+}

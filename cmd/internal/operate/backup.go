@@ -1,0 +1,276 @@
+package operate
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/broker/backup"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/internal/bucket"
+	"shardstream/internal/mtls"
+	"shardstream/internal/text"
+)
+
+// bucketFlags name the location of backups.
+type bucketFlags struct {
+	Location       string `arg:"" help:"A directory, or s3://BUCKET/PREFIX. S3 takes its credentials and region from AWS's variables and profiles."`
+	S3Endpoint     string `name:"s3-endpoint" aliases:"backup-endpoint" env:"SHARDSTREAM_S_3_ENDPOINT,SHARDSTREAM_S3_ENDPOINT" placeholder:"URL" help:"Address of an S3-compatible server (default: AWS)."`
+	S3VirtualHosts bool   `name:"s3-virtual-hosts" aliases:"backup-virtual-hosts" env:"SHARDSTREAM_S3_VIRTUAL_HOSTS" help:"Put the bucket's name into the host name of --s3-endpoint, as Alibaba OSS and Tencent COS need it."`
+	JSON           bool   `name:"json" help:"Print JSON."`
+}
+
+func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
+	return bucket.S3Config{Endpoint: f.S3Endpoint, VirtualHosts: f.S3VirtualHosts, Flags: "--s3-"}.Open(e.Ctx, f.Location)
+}
+
+// withProgress runs f, and shows its progress on a terminal.
+func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
+	var p backup.Progress
+	defer text.Progress(e.Progress(!f.JSON), func(since time.Duration) string {
+		return fmt.Sprintf("%s %s of %s, %s/s", verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), since)))
+	})()
+	err := run(&p)
+	if e.Ctx.Err() != nil { // a script must not take the command for done
+		err = errors.New("interrupted")
+	}
+	return &p, err
+}
+
+func describeBackup(s backup.Summary) string {
+	return fmt.Sprintf("%s, %s, %s", text.Plural(s.Streams, "stream"), text.Plural(s.Shards, "shard"), text.Plural(s.Records, "record"))
+}
+
+// BackupCmd is `shardstream backup`.
+type BackupCmd struct {
+	bucketFlags
+	Broker  []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
+	Certs   string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
+	Profile string        `placeholder:"NAME" help:"Take the brokers and the folder from this profile of ~/.aws/config. S3 does not use it."`
+	Keep    time.Duration `env:"-" placeholder:"DURATION" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
+	Verify  bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
+	DryRun  bool          `env:"-" help:"Only count what would be copied and deleted."`
+
+	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
+	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
+	Yes         bool          `env:"-" help:"With --drop-cluster: do not ask for confirmation."`
+	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
+}
+
+func (BackupCmd) Help() string {
+	return `Copies the metadata, the records, the queues and the consumers' checkpoints while the cluster runs. Each run copies only
+the records that the location lacks, so you can run it every few minutes, and repeat it after an interruption.
+
+If a shard is unreadable, the backup has everything else. The command then names the gap, and exits with status 1.
+
+A backup has no certificates, access keys or encryption keys. Keep those elsewhere. Records of encrypted streams stay
+encrypted; anyone who can read the location can read all other records.
+
+Examples:
+  shardstream backup /mnt/backups/shardstream
+  shardstream backup s3://backups/shardstream --certs certs/backup --keep 7d
+  shardstream backup s3://backups/shardstream --s3-endpoint https://minio.example.org --verify`
+}
+
+// AfterApply is called by kong.
+func (c *BackupCmd) AfterApply(command *kong.Context) error {
+	f := connect.BrokerFlags{Broker: c.Broker, Certs: c.Certs, Profile: c.Profile}
+	err := f.AfterApply(command)
+	c.Broker, c.Certs = f.Broker, f.Certs
+	return err
+}
+
+type backupReport struct {
+	backup.Result
+	NewRecords     int64 `json:"newRecords"` // including entries of ledgers
+	NewBytes       int64 `json:"newBytes"`
+	DeletedBackups int   `json:"deletedBackups"`
+	DeletedBytes   int64 `json:"deletedBytes"`
+
+	lines []string
+}
+
+func (r *backupReport) say(format string, args ...any) {
+	r.lines = append(r.lines, fmt.Sprintf(format, args...))
+}
+
+func (c *BackupCmd) Run(e *cli.Env) (err error) {
+	switch {
+	case c.Keep != 0 && c.Keep < time.Hour:
+		return cli.Usagef("--keep %v: want at least 1h", c.Keep)
+	case c.AlertAfter < 0:
+		return cli.Usagef("--alert-after %v: want 0 or more", c.AlertAfter)
+	case c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0):
+		return cli.Usagef("--forget makes no backup: leave out --dry-run, --verify, --keep and --drop-cluster")
+	}
+	for _, id := range c.DropCluster {
+		if !backup.IsSeries(id) {
+			return cli.Usagef("--drop-cluster %s: want a cluster's whole id, as 'shardstream restore --list --long' shows it", id)
+		}
+	}
+	b, err := c.open(e)
+	if err != nil {
+		return cli.Usagef("%w", err)
+	}
+	cluster := &backup.Cluster{Brokers: c.Broker}
+	defer cluster.Close()
+	if c.Certs != "" {
+		roles := []mtls.Role{mtls.Backup, mtls.Gateway, mtls.Broker}
+		if c.Forget {
+			roles = mtls.Roles
+		}
+		if cluster.TLS, err = mtls.Open(mtls.Config{Dir: c.Certs, Roles: roles}); err != nil {
+			return fmt.Errorf("--certs %s: %w", c.Certs, err)
+		}
+	}
+	location := backup.LocationName(c.Location, c.S3Endpoint)
+	if c.Forget {
+		if err := backup.Forget(e.Ctx, cluster, location); err != nil {
+			return err
+		}
+		return c.print(e, map[string]string{"forgotten": location}, "the cluster has forgotten "+location)
+	}
+	var report backupReport
+	err = c.backUp(e, b, cluster, location, &report)
+	if !c.DryRun {
+		if err := backup.NoteOutcome(e.Ctx, cluster, location, report.Result, err, c.AlertAfter); err != nil && report.Name != "" {
+			e.Log.Warn("the cluster's alerts do not know of this backup", "error", err)
+		}
+	}
+	if report.Name != "" {
+		err = cmp.Or(err, c.print(e, report, report.lines...))
+	}
+	return err
+}
+
+// backUp makes the backup, and the steps after it. The report has a name if the backup was written.
+func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
+	var made backup.Result
+	copied, err := c.withProgress(e, "copied", func(p *backup.Progress) (err error) {
+		made, err = backup.Create(e.Ctx, b, cluster, backup.Options{Location: location, DryRun: c.DryRun}, p)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	r.Result, r.NewRecords, r.NewBytes = made, copied.Total.Load(), copied.Bytes.Load()
+	if c.DryRun {
+		r.say("dry run: %s; would copy %s", describeBackup(r.Summary), text.Plural(r.NewRecords, "record"))
+	} else {
+		r.say("backup %s: %s; %s copied", r.Name, describeBackup(r.Summary), text.Bytes(r.NewBytes))
+	}
+	r.lines = append(r.lines, describeGaps(r.Summary)...)
+	if len(r.Deleted) > 0 {
+		r.say("left out, because they were deleted during the backup: %s", strings.Join(r.Deleted, ", "))
+	}
+	for _, w := range r.Warnings {
+		r.say("warning: %s", w)
+	}
+	if c.Verify && !c.DryRun {
+		k, err := backup.Open(e.Ctx, b, backup.Choice{Name: r.Name})
+		if err != nil {
+			return err
+		}
+		read, err := c.withProgress(e, "verified", func(p *backup.Progress) error { return k.Verify(e.Ctx, p) })
+		if err != nil {
+			return err
+		}
+		r.say("verified %s", text.Bytes(read.Bytes.Load()))
+	}
+	if err := c.deleteOld(e, b, r); err != nil {
+		return cmp.Or(r.Incomplete(), fmt.Errorf("the backup is complete, but old backups could not be deleted: %v", err))
+	}
+	return r.Incomplete()
+}
+
+// deleteOld carries out --keep and --drop-cluster.
+func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) error {
+	verb := "deleted"
+	if c.DryRun {
+		verb = "would delete"
+	}
+	count := func(d backup.Deletion, what string) {
+		r.DeletedBackups, r.DeletedBytes = r.DeletedBackups+d.Backups, r.DeletedBytes+d.Bytes
+		r.say("%s %s, %s", verb, what, text.Bytes(d.Bytes))
+	}
+	if c.Keep > 0 {
+		d, err := backup.Prune(e.Ctx, b, r.Cluster, time.Now().Add(-c.Keep), c.DryRun)
+		if err != nil {
+			return err
+		}
+		count(d, text.Plural(d.Backups, "old backup"))
+		if d.Backups == 0 && !c.DryRun {
+			// Otherwise a missing right would show only when the first backup has become old.
+			if err := b.Delete(e.Ctx, "no-such-object"); err != nil {
+				r.Warnings = append(r.Warnings, "--keep will fail: "+err.Error())
+				r.say("warning: --keep will fail: %v", err)
+			}
+		}
+		for _, id := range r.Others {
+			if !slices.Contains(c.DropCluster, id) {
+				r.say("kept the backups of cluster %s; if nobody needs them, add --drop-cluster %s", id, id)
+			}
+		}
+	}
+	e.Stdin = bufio.NewReader(e.Stdin) // the questions must share one buffer
+	for _, id := range c.DropCluster {
+		if id == r.Cluster {
+			return fmt.Errorf("--drop-cluster %s names this cluster: use --keep for its backups", id)
+		}
+		if id == r.Rival && id == r.FromCluster {
+			return fmt.Errorf("--drop-cluster %s: this cluster was restored from that one, which has made backups since and probably still runs. "+
+				"Give this cluster another location, or wait a day after that cluster's last backup", id)
+		}
+		if r.Incomplete() != nil {
+			r.say("kept the backups of cluster %s, because this backup is incomplete", id)
+			continue
+		}
+		d, err := c.drop(e, b, id)
+		if err != nil {
+			return err
+		}
+		count(d, text.Plural(d.Backups, "backup")+" of cluster "+id)
+		if r.Rival == id {
+			r.Rival = ""
+		}
+	}
+	return nil
+}
+
+// drop deletes the backups of another cluster, once the operator has confirmed.
+func (c *BackupCmd) drop(e *cli.Env, b bucket.Bucket, id string) (backup.Deletion, error) {
+	if !c.Yes && !c.DryRun {
+		d, err := backup.Drop(e.Ctx, b, id, true)
+		if err != nil || d == (backup.Deletion{}) {
+			return d, err
+		}
+		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s for good, %s. Type yes to confirm: ", text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
+		if cli.ExpectAnswer(e, "yes") != nil {
+			return backup.Deletion{}, fmt.Errorf("--drop-cluster %s was not confirmed; a script needs --yes", id)
+		}
+	}
+	return backup.Drop(e.Ctx, b, id, c.DryRun)
+}
+
+// describeGaps returns a line for each shard of which a backup lacks records.
+func describeGaps(s backup.Summary) (lines []string) {
+	for _, omission := range s.Omissions {
+		lines = append(lines, "INCOMPLETE: the backup lacks "+omission.String())
+	}
+	return lines
+}
+
+func (f *bucketFlags) print(e *cli.Env, report any, lines ...string) error {
+	if f.JSON {
+		return cli.PrintJSON(e.Stdout, report)
+	}
+	_, err := fmt.Fprintln(e.Stdout, strings.Join(lines, "\n"))
+	return err
+}

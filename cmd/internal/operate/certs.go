@@ -1,0 +1,226 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/mtls"
+	"shardstream/internal/mtls/authority"
+)
+
+// CertsCmd is `shardstream certs`: a small certificate authority for one cluster.
+type CertsCmd struct {
+	Dir string `default:"./certs" env:"-" placeholder:"DIR" help:"The authority's directory (${default})."`
+	cli.JSONFlag
+
+	Init   certsInitCmd   `cmd:"" help:"Create the authority of a cluster."`
+	Issue  certsIssueCmd  `cmd:"" help:"Create certificates for brokers, gateways, operators or backups."`
+	Renew  certsRenewCmd  `cmd:"" help:"Extend certificates."`
+	List   certsListCmd   `cmd:"" help:"List the certificates and their expiry."`
+	Rotate certsRotateCmd `cmd:"" help:"Replace the authority, all keys and the gossip key while the cluster runs."`
+}
+
+func (CertsCmd) Help() string {
+	return `Each broker, gateway and operator gets a folder. Copy the folder to its machine and name it with --certs.
+
+Examples:
+  shardstream certs init
+  shardstream certs issue broker broker-1 broker-2 broker-3
+  shardstream certs issue gateway gateway-1 --host kinesis.example.org
+  shardstream certs issue operator alice
+
+Then:
+  shardstream broker --certs certs/broker-1 ...
+  shardstream cluster status --certs certs/alice`
+}
+
+// lock waits until no other command uses the directory. It ignores errors: the caller explains a
+// missing directory, and some network file systems can't lock a directory.
+func (c *CertsCmd) lock() (unlock func()) {
+	dir, err := os.Open(c.Dir)
+	if err != nil {
+		return func() {}
+	}
+	_ = syscall.Flock(int(dir.Fd()), syscall.LOCK_EX)
+	return func() { dir.Close() }
+}
+
+// change opens the authority, calls f, and lists the certificates with these names, or all
+// certificates if names is empty.
+func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*authority.Authority) error) error {
+	defer c.lock()()
+	a, err := authority.Open(c.Dir)
+	if err != nil {
+		return err
+	}
+	if err := f(a); err != nil {
+		return err
+	}
+	holders, err := a.Holders()
+	if err != nil {
+		return err
+	}
+	report := certsReport{Certificates: []certificateRow{}}
+	for _, h := range holders {
+		if len(names) == 0 || slices.Contains(names, h.Name) {
+			report.Certificates = append(report.Certificates, certificateRow{h.Name, filepath.Join(c.Dir, h.Name), h.Role, h.Expiry, append([]string{}, h.Hosts...)})
+		}
+	}
+	if last := a.LastStep(); last != authority.Retire {
+		report.NextStep = last.Next()
+	}
+	if err := errors.Join(c.Print(e, report, report.show), a.CheckStep(holders)); err != nil {
+		return err
+	}
+	notes := c.Notes(e)
+	for _, h := range holders {
+		if time.Now().After(h.Expiry) {
+			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', or delete the folder.\n", h.Name)
+		}
+	}
+	fmt.Fprint(notes, advice)
+	if report.NextStep != "" {
+		fmt.Fprintf(notes, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", report.NextStep)
+	}
+	return nil
+}
+
+// certsReport is what --json prints.
+type certsReport struct {
+	Certificates []certificateRow `json:"certificates"`
+	NextStep     authority.Step   `json:"nextStep,omitempty"` // of a rotation that is under way
+}
+
+type certificateRow struct {
+	Name    string    `json:"name"`
+	Folder  string    `json:"folder"`
+	Role    mtls.Role `json:"role"`
+	Expires time.Time `json:"expires"`
+	Hosts   []string  `json:"hosts"`
+}
+
+func (r certsReport) show(table io.Writer) {
+	fmt.Fprintln(table, "FOLDER\tROLE\tEXPIRES\tHOSTS")
+	for _, c := range r.Certificates {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", c.Folder, c.Role, c.Expires.Format(time.DateOnly), cli.Dash(strings.Join(c.Hosts, ",")))
+	}
+}
+
+const copyAgain = "\nCopy each folder to its machine again. Brokers and gateways use new files within a second, without a restart.\n"
+
+type certsInitCmd struct{}
+
+func (certsInitCmd) Run(e *cli.Env, c *CertsCmd) error {
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		return err
+	}
+	defer c.lock()()
+	secrets := filepath.Join(c.Dir, authority.SecretsFile)
+	switch _, err := authority.Init(c.Dir); {
+	case err == fs.ErrExist:
+		return c.Printf(e, authorityReport{secrets, false}, "The authority %s exists already. Nothing has changed.", secrets)
+	case err != nil:
+		return err
+	}
+	return c.Printf(e, authorityReport{secrets, true}, "Created %s. Whoever has this file can join the cluster: keep it safe, and away from the nodes.\n"+
+		"Next: shardstream certs issue broker|gateway|operator NAME...", secrets)
+}
+
+type authorityReport struct {
+	File    string `json:"file"`
+	Created bool   `json:"created"`
+}
+
+type validityFlags struct {
+	Days int `default:"365" env:"-" placeholder:"N" help:"How many days the certificates are valid from now (${default})."`
+}
+
+func (f validityFlags) Validate() error {
+	if f.Days < 1 || f.Days >= 3650 {
+		return errors.New("--days: want 1 to 3649")
+	}
+	return nil
+}
+
+func (f validityFlags) expiry() time.Time { return time.Now().AddDate(0, 0, f.Days) }
+
+type certsIssueCmd struct {
+	Role  mtls.Role `arg:"" enum:"broker,gateway,operator,backup" help:"broker (replicates and votes), gateway (serves the Kinesis API), operator (runs 'shardstream cluster') or backup (reads all records)."`
+	Names []string  `arg:"" name:"name" help:"A name for each certificate and its folder. Logs show this name."`
+	Host  []string  `env:"-" placeholder:"HOST" help:"DNS names or IP addresses by which clients reach the Kinesis API. Only a certificate for --tls-cert needs them."`
+	validityFlags
+}
+
+func (i *certsIssueCmd) Run(e *cli.Env, c *CertsCmd) error {
+	return c.change(e, i.Names, "\nCopy each folder to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
+		for _, name := range i.Names {
+			if err := a.Issue(authority.Holder{Name: name, Role: i.Role, Hosts: i.Host, Expiry: i.expiry()}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+type certsRenewCmd struct {
+	Names []string `arg:"" name:"name" optional:"" help:"The certificates to renew (default: all)."`
+	validityFlags
+}
+
+func (r *certsRenewCmd) Run(e *cli.Env, c *CertsCmd) error {
+	return c.change(e, r.Names, copyAgain, func(a *authority.Authority) error {
+		holders, err := a.Holders()
+		if err != nil {
+			return err
+		}
+		for _, name := range r.Names {
+			if !slices.ContainsFunc(holders, func(h authority.Holder) bool { return h.Name == name }) {
+				return fmt.Errorf("%s has no certificate named %s: see 'shardstream certs list'", c.Dir, name)
+			}
+		}
+		for _, h := range holders {
+			if h.Expiry = r.expiry(); len(r.Names) == 0 || slices.Contains(r.Names, h.Name) {
+				if err := a.Issue(h); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+type certsListCmd struct{}
+
+func (certsListCmd) Run(e *cli.Env, c *CertsCmd) error {
+	return c.change(e, nil, "", func(*authority.Authority) error { return nil })
+}
+
+type certsRotateCmd struct {
+	Step authority.Step `arg:"" enum:"add,use,retire" help:"The step to take: add, use or retire."`
+}
+
+func (certsRotateCmd) Help() string {
+	return `Rotate if a key was stolen, if an operator leaves, or before the authority expires. First delete the folders of those who
+must lose their access. After each step, copy all folders to their machines before you take the next step.
+
+Examples:
+  shardstream certs rotate add      # everyone also trusts a new authority and gossip key
+  shardstream certs rotate use      # everyone uses new keys and certificates
+  shardstream certs rotate retire   # old certificates and the old gossip key stop working
+
+The last step also ends older temporary credentials of roles. If you use roles, and the key of a gateway or a
+broker was stolen, rotate twice.`
+}
+
+func (r *certsRotateCmd) Run(e *cli.Env, c *CertsCmd) error {
+	return c.change(e, nil, copyAgain, func(a *authority.Authority) error { return a.Rotate(r.Step) })
+}

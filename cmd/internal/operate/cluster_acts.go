@@ -1,0 +1,238 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/admin"
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// actFlags are the flags of the commands that change a cluster.
+type actFlags struct {
+	connect.BrokerFlags
+	JSON bool `name:"json" help:"Print JSON: one object on a line, with --wait one per check."`
+}
+
+// waitFlags are the flags of commands that move replicas.
+type waitFlags struct {
+	Wait     bool          `env:"-" help:"Wait until the move is done, and show progress. Ctrl-C ends the command, not the move."`
+	Interval time.Duration `default:"1s" help:"How often to check with --wait (${default})."`
+}
+
+func (f *waitFlags) check() error {
+	if f.Interval <= 0 {
+		return cli.Usagef("--interval %s: want more than 0", f.Interval)
+	}
+	return nil
+}
+
+type drainCmd struct {
+	actFlags
+	waitFlags
+	Node string `arg:"" help:"The broker, by its node id."`
+}
+
+func (drainCmd) Help() string {
+	return `A drained broker keeps running, but gets no new replicas and no leaderships. Other brokers copy its replicas before it
+drops them, so every shard keeps its full number of copies. If the broker is a voter of the metadata, another one takes
+over its vote. It stays drained, even after a restart, until you undrain or remove it. The command fails if too few
+brokers would remain for the shards' copies.
+
+Examples:
+  shardstream cluster drain node-4 --wait && shardstream cluster remove node-4`
+}
+
+func (c *drainCmd) Run(e *cli.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	index, err := c.Propose(e.Ctx, &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: c.Node}}})
+	if err != nil {
+		return err
+	}
+	w := &moveWatch{
+		actFlags: c.actFlags, waitFlags: c.waitFlags, index: index,
+		movement: func(v *health.View) health.Movement { return health.Drain(v, c.Node) },
+		started:  fmt.Sprintf("broker %s is being drained", c.Node),
+		done:     fmt.Sprintf("broker %s is drained: it holds no replicas; remove it with: shardstream cluster remove %s", c.Node, c.Node),
+	}
+	return w.run(e)
+}
+
+type undrainCmd struct {
+	actFlags
+	Node string `arg:"" help:"The broker, by its node id."`
+}
+
+func (undrainCmd) Help() string {
+	return `Cancels a drain, finished or not. Replicas that have moved stay where they are: see shardstream cluster rebalance.`
+}
+
+func (c *undrainCmd) Run(e *cli.Env) error {
+	return c.simple(e, &pb.Command{Op: &pb.Command_UndrainBroker{UndrainBroker: &pb.UndrainBroker{NodeId: c.Node}}},
+		fmt.Sprintf("broker %s is in use again", c.Node))
+}
+
+type removeCmd struct {
+	actFlags
+	Node string `arg:"" help:"The broker, by its node id."`
+}
+
+func (removeCmd) Help() string {
+	return `Removes a broker from the cluster for good. The command fails while the broker holds replicas: drain it first. You can
+also drain a dead broker; other brokers then copy its replicas from each other.
+While the metadata needs the broker's vote, the command waits for up to 2 minutes and prints the reason. After the
+removal the broker's process ends by itself, and you can delete its data directory. With an empty directory, a broker
+can join again under the same name.
+
+Examples:
+  shardstream cluster remove node-4`
+}
+
+func (c *removeCmd) Run(e *cli.Env) error {
+	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
+	message := fmt.Sprintf("broker %s is removed: its process ends by itself; delete its data directory", c.Node)
+	shown := ""
+	for until := time.Now().Add(removeTimeout); ; {
+		err := c.simple(e, cmd, message)
+		var later admin.NotYet
+		if !errors.As(err, &later) || time.Now().After(until) {
+			return err
+		}
+		if line := later.Error(); line != shown {
+			fmt.Fprintln(cli.JSONFlag{JSON: c.JSON}.Notes(e), line)
+			shown = line
+		}
+		if wait.For(e.Ctx, removeEvery) != nil {
+			return err
+		}
+	}
+}
+
+// removeTimeout is how long remove waits for another broker to take over the removed broker's vote.
+// A new broker usually gets a vote within half a minute.
+const removeTimeout = 2 * time.Minute
+
+const removeEvery = 500 * time.Millisecond
+
+type rebalanceCmd struct {
+	actFlags
+	waitFlags
+	Stop bool `env:"-" help:"Stop a rebalance. Unfinished copies are dropped, and replicas that have moved stay."`
+}
+
+func (rebalanceCmd) Help() string {
+	return `Spreads replicas and leaderships evenly over zones, and then over brokers. Afterwards, leaderships follow the load
+again, unless the brokers run with --leaders spread. Without this command, replicas move only to join a group. The
+copying has a limited rate, and an old copy is dropped when the new one is in sync.
+
+Examples:
+  shardstream cluster rebalance --wait
+  shardstream cluster rebalance --stop`
+}
+
+func (c *rebalanceCmd) Run(e *cli.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	cmd := &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: c.Stop}}}
+	if c.Stop {
+		return c.simple(e, cmd, "rebalancing is stopped")
+	}
+	index, err := c.Propose(e.Ctx, cmd)
+	if err != nil {
+		return err
+	}
+	w := &moveWatch{
+		actFlags: c.actFlags, waitFlags: c.waitFlags, index: index,
+		movement: health.Rebalance, started: "the cluster is being rebalanced", done: "the cluster is balanced",
+	}
+	return w.run(e)
+}
+
+// simple sends a command that takes effect at once.
+func (f *actFlags) simple(e *cli.Env, cmd *pb.Command, message string) error {
+	if _, err := f.Propose(e.Ctx, cmd); err != nil {
+		return err
+	}
+	return cli.JSONFlag{JSON: f.JSON}.PrintDone(e, message)
+}
+
+// moveWatch shows the progress of a command that moves replicas.
+type moveWatch struct {
+	actFlags
+	waitFlags
+	index         uint64 // metadata index at which the command took effect
+	movement      func(*health.View) health.Movement
+	started, done string
+
+	rate health.MoveRate
+}
+
+// run checks until the movement is done, or once without --wait.
+func (w *moveWatch) run(e *cli.Env) error {
+	redraw := text.IsTerminal(e.Stdout) && !w.JSON
+	shown := ""
+	for {
+		v, err := w.LookAround(e.Ctx, true)
+		switch {
+		case e.Ctx.Err() != nil:
+			return w.interrupted(e, redraw)
+		case err != nil && !w.Wait:
+			return err
+		case err == nil && v.Meta.Index >= w.index:
+			m := w.movement(v)
+			m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
+			if err := w.show(e, m, redraw, &shown); err != nil || m.Done || !w.Wait {
+				return err
+			}
+		case err == nil && len(w.Broker) > 1: // this broker lags behind or is cut off: ask the next one
+			w.Broker = append(slices.Clone(w.Broker[1:]), w.Broker[0])
+		case err != nil:
+			fmt.Fprintf(e.Stderr, "%v; trying again\n", err)
+		}
+		if wait.For(e.Ctx, w.Interval) != nil {
+			return w.interrupted(e, redraw)
+		}
+	}
+}
+
+// interrupted reports after Ctrl-C that the move continues.
+func (w *moveWatch) interrupted(e *cli.Env, redraw bool) error {
+	if redraw {
+		fmt.Fprintln(e.Stdout)
+	}
+	if !w.JSON {
+		fmt.Fprintln(e.Stdout, w.started+", and this continues")
+	}
+	return nil
+}
+
+func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool, shown *string) (err error) {
+	if w.JSON {
+		return cli.PrintLine(e.Stdout, m)
+	}
+	line := w.started + ": " + m.String()
+	if m.Done {
+		line = w.done
+	}
+	switch {
+	case redraw && w.Wait:
+		_, err = fmt.Fprintf(e.Stdout, "\r\x1b[K%s", line)
+		if m.Done {
+			_, err = fmt.Fprintln(e.Stdout)
+		}
+	case line != *shown: // a log needs no repeated lines
+		_, err = fmt.Fprintln(e.Stdout, line)
+	}
+	*shown = line
+	return err
+}

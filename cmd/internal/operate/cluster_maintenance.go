@@ -1,0 +1,144 @@
+package operate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/admin"
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+type maintenanceCmd struct {
+	Enter enterCmd `cmd:"" help:"Prepare a broker for a stop."`
+	Leave leaveCmd `cmd:"" help:"Put a broker back into service."`
+}
+
+func (maintenanceCmd) Help() string {
+	return `A broker in maintenance hands over its leaderships and keeps its replicas, even if it is down for longer than
+--replace-after. Only one broker can be in maintenance, and only if the others can do without it. It stays in
+maintenance across restarts, until you run leave.
+
+Examples:
+  shardstream cluster maintenance enter node-2 --wait
+  ssh node-2 sudo reboot
+  shardstream cluster maintenance leave node-2 --wait`
+}
+
+type maintenanceFlags struct {
+	actFlags
+	Wait     bool          `env:"-" help:"Wait until it is done, and show why it is not. After Ctrl-C, the exit status is 1."`
+	Interval time.Duration `default:"1s" help:"How often to check with --wait (${default})."`
+	Node     string        `arg:"" help:"The broker, by its node id."`
+
+	shown string // the last line of progress
+}
+
+type enterCmd struct{ maintenanceFlags }
+
+func (enterCmd) Help() string {
+	return `Fails if another broker is in maintenance, or if a stop of this broker would block puts, make a shard unavailable
+or cost the metadata its majority. With --wait, it waits for its turn instead, and then until other brokers lead this
+broker's shards. A cluster of one or two brokers can't avoid these risks, so the command ignores them there.
+
+Examples:
+  shardstream cluster maintenance enter node-2 --wait && ssh node-2 sudo systemctl restart shardstream-broker`
+}
+
+func (c *enterCmd) Run(e *cli.Env) error {
+	cmd := &pb.Command{Op: &pb.Command_EnterMaintenance{EnterMaintenance: &pb.EnterMaintenance{NodeId: c.Node}}}
+	return c.run(e, cmd, "is in maintenance", "you can stop it", health.HandOverLeft)
+}
+
+type leaveCmd struct{ maintenanceFlags }
+
+func (leaveCmd) Help() string {
+	return `Ends the maintenance at once. With --wait, the command then waits until the broker runs and its replicas are in sync.
+Leaderships return by themselves. If the broker stays down, other brokers replace it after --replace-after.
+
+Examples:
+  shardstream cluster maintenance leave node-2 --wait`
+}
+
+func (c *leaveCmd) Run(e *cli.Env) error {
+	cmd := &pb.Command{Op: &pb.Command_LeaveMaintenance{LeaveMaintenance: &pb.LeaveMaintenance{NodeId: c.Node}}}
+	return c.run(e, cmd, "has left maintenance", "it is in sync", health.ReturnLeft)
+}
+
+// errWaitInterrupted makes Ctrl-C a failure, so that a script does not continue with its next step.
+var errWaitInterrupted = errors.New("interrupted before it was done; 'shardstream cluster status' shows who is in maintenance")
+
+// run proposes cmd, and then reports what is left: once, or with --wait until nothing is left.
+func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, left func(*health.View, string) string) (err error) {
+	if f.Interval <= 0 {
+		return cli.Usagef("--interval %s: want more than 0", f.Interval)
+	}
+	defer func() {
+		if err != nil && e.Ctx.Err() != nil {
+			err = errWaitInterrupted
+		}
+	}()
+	index, err := f.propose(e, cmd)
+	if err != nil {
+		return err
+	}
+	prefix := fmt.Sprintf("broker %s %s: ", f.Node, state)
+	for {
+		v, err := f.LookAround(e.Ctx, false)
+		switch {
+		case err != nil && (!f.Wait || e.Ctx.Err() != nil):
+			return err
+		case err != nil:
+			fmt.Fprintf(e.Stderr, "%v; trying again\n", err)
+		case v.Meta.Index < index: // this broker lags behind or is cut off: ask the next one
+			f.Broker = append(slices.Clone(f.Broker[1:]), f.Broker[0])
+		case v.Meta.Broker(f.Node).GetMaintenance() != (cmd.GetEnterMaintenance() != nil):
+			return fmt.Errorf("somebody else has changed the maintenance of broker %s: see 'shardstream cluster status'", f.Node)
+		default:
+			rest := left(v, f.Node)
+			if err := f.show(e, rest == "", prefix+cmp.Or(rest, done)); err != nil || rest == "" || !f.Wait {
+				return err
+			}
+		}
+		if err := wait.For(e.Ctx, f.Interval); err != nil {
+			return err
+		}
+	}
+}
+
+// propose sends cmd. With --wait, it repeats cmd while the cluster refuses it for now.
+func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, err error) {
+	v, err := f.Look(e.Ctx)
+	if err != nil {
+		return 0, err
+	}
+	if b := metadata.Lacking(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
+		return 0, fmt.Errorf("broker %s runs a release without maintenance: update one broker at a time, and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
+	}
+	for {
+		index, err := f.Propose(e.Ctx, cmd)
+		if _, later := errors.AsType[admin.NotYet](err); !later || !f.Wait {
+			return index, err
+		}
+		if err := cmp.Or(f.show(e, false, err.Error()), wait.For(e.Ctx, f.Interval)); err != nil {
+			return 0, err
+		}
+	}
+}
+
+func (f *maintenanceFlags) show(e *cli.Env, done bool, line string) (err error) {
+	if f.JSON {
+		return cli.PrintLine(e.Stdout, map[string]any{"done": done, "message": line})
+	}
+	if line != f.shown {
+		_, err = fmt.Fprintln(e.Stdout, line)
+	}
+	f.shown = line
+	return err
+}

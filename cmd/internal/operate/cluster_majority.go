@@ -1,0 +1,95 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/mtls"
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+)
+
+// successorTimeout limits the wait for brokers that start again in a recovered cluster.
+const successorTimeout = 5 * time.Minute
+
+// forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
+// returns when the surviving brokers serve in the recovered cluster.
+func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.LostMajority) error {
+	if len(m.Obstacles) > 0 {
+		return fmt.Errorf("nothing was changed: %s; then run this command again", strings.Join(m.Obstacles, "; "))
+	}
+	silent := m.Silent()
+	for _, node := range c.Gone {
+		if i := slices.IndexFunc(m.Disks, func(d *health.Disk) bool { return d.Node == node }); i < 0 {
+			return cli.Usagef("--gone %s: there is no such broker", node)
+		} else if s := m.Disks[i].State; s != health.DiskSilent && s != health.DiskEmpty {
+			return cli.Usagef("--gone %s: this broker answers; stop it if its disk must not be used", node)
+		}
+	}
+	if !c.JSON {
+		if err := printDisks(e.Stdout, m); err != nil {
+			return err
+		}
+	} else if !c.ForceMajority {
+		return errors.Join(cli.PrintJSON(e.Stdout, m), cli.ErrSaid)
+	}
+	if slices.ContainsFunc(silent, func(node string) bool { return !slices.Contains(c.Gone, node) }) {
+		return fmt.Errorf("nothing was changed: start %s; only if the disks are lost for good, run: %s", strings.Join(silent, " and "), health.RecoverCommand(silent))
+	}
+	if !c.ForceMajority {
+		fmt.Fprintf(e.Stdout, "\nThis can't be undone. Type %s to confirm: ", m.Founder)
+		if err := cli.ExpectAnswer(e, m.Founder); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(e.Ctx, successorTimeout)
+	defer cancel()
+	if err := m.Refound(ctx, id); err != nil {
+		return fmt.Errorf("%w; run this command again", err)
+	}
+	c.Broker = nil
+	for _, d := range m.Disks {
+		if d.Address != "" {
+			c.Broker = append(c.Broker, d.Address)
+		}
+	}
+	if !c.JSON {
+		fmt.Fprintf(e.Stdout, "The brokers start again as cluster %s.\n\n", m.Successor)
+	}
+	for {
+		v, err := health.Look(ctx, id, c.Broker)
+		if err == nil && v.Meta.Cluster.GetId() == m.Successor && health.AllCopiesKnown(v, c.Gone) {
+			return nil
+		}
+		if wait.For(ctx, 250*time.Millisecond) != nil {
+			return errors.New("not all brokers have joined the recovered cluster yet: see their logs, and run this command again")
+		}
+	}
+}
+
+func printDisks(w io.Writer, m *health.LostMajority) error {
+	fmt.Fprint(w, "The metadata has lost its majority.\n\n")
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "  NODE\tDISK\tMETADATA AS OF")
+	for _, d := range m.Disks {
+		fmt.Fprintf(table, "  %s\t%s\t%s\n", d.Node, d.State, cli.Dash(text.Time(d.MetadataMs)))
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(w, `
+If newer disks exist, put them back and start their brokers: then nothing is lost.
+Otherwise the cluster can continue with the metadata of %s, and with the records on these disks:
+  - Streams, reshards and settings that are newer than that metadata are lost.
+  - Each open shard is closed, and a new shard takes its hash keys.
+  - The other disks must never run again, because they could form a second cluster. Stop their brokers first.
+`, m.Founder)
+	return err
+}

@@ -1,0 +1,419 @@
+package operate
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/admin"
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// recoverCmd is `shardstream cluster recover`: the only way to accept loss.
+type recoverCmd struct {
+	connect.BrokerFlags
+	AcceptLoss    *uint64       `env:"-" placeholder:"RECORDS" help:"In a cluster, in place of the confirmation: how many records may be lost, exactly as listed."`
+	Gone          []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is lost for good. Repeatable."`
+	ForceMajority bool          `env:"-" help:"In a cluster without a majority, in place of the confirmation: continue with the newest metadata."`
+	Yes           bool          `env:"-" help:"On a single node: do not ask for confirmation."`
+	JSON          bool          `name:"json" help:"Print JSON. Without --yes or --accept-loss, only list the damage."`
+	Reason        string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
+	By            string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`
+	Timeout       time.Duration `default:"30s" help:"How long the broker may take (${default})."`
+}
+
+func (recoverCmd) Help() string {
+	return `On a single node, recover lists the ranges of records that failed their checksums and asks you to type the number of
+records. Then it gives them up: readers skip the lost range, and the shard is served again.
+
+In a cluster, brokers repair damage from each other's copies. Only a shard whose in-sync copies are all lost or damaged
+needs recover, or with --acknowledge two, a shard with only one sound copy. It shows what each remaining copy has and
+lacks, and asks you to type how many records may be lost. Then the shard continues with the copy that lacks the fewest.
+The other brokers copy that one, and keep what they had below trash/ in their data directories.
+
+If the metadata has lost its majority, as when two of three disks are lost, recover first shows what each disk has. Once
+you confirm, the surviving brokers form a new majority. Then start the other brokers with empty data directories.
+
+If a broker lacks its share of a restore, restore that broker again first. Then recover loses nothing.
+
+Records that you give up are lost for good, so first copy the disks if the data matters.
+
+The exit status is 1 if a shard can't be recovered yet, also with --json.
+
+Examples:
+  shardstream cluster recover
+  shardstream cluster recover --json
+  shardstream cluster recover --gone node-2 --gone node-3
+  shardstream cluster recover --broker 10.0.0.5:7070 --yes --by ops
+  shardstream cluster recover --gone node-2 --accept-loss 120 --by ops --reason "rack 7 burnt"`
+}
+
+func (c *recoverCmd) Run(e *cli.Env) error {
+	id, err := c.Identity()
+	if err != nil {
+		return err
+	}
+	e.Stdin = bufio.NewReader(e.Stdin) // two questions must share one buffer
+	if lost := health.FindLostMajority(e.Ctx, id, c.Broker); lost != nil {
+		if err := c.forceMajority(e, id, lost); err != nil {
+			return err
+		}
+	}
+	v, err := c.Look(e.Ctx)
+	if err != nil {
+		return err
+	}
+	if len(v.Meta.Brokers) > 1 {
+		return c.recoverCluster(e, v)
+	}
+	if c.AcceptLoss != nil || len(c.Gone) > 0 {
+		return cli.Usagef("--accept-loss and --gone are for a cluster, and this is a single node")
+	}
+	return c.recoverNode(e, v)
+}
+
+// ledgerLoss returns what clients notice if the ledger with this name loses entries.
+func ledgerLoss(name string) string {
+	if name == metadata.LeaseLedger {
+		return "This ledger stores the consumers' leases and checkpoints. If it loses some, they go back or vanish: consumers read records again, " +
+			"or restart at their initial position, which skips records if it is LATEST. Stop the consumers first, and check their checkpoints afterwards."
+	}
+	return "A ledger stores receives and acknowledgements. If it loses some, the queue delivers those records again; the stream loses nothing."
+}
+
+// recoverNode lists the damage of a single node, and gives up the damaged records if the operator
+// confirms.
+func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
+	conn, err := admin.Dial(v.TLS, v.AskedAt, max(c.Timeout, admin.MaxSilence))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	client := pb.NewClusterClient(conn)
+	ctx, cancel := context.WithTimeout(e.Ctx, c.Timeout)
+	defer cancel()
+	list, err := client.ListDamage(ctx, &pb.ListDamageRequest{})
+	if err != nil {
+		return admin.BrokerError(v.AskedAt, err)
+	}
+	report := recoverReport{ScanComplete: list.GetScanComplete(), Damage: damagedRanges(list.GetDamage()), Accepted: []damagedRange{}}
+	if !c.JSON {
+		printRanges(e.Stdout, "", report.Damage)
+		for i, d := range report.Damage {
+			if title := v.LedgerTitle(d.StreamID); title != "" && (i == 0 || d.StreamID != report.Damage[i-1].StreamID) {
+				fmt.Fprintf(e.Stdout, "%s: %s\n", title, ledgerLoss(v.Meta.Stream(d.StreamID).Name))
+			}
+		}
+		if !report.ScanComplete {
+			fmt.Fprintln(e.Stdout, "The broker has not read all of its files yet: there may be more.")
+		}
+	}
+	v.AskNodes(ctx, &pb.NodeStatusRequest{})
+	if offline := health.Losses(v, nil, nil); len(report.Damage) == 0 && len(offline) > 0 {
+		return cmp.Or(c.printJSON(e.Stdout, report), fmt.Errorf("%s is offline, but has no damage to give up: see the node's log", offline[0].Title))
+	}
+	if len(report.Damage) == 0 || c.JSON && !c.Yes {
+		return c.printJSON(e.Stdout, report)
+	}
+	if !c.Yes {
+		records := uint64(0)
+		for _, d := range report.Damage {
+			records += d.Records
+		}
+		if err := confirm(e, records, ""); err != nil {
+			return err
+		}
+	}
+	accepting, cancel := context.WithTimeout(e.Ctx, c.Timeout) // the first timeout may have passed while the user typed
+	defer cancel()
+	answer, err := client.AcceptDamage(accepting, &pb.AcceptDamageRequest{By: c.name(), Damage: list.GetDamage()})
+	if err != nil {
+		return admin.BrokerError(v.AskedAt, err)
+	}
+	report.Accepted = damagedRanges(answer.GetAccepted())
+	if !c.JSON {
+		fmt.Fprintln(e.Stdout, "Given up:")
+		printRanges(e.Stdout, "  ", report.Accepted)
+	}
+	return c.printJSON(e.Stdout, report)
+}
+
+// confirm makes the operator type the number of records, so that nobody confirms by accident.
+// more describes records that the number omits.
+func confirm(e *cli.Env, records uint64, more string) error {
+	fmt.Fprintf(e.Stdout, "\nThis gives up %s%s for good. Type %d to confirm: ", text.Plural(records, "record"), more, records)
+	return cli.ExpectAnswer(e, strconv.FormatUint(records, 10))
+}
+
+func (c *recoverCmd) name() string {
+	if c.By != "" {
+		return c.By
+	}
+	name := "unknown"
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	if host, err := os.Hostname(); err == nil {
+		name += "@" + host
+	}
+	return name
+}
+
+func (c *recoverCmd) printJSON(w io.Writer, report any) error {
+	if !c.JSON {
+		return nil
+	}
+	return cli.PrintJSON(w, report)
+}
+
+// recoverReport is what --json prints for a single node.
+type recoverReport struct {
+	ScanComplete bool           `json:"scanComplete"`
+	Damage       []damagedRange `json:"damage"`
+	Accepted     []damagedRange `json:"accepted"`
+}
+
+// damagedRange is one damaged range as recover and log verify print it.
+type damagedRange struct {
+	Stream   string `json:"stream,omitempty"` // the stream's name, if known
+	StreamID uint64 `json:"streamId"`
+	Shard    string `json:"shard"`
+	Replica  uint64 `json:"replica"`
+	Start    uint64 `json:"start"` // first offset
+	End      uint64 `json:"end"`   // after the last offset
+	Records  uint64 `json:"records"`
+	After    string `json:"after,omitempty"`  // arrival of the last good record before the range
+	Before   string `json:"before,omitempty"` // arrival of the first good record after the range
+	File     string `json:"file"`
+	Position int64  `json:"position"` // byte offset in File
+	Reason   string `json:"reason"`
+}
+
+func damagedRanges(damage []*pb.Damage) []damagedRange {
+	ranges := []damagedRange{}
+	for _, d := range damage {
+		ranges = append(ranges, damagedRange{
+			Stream: d.GetStreamName(), StreamID: d.GetReplica().GetStreamId(),
+			Shard: stream.ShardName(d.GetReplica().GetShard()), Replica: d.GetReplica().GetReplicaId(),
+			Start: d.GetStart(), End: d.GetEnd(), Records: health.Records(d.GetStart(), d.GetEnd()),
+			After: text.Time(d.GetAfterMs()), Before: text.Time(d.GetBeforeMs()),
+			File: d.GetFile(), Position: d.GetFileOffset(), Reason: d.GetReason(),
+		})
+	}
+	return ranges
+}
+
+func printRanges(w io.Writer, indent string, ranges []damagedRange) {
+	if len(ranges) == 0 {
+		fmt.Fprintln(w, indent+"no damage found")
+		return
+	}
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, indent+"STREAM\tSHARD\tOFFSETS\tRECORDS\tARRIVED BETWEEN\tFILE")
+	for _, d := range ranges {
+		name := cmp.Or(d.Stream, fmt.Sprintf("(id %d)", d.StreamID))
+		fmt.Fprintf(table, "%s%s\t%s\t%d-%d\t%s\t%s .. %s\t%s at %d: %s\n", indent, name, d.Shard, d.Start, max(d.End, d.Start+1)-1,
+			text.Count(d.Records), cmp.Or(d.After, "?"), cmp.Or(d.Before, "?"), d.File, d.Position, d.Reason)
+	}
+	_ = table.Flush() // if stdout is closed, the next write returns the error
+}
+
+// clusterRecovery is what --json prints for a cluster of several brokers.
+type clusterRecovery struct {
+	health.Examination
+	Accepting uint64   `json:"acceptLoss"` // the number that --accept-loss must give
+	Recovered []string `json:"recovered"`
+
+	cluster string
+}
+
+// recoverCluster examines all copies of the shards that can't recover without an operator. Once the
+// operator has accepted the loss, each shard continues with its best copy.
+func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
+	if c.Yes {
+		return cli.Usagef("--yes is for a single node; in a cluster say how many records may be lost, with --accept-loss")
+	}
+	for _, node := range c.Gone {
+		if !slices.ContainsFunc(v.Meta.Brokers, func(b *pb.Broker) bool { return b.NodeId == node }) {
+			return cli.Usagef("--gone %s: there is no such broker", node)
+		}
+	}
+	report := clusterRecovery{Examination: v.Examine(e.Ctx, c.Gone), cluster: v.Meta.Cluster.GetId(), Recovered: []string{}}
+	var ready []*health.Loss
+	uncounted := ""
+	for _, l := range report.Shards {
+		if l.Recoverable() {
+			ready = append(ready, l)
+			if report.Accepting += l.Most; !l.EndKnown {
+				uncounted = ", and any that only lost disks had,"
+			}
+		}
+	}
+	if !c.JSON && (len(report.Shards) > 0 || unrecovered(v, 0) == nil) {
+		if err := printLosses(e.Stdout, &report); err != nil {
+			return err
+		}
+	}
+	if len(ready) == 0 && len(report.Shards) > 0 {
+		return cmp.Or(c.printJSON(e.Stdout, report), fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
+	}
+	if len(ready) == 0 || c.JSON && c.AcceptLoss == nil {
+		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
+	}
+	if c.AcceptLoss == nil {
+		if err := confirm(e, report.Accepting, uncounted); err != nil {
+			return err
+		}
+	} else if *c.AcceptLoss != report.Accepting {
+		return fmt.Errorf("--accept-loss %d, but this gives up %s%s for good; nothing was changed", *c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
+	}
+	for _, l := range ready {
+		name := l.Stream + "/" + l.Shard
+		if _, err := c.Propose(e.Ctx, l.Command(c.name(), c.Reason)); err != nil {
+			return fmt.Errorf("%s: %w (recovered before it: %d of %d)", name, err, len(report.Recovered), len(ready))
+		}
+		report.Recovered = append(report.Recovered, name)
+		if !c.JSON && !l.WasInSync() {
+			fmt.Fprintf(e.Stdout, "%s continues with the copy of broker %s, from offset %d\n", name, l.Copies[0].Node, l.Copies[0].Shared)
+		}
+	}
+	if !c.JSON && ready[0].Refounded {
+		fmt.Fprintf(e.Stdout, "Recovered %s. Start the other brokers with empty data directories: puts continue once two brokers run.\n", text.Plural(len(ready), "shard"))
+	} else if !c.JSON {
+		fmt.Fprintln(e.Stdout, "The shards accept puts again when enough other brokers have copied them. Those brokers keep their previous copies below trash/\n"+
+			"in their data directories. Readers that were past these offsets must start again from them.")
+	}
+	return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
+}
+
+// unrecovered returns an error if some offline shards can't be recovered, or if shards with a leader lack records.
+func unrecovered(v *health.View, offline int) error {
+	if offline > 0 {
+		return fmt.Errorf("%s can't be recovered yet", text.Plural(offline, "offline shard"))
+	}
+	if last := v.LastCopies(); len(last) > 0 {
+		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'", last[0].Node, last[0].Title)
+	}
+	for _, leader := range v.Leaders() {
+		for _, f := range leader.Followers {
+			if f.Ahead > 0 {
+				return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", f.NodeId)
+			}
+		}
+	}
+	return nil
+}
+
+const mayLag = "With --acknowledge two, one in-sync copy alone may lack the last acknowledged records, usually those of less than a second."
+
+func printLosses(w io.Writer, report *clusterRecovery) error {
+	if len(report.Shards) == 0 {
+		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
+		return err
+	}
+	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
+		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. Only if the disks are lost for good, run: %s\n",
+			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
+		return err
+	}
+	complete, alone, newest := 0, 0, ""
+	var unrestored []string
+	for _, l := range report.Shards {
+		if len(l.Copies) > 0 {
+			newest = max(newest, l.Copies[0].Last)
+		}
+		if l.Complete() {
+			complete++
+			continue
+		}
+		if l.WasInSync() {
+			alone++
+			continue
+		}
+		fmt.Fprintf(w, "%s is offline", l.Title)
+		switch {
+		case len(l.Waits) > 0 && l.MayLag:
+			fmt.Fprintf(w, " and can't be recovered yet: the newest records may be only on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
+				strings.Join(l.Waits, " or on broker "), strings.Join(l.Waits, " --gone "))
+		case len(l.Waits) > 0:
+			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
+				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
+		case len(l.Copies) == 0:
+			fmt.Fprintf(w, ", and no broker that answers has a copy of it; the metadata knows of %s\n", text.Plural(l.Most, "record"))
+			fmt.Fprintln(w, "  It can only continue with an empty copy. A running broker gets one when the shard's other brokers have been down for --replace-after\n"+
+				"  (default: 10 minutes), or at once if a broker whose disk is lost starts with a new disk. Then run this command again.")
+		case l.EndKnown:
+			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
+		case l.Most == 0:
+			fmt.Fprintln(w, ": the best copy has all records that can be counted; the shard's end is unknown")
+		default:
+			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n", text.Plural(l.Known, "record"), text.Count(l.Most))
+		}
+		table := cli.NewTable(w)
+		for i, c := range l.Copies {
+			mark := ""
+			if i == 0 && len(l.Waits) == 0 {
+				mark = "best:"
+			}
+			fmt.Fprintf(table, "  %s\tbroker %s\t%s\toffsets %d to %d\thigh watermark %d\tepoch %d\tlast record %s\t%s damaged\tlacks %s\n",
+				mark, c.Node, cmp.Or(c.State, "removed before"), c.Start, c.End, c.HW, c.LastEpoch, cmp.Or(c.Last, "?"), text.Count(c.DamagedRecords()), text.Count(c.Lacks))
+		}
+		if err := table.Flush(); err != nil {
+			return err
+		}
+		if l.MayLag && l.Recoverable() {
+			fmt.Fprintln(w, "  "+mayLag)
+		}
+		if l.SomeExpired {
+			fmt.Fprintln(w, "  Some of these records may have expired already.")
+		}
+		if l.Unrestored != "" && !slices.Contains(unrestored, l.Unrestored) {
+			unrestored = append(unrestored, l.Unrestored)
+		}
+		if l.Refounded && l.Recoverable() && !l.Copies[0].WasInSync && !l.EndKnown {
+			fmt.Fprintln(w, "  The best copy was not in sync. Only the lost disks had the records after its end, so they can't be counted.")
+		}
+		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
+			fmt.Fprintln(w, "  "+ledgerLoss(l.Stream))
+		} else if l.ReadOnly() {
+			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
+		}
+	}
+	if complete > 0 {
+		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n", text.Count(complete), text.Plural(len(report.Shards), "shard"))
+	}
+	if alone > 0 {
+		fmt.Fprintf(w, "%s of %s have only one copy that was in sync.\n%s\n", text.Count(alone), text.Plural(len(report.Shards), "shard"), mayLag)
+	}
+	if report.Shards[0].Refounded {
+		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", cli.Dash(newest))
+		return err
+	}
+	if len(report.Silent) > 0 {
+		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n", strings.Join(report.Silent, ", "))
+	}
+	if len(report.Reading) > 0 {
+		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
+	}
+	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
+		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. Records that only lost disks had can't be counted.")
+	}
+	for _, node := range unrestored {
+		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n", node, health.RestoreAgain(node, report.cluster))
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package operate
+
+import (
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"shardstream/admin/health"
+	"shardstream/broker/datadir"
+	"shardstream/broker/recordlog"
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/text"
+	"shardstream/stream"
+)
+
+// LogCmd is `shardstream log`, for data directories of stopped nodes.
+type LogCmd struct {
+	Verify logVerifyCmd `cmd:"" help:"Check a stopped node's records for damage and gaps."`
+	GiveUp logGiveUpCmd `cmd:"" help:"Let a node start without data that stays unreadable or missing."`
+}
+
+type logVerifyCmd struct {
+	Dir  string `arg:"" help:"Data directory, as given to --data-dir."`
+	JSON bool   `name:"json" help:"Print JSON."`
+}
+
+func (logVerifyCmd) Help() string {
+	return `Reads the journal and all segments, and changes nothing. If anything is wrong, the exit status is 1. The damaged ranges
+are those that 'shardstream cluster recover' lists when the node runs.
+
+Examples:
+  shardstream log verify ./shardstream-data
+  shardstream log verify --json /var/lib/shardstream | jq .damage`
+}
+
+func (c *logVerifyCmd) Run(e *cli.Env) error {
+	locked, err := datadir.LockStopped(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer locked.Close()
+	var done, total atomic.Int64
+	stop := text.Progress(e.Progress(!c.JSON), func(time.Duration) string {
+		return fmt.Sprintf("%s of %s read", text.Bytes(done.Load()), text.Bytes(total.Load()))
+	})
+	report, err := recordlog.Verify(c.Dir, nil, func(d, t int64) {
+		done.Store(d)
+		total.Store(t)
+	})
+	stop()
+	if err != nil {
+		return err
+	}
+	if err := c.print(e.Stdout, &report); err != nil {
+		return err
+	}
+	if !report.OK() {
+		return fmt.Errorf("%s is damaged: %s, %s", c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
+	}
+	return nil
+}
+
+// verifyReport is what --json prints.
+type verifyReport struct {
+	OK        bool           `json:"ok"`
+	Replicas  int            `json:"replicas"`
+	Segments  int            `json:"segments"`
+	Batches   int64          `json:"batches"`  // batches that are only in the journal
+	Bytes     int64          `json:"bytes"`    // total size of the segments
+	TornTail  int64          `json:"tornTail"` // bytes of an unfinished write at the journal's end; not damage
+	Damage    []damagedRange `json:"damage"`
+	Problems  []string       `json:"problems"`
+	Directory string         `json:"directory"`
+}
+
+func (c *logVerifyCmd) print(w io.Writer, r *recordlog.VerifyReport) error {
+	out := verifyReport{
+		OK: r.OK(), Replicas: r.Replicas, Segments: r.Segments, Batches: r.Batches, Bytes: r.Bytes,
+		TornTail: r.Recovery.TornBytes, Damage: []damagedRange{}, Problems: append([]string{}, r.Problems...), Directory: c.Dir,
+	}
+	for _, d := range r.Damage {
+		out.Damage = append(out.Damage, damagedRange{
+			StreamID: uint64(d.Key.Shard.Stream), Shard: stream.ShardName(d.Key.Shard.Number), Replica: uint64(d.Key.Replica),
+			Start: uint64(d.Range.Start), End: uint64(d.Range.End), Records: health.Records(uint64(d.Range.Start), uint64(d.Range.End)),
+			After: text.Time(d.AfterMs), Before: text.Time(d.BeforeMs), File: d.File, Position: d.Pos, Reason: d.Reason,
+		})
+	}
+	if c.JSON {
+		return cli.PrintJSON(w, out)
+	}
+	fmt.Fprintf(w, "%s: %s, %s with %s, %s in the journal alone\n", c.Dir, text.Plural(out.Replicas, "replica"),
+		text.Plural(out.Segments, "segment"), text.Bytes(out.Bytes), text.Plural(out.Batches, "batch"))
+	if out.TornTail > 0 {
+		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged, unless the disk damaged it\n", text.Bytes(out.TornTail))
+	}
+	if out.OK {
+		_, err := fmt.Fprintln(w, "nothing is wrong")
+		return err
+	}
+	if len(out.Damage) > 0 {
+		printRanges(w, "", out.Damage)
+	}
+	for _, p := range out.Problems {
+		fmt.Fprintln(w, p)
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package operate
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"shardstream/admin/health"
+	"shardstream/broker/backup"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/internal/bucket"
+	"shardstream/internal/text"
+	"shardstream/internal/values"
+)
+
+// RestoreCmd is `shardstream restore`.
+type RestoreCmd struct {
+	bucketFlags
+	DataDir   string   `default:"./shardstream-data" placeholder:"DIR" help:"The data directory to create. It must be empty or absent (${default})."`
+	Nodes     []string `env:"-" placeholder:"NAME" help:"The node ids of the new cluster's brokers, comma-separated (default: only --node-id)."`
+	NodeID    string   `default:"dev" placeholder:"NAME" help:"The broker whose directory to create (${default})."`
+	Backup    string   `env:"-" placeholder:"NAME" help:"The backup to restore (default: the newest, or the first that reaches --until)."`
+	Until     string   `env:"-" placeholder:"TIME" help:"Omit the records that arrived after this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' (local time) or 2h (ago)."`
+	ClusterID string   `env:"-" placeholder:"ID" help:"The id that the restore of the first broker printed (default: a new id)."`
+	List      bool     `env:"-" help:"Only list the backups."`
+	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
+
+	FromCluster string `env:"-" placeholder:"ID" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
+	Long        bool   `env:"-" help:"With --list: also show each backup's cluster and gaps (default on a terminal, without --json)."`
+
+	Archive string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
+	connect.ArchiveFlags
+
+	// The Helm chart restores all brokers at once, so no broker can print the id for the others.
+	Seed uuid.UUID `hidden:"" env:"-" help:"Derive the cluster's id from this random UUID."`
+}
+
+func (RestoreCmd) Help() string {
+	return `Creates one broker's data directory for a new cluster. Run it on one broker's machine first. It prints the flags
+for the other machines. Then start the brokers as usual. Each broker restores its share of the shards, and copies the other shards
+from its peers. The names need not be those of the previous brokers.
+
+Each shard that was open is closed where the backup ends, and a new shard takes its new records. So no sequence number
+is used twice, and consumers continue as after a reshard.
+
+Examples:
+  shardstream restore s3://backups/shardstream --list
+  shardstream restore s3://backups/shardstream --dry-run
+  shardstream restore s3://backups/shardstream --nodes a,b,c --node-id a --data-dir /var/lib/shardstream
+  shardstream restore /mnt/backups/shardstream --until 2026-03-01T12:00:00Z && shardstream dev`
+}
+
+func (c *RestoreCmd) Run(e *cli.Env) error {
+	nodes := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))
+	if len(nodes) == 0 {
+		nodes = []string{c.NodeID}
+	}
+	if slices.Contains(nodes, "") || !slices.Contains(nodes, c.NodeID) && !c.DryRun && !c.List {
+		return cli.Usagef("--node-id %q must be one of --nodes, and no name may be empty", c.NodeID)
+	}
+	until, err := c.until(time.Now())
+	if err != nil {
+		return err
+	}
+	b, err := c.open(e)
+	if err != nil {
+		return cli.Usagef("%w", err)
+	}
+	if c.List {
+		return c.list(e, b)
+	}
+	k, err := backup.Open(e.Ctx, b, backup.Choice{Name: c.Backup, Series: c.FromCluster, Until: until})
+	if err != nil {
+		return err
+	}
+	if c.Archive != "" {
+		archive, err := c.OpenArchive(e.Ctx, c.Archive)
+		if err != nil {
+			return cli.Usagef("--archive: %w", err)
+		}
+		k.UseArchive(archive, c.Archive)
+	} else if k.HadArchive() {
+		e.Log.Warn("the cluster had an archive; without --archive, the brokers' disks get all its records")
+	}
+	if err := k.Summary().Incomplete(); err != nil {
+		e.Log.Warn("the restored cluster will lack records; 'restore --list --long' shows the complete backups", "reason", err)
+	}
+	if !until.IsZero() && k.Summary().Records == 0 {
+		e.Log.Warn("--until is before the backup's first record, so the streams will be empty")
+	}
+	report := struct {
+		backup.Summary
+		ClusterID string           `json:"clusterId"`
+		Bytes     map[string]int64 `json:"bytesByNode"`
+		Until     time.Time        `json:"until,omitzero"`
+	}{Summary: k.Summary(), Until: until}
+	if report.ClusterID, err = k.ClusterID(c.ClusterID, nodes); err != nil {
+		return cli.Usagef("%w", err)
+	}
+	if c.Seed != uuid.Nil {
+		report.ClusterID = health.SeedSuccessorID(report.ClusterID, c.Seed)
+	}
+	_, report.Bytes = k.Shares(nodes)
+	done, err := c.withProgress(e, "read", func(p *backup.Progress) error {
+		if c.DryRun {
+			return k.Verify(e.Ctx, p)
+		}
+		return k.Restore(e.Ctx, c.DataDir, report.ClusterID, c.NodeID, nodes, p)
+	})
+	if err != nil {
+		return err
+	}
+	lines := []string{fmt.Sprintf("backup %s: %s", report.Name, describeBackup(report.Summary)), "made by cluster " + report.Lineage.String()}
+	lines = append(lines, describeGaps(report.Summary)...)
+	sameRecords := "--backup " + report.Name
+	if !until.IsZero() {
+		lines = append(lines, "omits the records that arrived after "+until.Format(time.RFC3339Nano))
+		sameRecords += " --until " + until.Format(time.RFC3339Nano)
+	}
+	if c.DryRun {
+		lines = append(lines, "dry run: all checksums are right")
+		for _, node := range nodes {
+			lines = append(lines, fmt.Sprintf("broker %s would restore about %s", node, text.Bytes(report.Bytes[node])))
+		}
+	} else {
+		lines = append(lines, fmt.Sprintf("restored %s for broker %s in %s", text.Bytes(done.Bytes.Load()), c.NodeID, c.DataDir))
+		if len(nodes) > 1 && c.ClusterID == "" && c.Seed == uuid.Nil {
+			lines = append(lines, fmt.Sprintf("For the other brokers, change --node-id and add: %s --cluster-id %s", sameRecords, report.ClusterID))
+		}
+	}
+	if k.Encrypted() {
+		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")
+	}
+	return c.print(e, report, lines...)
+}
+
+// until returns the time of --until in UTC, or the zero time.
+func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
+	if c.Until == "" {
+		return time.Time{}, nil
+	}
+	at, err := values.Time(c.Until, now)
+	if err != nil {
+		return time.Time{}, cli.Usagef("--until %s: %w", c.Until, err)
+	}
+	at = at.UTC().Truncate(time.Millisecond)
+	if later, _ := values.Time(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
+		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s", c.Until, at.Format(time.RFC3339))
+	}
+	return at, nil
+}
+
+// list prints the backups. Scripts get only the names on stdout, unless they ask for more.
+func (c *RestoreCmd) list(e *cli.Env, b bucket.Bucket) error {
+	entries, err := backup.List(e.Ctx, b, c.FromCluster)
+	switch {
+	case err != nil:
+		return err
+	case len(entries) == 0:
+		return fmt.Errorf("there is no backup in %s", c.Location)
+	case c.Long && c.JSON:
+		return cli.PrintJSON(e.Stdout, entries)
+	case c.Long || !c.JSON && text.IsTerminal(e.Stdout):
+		return printBackups(e.Stdout, entries)
+	}
+	var names []string
+	alike := true
+	for _, b := range entries {
+		names, alike = append(names, b.Name), alike && b.Cluster == entries[0].Cluster && b.Problem == ""
+	}
+	if !alike && !c.JSON {
+		_ = printBackups(e.Stderr, entries) // the names alone would mislead
+	}
+	return c.print(e, names, names...)
+}
+
+func printBackups(w io.Writer, entries []backup.Entry) error {
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "BACKUP\tSTATE\tCLUSTER")
+	for _, b := range entries {
+		fmt.Fprintf(table, "%s\t%s\t%s\n", b.Name, cmp.Or(b.Problem, "complete"), b.Lineage)
+	}
+	return table.Flush()
+}

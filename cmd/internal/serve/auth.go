@@ -1,0 +1,149 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/access/credentials"
+	"shardstream/internal/reload"
+)
+
+type authFlags struct {
+	Auth               string `enum:"none,sigv4" default:"none" help:"Who may call: everyone (none), or clients that sign with an access key of --credentials (sigv4)."`
+	Credentials        string `placeholder:"FILE" help:"YAML file with access keys, roles and their permissions. Changes take effect within seconds."`
+	AuthRegion         string `name:"auth-region" placeholder:"REGION" help:"Region that requests must be signed for (default: any)."`
+	KubernetesAudience string `placeholder:"NAME" help:"Trust the tokens that this pod's Kubernetes cluster issues for this audience. The identities of --credentials give them rights."`
+	Insecure           bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
+}
+
+// open returns a function for the latest valid content of the credentials file. It
+// returns nil if requests are not authenticated.
+func (f *authFlags) open(e *cli.Env) (func() *credentials.Set, error) {
+	switch {
+	case f.Auth == "none" && f.Credentials != "":
+		return nil, cli.Usagef("--credentials %s has no effect without --auth sigv4: give --auth sigv4 too", f.Credentials)
+	case f.Auth == "none" && f.AuthRegion != "":
+		return nil, cli.Usagef("--auth-region %s: give --auth sigv4 too", f.AuthRegion)
+	case f.Auth == "none" && f.KubernetesAudience != "":
+		return nil, cli.Usagef("--kubernetes-audience %s: give --auth sigv4 too", f.KubernetesAudience)
+	case f.Auth == "none":
+		return nil, nil
+	case f.Credentials == "":
+		return nil, cli.Usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
+	}
+	file, err := reload.Open(credentialsParser(f.Credentials, f.KubernetesAudience), f.Credentials)
+	if err != nil {
+		return nil, cli.Usagef("--credentials %s: %w", f.Credentials, err)
+	}
+	file.Outdated = (*credentials.Set).Outdated
+	warn := func(s *credentials.Set) {
+		logMissing(e, f.Credentials, s.Missing)
+		for _, change := range s.Changes {
+			logGains(e, f.Credentials, change.Who, change.Gained())
+		}
+		for _, warning := range s.Warnings {
+			e.Log.Warn("the credentials file may give other rights than you want", "file", f.Credentials, "warning", warning)
+		}
+		if info, err := os.Stat(f.Credentials); err == nil && info.Mode().Perm()&0o004 != 0 && s.Len() > 0 {
+			e.Log.Warn("every user of this machine can read the secret keys: chmod o-r the credentials file", "file", f.Credentials)
+		}
+	}
+	warn(file.Current())
+	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_credentials_file_faulty",
+		Help: "1 if the gateway can't use the changed file of --credentials, or has disabled entries of it.",
+	}, func() float64 {
+		if file.Stale() || len(file.Current().Missing) > 0 {
+			return 1
+		}
+		return 0
+	}))
+	e.Background(func(ctx context.Context) { file.Watch(ctx, e.Log, warn) })
+	return file.Current, nil
+}
+
+// credentialsParser returns a function that parses the first content of a credentials file, and then
+// each change.
+func credentialsParser(path, kubernetesAudience string) func([][]byte) (*credentials.Set, error) {
+	var inUse *credentials.Set
+	var itsFile os.FileInfo
+	return func(contents [][]byte) (s *credentials.Set, err error) {
+		file, _ := os.Stat(path) // after an error, SameFile is false
+		if inUse == nil {
+			settings := credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: kubernetesAudience, CheckFiles: true}
+			s, err = settings.Parse(contents[0])
+		} else {
+			s, err = inUse.Next(contents[0], os.SameFile(file, itsFile))
+		}
+		if err == nil {
+			inUse, itsFile = s, file
+		}
+		return s, err
+	}
+}
+
+// logMissing logs what a changed file of keys or roles lacks.
+func logMissing(e *cli.Env, path string, missing []error) {
+	for _, value := range missing {
+		e.Log.Error("a changed file is incomplete, and applies only in part; correct it before the next start", "file", path, "error", value)
+	}
+}
+
+// logGains logs the new rights that a changed file gives to a key, a role or a tenant.
+func logGains(e *cli.Env, path, who string, gains []string) {
+	if len(gains) > 0 {
+		e.Log.Warn("a changed file gives new rights", "file", path, "to", who, "gains", strings.Join(gains, "; "))
+	}
+}
+
+// AfterApply refuses a server's setting that is empty in the environment or in the config file, if
+// its default has no limit. An unset variable in a template makes such settings. An empty flag is
+// the way to choose the default. kong calls AfterApply.
+func (f *authFlags) AfterApply(ctx *kong.Context) error {
+	given, empty := make(map[string]bool), make(map[string]bool)
+	for _, flag := range ctx.Flags() {
+		given[flag.Name] = cli.IsInEnvironment(flag) || slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag })
+		empty[flag.Name] = given[flag.Name] && !cli.IsOnCommandLine(ctx, flag) && flag.Target.IsZero()
+	}
+	openByDefault := !given["auth"] && !f.Insecure
+	for _, s := range []struct {
+		name, effect string
+		matters      bool
+	}{
+		{"config", "let anyone call", openByDefault},
+		{"credentials", "let anyone call", openByDefault},
+		{"certs", "turn off TLS within the cluster", !f.Insecure},
+		{"auth-region", "accept signatures for all regions", f.Auth != "none"},
+		{"delivery-roles", "let channels use any role", ctx.Command() == "dev" && !given["delivery-endpoint"]},
+	} {
+		if empty[s.name] && s.matters {
+			return fmt.Errorf("%s is empty in the environment or the config file, which would %s: give it a value, remove it, or confirm that with --%[1]s=", s.name, s.effect)
+		}
+	}
+	return nil
+}
+
+// checkOpenPort checks a port that does not authenticate its clients. If other machines can
+// reach the port, it returns an error, or logs a warning with --insecure.
+func (f *authFlags) checkOpenPort(e *cli.Env, flag, address, remedy string) error {
+	at, err := net.ResolveTCPAddr("tcp", address)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s %s: %w", flag, address, err)
+	case at.IP.IsLoopback():
+	case f.Insecure:
+		e.Log.Warn("--insecure: anyone who reaches this port can read, write and delete every stream", "flag", flag, "address", address)
+	default:
+		return cli.Usagef("%s %s would give anyone on the network full access: %s, or accept that with --insecure", flag, address, remedy)
+	}
+	return nil
+}

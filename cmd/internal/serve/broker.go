@@ -1,0 +1,368 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"shardstream/broker"
+	"shardstream/broker/archive"
+	"shardstream/broker/member"
+	"shardstream/broker/restart"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/playground"
+	"shardstream/internal/mtls"
+	"shardstream/internal/tcp"
+	"shardstream/internal/values"
+	"shardstream/metadata"
+	"shardstream/placement/ondemand"
+	"shardstream/stream"
+)
+
+// BrokerCmd is `shardstream broker`: one storage node of a cluster.
+type BrokerCmd struct {
+	NodeID  string `placeholder:"NAME" help:"Name of this node. It can't change while the data directory exists (default: the name in the data directory, or the hostname for a new one)."`
+	DataDir string `default:"./shardstream-data" placeholder:"DIR" help:"Data directory, created if absent."`
+	Zone    string `placeholder:"ZONE" help:"Rack or availability zone. Replicas of a shard spread over zones first."`
+
+	GRPCListen   string `name:"grpc-listen" default:":7070" placeholder:"HOST:PORT" help:"Port for gateways, other brokers and 'shardstream cluster' (${default})."`
+	RaftListen   string `name:"raft-listen" default:":7071" placeholder:"HOST:PORT" help:"Port for the metadata's raft, between brokers only (${default})."`
+	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Port by which brokers find each other, TCP and UDP (${default})."`
+	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
+	adminFlags
+	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
+
+	Join            []string  `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One that answers is enough. A DNS name stands for all its addresses. The node keeps trying."`
+	BootstrapExpect int       `placeholder:"N" help:"Form a new cluster when N nodes without one have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`
+	GossipKeyFile   string    `type:"existingfile" placeholder:"FILE" help:"Keys of gossip, one on each line: 16, 24 or 32 bytes in hex or base64. The first key encrypts, all keys decrypt. Changes take effect within a second (default: gossip.key in --certs)."`
+	TLSMode         mtls.Mode `name:"tls-mode" enum:"accept,prefer,require" default:"require" help:"Moves a running cluster to --certs in three rolling restarts: accept (also answer TLS), prefer (also call by TLS), require (refuse all else)."`
+
+	GatewayListen string `name:"gateway-listen" placeholder:"HOST:PORT" help:"Also serve the Kinesis API in this process, like 'shardstream gateway' and with the same flags. Off when empty."`
+	tlsFlags
+	gatewayFlags
+
+	storageFlags
+	acknowledgeFlag
+	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
+	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	Leaders         string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
+	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
+	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
+	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
+	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
+
+	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
+}
+
+func (BrokerCmd) Help() string {
+	return `Three nodes form a cluster that survives the loss of any one of them: a put is answered when at least two have it on
+disk. The first command below starts a node, the first time and after each stop. The second one adds a node later.
+'shardstream certs' creates the certificates.
+
+Examples:
+  shardstream broker --certs certs/broker-1 --join 10.0.0.1:7072,10.0.0.2:7072,10.0.0.3:7072 --bootstrap-expect 3
+  shardstream broker --certs certs/broker-4 --join brokers.example.org:7072
+  shardstream gateway --certs certs/gateway-1 --brokers 10.0.0.1:7070,10.0.0.2:7070 --auth sigv4 --credentials keys.yaml
+
+Then:
+  shardstream cluster status --certs certs/alice --broker 10.0.0.1:7070
+
+For a cluster on this machine, to try out: shardstream playground`
+}
+
+// Run serves until e.Ctx ends or the node fails. It opens the ports first, so that a wrong
+// address fails before anything runs. The admin port is next, because /readyz reports what
+// the node waits for while it looks for its cluster. The broker and its gateway follow.
+// They stop in the reverse order.
+func (c *BrokerCmd) Run(e *cli.Env) (err error) {
+	cfg, err := c.config(e)
+	if err != nil {
+		return cli.Usagef("%w", err)
+	}
+	if err := checkDataDir(c.DataDir); err != nil {
+		return err
+	}
+	if err := c.secure(e, &cfg); err != nil {
+		return err
+	}
+	if c.InPlayground {
+		pipe, err := playground.InheritedPipe()
+		if err != nil {
+			return cli.Usagef("--in-playground: %w", err)
+		}
+		cfg.Shaper = new(tcp.Shaper)
+		e.Background(func(ctx context.Context) { playground.Shape(ctx, pipe, cfg.Shaper) })
+	}
+	for _, l := range []struct {
+		flag, address string
+		to            *net.Listener
+	}{{"--grpc-listen", c.GRPCListen, &cfg.GRPCListener}, {"--raft-listen", c.RaftListen, &cfg.RaftListener}} {
+		if *l.to, err = listen(l.flag, l.address); err != nil {
+			return err
+		}
+		defer (*l.to).Close()
+		*l.to = cfg.Shaper.Listener(*l.to)
+	}
+	var ready readiness
+	var opened atomic.Pointer[broker.Broker] // not nil once ready.get returns nil
+	ready.set(errors.New("starting: reading the disk and finding the cluster"))
+	cfg.Registerer, cfg.Support, cfg.Tracer = e.Metrics, e.Support, e.Tracer
+	serves := func() error {
+		if err := ready.get(); err != nil {
+			return err
+		}
+		return opened.Load().CheckMetadata()
+	}
+	a, err := c.openAdmin(e, c.HTTPListen, serves)
+	if err != nil {
+		return err
+	}
+	if a != nil {
+		defer a.close()
+		cfg.HTTPAddress = advertisedAddress(c.Advertise, a.address)
+		a.mux.Handle("GET /readyz/in-sync", probe(func() error {
+			if err := serves(); err != nil {
+				return err
+			}
+			return opened.Load().CaughtUp()
+		}))
+		a.mux.Handle("GET /v1/restart-check", &restart.Handler{Stopping: e.Ctx.Done(), Facts: func() restart.Facts {
+			if node := opened.Load(); node != nil {
+				return node.RestartFacts()
+			}
+			return restart.Facts{}
+		}})
+	}
+	var p *kinesisPort // nil without --gateway-listen
+	if c.GatewayListen != "" {
+		p = &kinesisPort{
+			flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout,
+			brokers: []string{connect.Reachable(cfg.GRPCListener.Addr().String())}, identity: cfg.TLS,
+		}
+		if p.tls, err = c.tlsFlags.config(e); err != nil {
+			return err
+		}
+		if err := p.open(e, &c.gatewayFlags); err != nil {
+			return err
+		}
+		defer p.close() // matters only if the broker does not start
+	}
+
+	fmt.Fprintf(e.Stdout, "grpc:     %s\n", cfg.GRPCListener.Addr())
+	node, err := broker.Open(e.Ctx, cfg)
+	if err != nil {
+		if e.Ctx.Err() != nil {
+			return nil // asked to stop during the start
+		}
+		return err
+	}
+	defer func() { err = errors.Join(err, within(c.ShutdownTimeout, node.Close)) }()
+	opened.Store(node)
+	ready.set(nil)
+	fmt.Fprintf(e.Stdout, "node:     %s\n", node.NodeID())
+	if p != nil {
+		defer func() { err = errors.Join(err, p.close()) }()
+		if err := p.start(node, e.Metrics); err != nil {
+			return err
+		}
+		fmt.Fprint(e.Stdout, c.addresses(p.endpoint()))
+	}
+	if err := serve(e.Ctx, p, node, func() { fmt.Fprintln(e.Stdout, "ready") }); err != nil {
+		return err
+	}
+	ready.set(errors.New("stopping"))
+	if p != nil {
+		p.announceShutdown(e, c.ShutdownDelay)
+	}
+	fmt.Fprintln(e.Stdout, "stopping: handing over and finishing the requests in flight")
+	return nil
+}
+
+// config returns the broker's configuration without the listeners.
+func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
+	cfg, err := c.storageFlags.config(e)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.DataDir, cfg.NodeID, cfg.Zone = c.DataDir, stream.NodeID(c.NodeID), c.Zone
+	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
+	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
+	cfg.SpreadLeaders = c.Leaders == "spread"
+	for _, j := range c.Join {
+		if host, port, err := net.SplitHostPort(j); err != nil || host == "" || port == "" {
+			return cfg, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", j)
+		}
+	}
+	if c.ReplaceAfter <= 0 {
+		return cfg, fmt.Errorf("--replace-after %v: want a time above zero, such as 10m", c.ReplaceAfter)
+	}
+	cfg.KeepDeleted, cfg.AcknowledgeTwo = c.KeepDeleted, c.Acknowledge == "two"
+	if err := checkKeepDeleted(c.KeepDeleted); err != nil {
+		return cfg, err
+	}
+	if c.BootstrapExpect < 0 {
+		return cfg, fmt.Errorf("--bootstrap-expect %d: want the number of nodes that form the cluster together", c.BootstrapExpect)
+	}
+	if len(c.Join) == 0 && c.BootstrapExpect == 0 {
+		if _, err := os.Stat(c.DataDir); errors.Is(err, os.ErrNotExist) {
+			return cfg, errors.New("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; on one machine, try 'shardstream playground'")
+		}
+	}
+	return cfg, nil
+}
+
+// checkDataDir refuses a path that can't become a directory.
+func checkDataDir(dir string) error {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+		return fmt.Errorf("--data-dir %s: a file is in the way: name a directory, or a path where one can be created", dir)
+	}
+	return nil
+}
+
+// secure sets the certificates and gossip keys in cfg, and refuses ports that anyone could use.
+func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
+	if c.Certs == "" && c.TLSMode != mtls.Require {
+		return cli.Usagef("--tls-mode %s needs --certs", c.TLSMode)
+	}
+	if cfg.TLS, err = c.identity(e, mtls.Broker, c.TLSMode); err != nil {
+		return err
+	}
+	if cfg.TLS.Mode() != mtls.Require {
+		remedy := "add --certs DIR ('shardstream certs --help' shows how), listen on 127.0.0.1"
+		if cfg.TLS != nil {
+			remedy = "use --tls-mode require"
+		}
+		for _, port := range [][2]string{{"--grpc-listen", c.GRPCListen}, {"--raft-listen", c.RaftListen}, {"--gossip-listen", c.GossipListen}} {
+			if err := c.checkOpenPort(e, port[0], port[1], remedy); err != nil {
+				return err
+			}
+		}
+	}
+	// A cluster that had --gossip-key-file before its move to TLS keeps its gossip encrypted.
+	path, mode := c.GossipKeyFile, mtls.Require
+	if path == "" && c.Certs == "" {
+		return nil
+	} else if path == "" {
+		path, mode = filepath.Join(c.Certs, mtls.GossipFile), c.TLSMode
+	}
+	keys, err := member.OpenKeys(path, mode)
+	if err != nil {
+		return cli.Usagef("all brokers need the same gossip key in %s: %w", path, err)
+	}
+	cfg.GossipKeys = keys
+	e.Background(func(ctx context.Context) { keys.Watch(ctx, e.Log) })
+	return nil
+}
+
+// advertisedAddress returns the address at which other nodes reach the admin port, or "" if the host
+// is unknown.
+func advertisedAddress(host string, a net.Addr) string {
+	t, ok := a.(*net.TCPAddr)
+	switch {
+	case !ok:
+		return ""
+	case host != "":
+		return net.JoinHostPort(host, strconv.Itoa(t.Port))
+	case t.IP.IsUnspecified():
+		return ""
+	}
+	return t.String()
+}
+
+// readiness holds the reason why a process can't serve, nil if it can.
+type readiness struct{ reason atomic.Pointer[error] }
+
+func (r *readiness) set(err error) { r.reason.Store(&err) }
+
+func (r *readiness) get() error { return *r.reason.Load() }
+
+// acknowledgeFlag is a flag of broker and playground.
+type acknowledgeFlag struct {
+	Acknowledge string `enum:"all,two" default:"all" help:"Which disks a put waits for: all in-sync replicas, or any two of three. With two, a slow disk delays no put, but one broker alone can't take over a shard, and the loss of two disks at once can cost the newest records. Give all brokers the same value."`
+}
+
+// storageFlags are the flags that dev and broker share for their storage.
+type storageFlags struct {
+	accountFlag
+
+	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
+	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
+	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start, where the last one stopped."`
+
+	Archive string `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
+	connect.ArchiveFlags
+	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
+	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default})."`
+
+	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
+}
+
+func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
+	o := f.OnDemand
+	cfg := broker.Config{
+		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
+		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
+		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID,
+	}
+	if err := cli.CheckAccount(f.AccountID); err != nil {
+		return cfg, err
+	}
+	if err := cfg.OnDemand.Validate(); err != nil {
+		return cfg, fmt.Errorf("--on-demand-%w", err)
+	}
+	var err error
+	cfg.Archive, err = f.archive(e.Log)
+	return cfg, err
+}
+
+func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err error) {
+	switch {
+	case f.Archive == "" && f.ArchiveEndpoint != "":
+		return cfg, errors.New("--archive-endpoint needs --archive s3://BUCKET/PREFIX")
+	case f.Archive == "":
+		return cfg, nil
+	case f.ArchiveAfter <= 0:
+		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
+	case f.ArchiveCache < 32<<20:
+		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
+	case f.ArchiveAfter < stream.RepeatWindow:
+		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")
+	}
+	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
+	if cfg.Bucket, err = f.OpenArchive(context.Background(), f.Archive); err != nil {
+		return cfg, fmt.Errorf("--archive: %w", err)
+	}
+	return cfg, nil
+}
+
+// onDemandFlags control how on-demand streams scale. The raft leader applies its own values, so all
+// brokers should have the same flags.
+type onDemandFlags struct {
+	SplitRate  int64         `default:"500000" placeholder:"BYTES" help:"Bytes per second above which a shard of an on-demand stream is split. A record counts as at least 1,000 bytes. A stream gets one shard per split rate in its peak, which leaves room for twice the peak (${default})."`
+	MaxShards  int           `default:"200" placeholder:"N" help:"Maximum number of shards of an on-demand stream (${default})."`
+	PeakWindow time.Duration `default:"720h" help:"How long an on-demand stream keeps the shards that it needed at its peak (${default})."`
+	Quiet      time.Duration `default:"24h" help:"How long two neighbouring shards must each stay below a quarter of the split rate before they are merged (${default})."`
+	Interval   time.Duration `default:"1m" help:"Interval over which the load of on-demand streams is averaged. A shard is split after five busy intervals, and a stream at most doubles in one (${default})."`
+}
+
+func checkKeepDeleted(keep time.Duration) error {
+	if keep < 0 || keep > metadata.MaxKeep {
+		return fmt.Errorf("--keep-deleted %v: want a time from 0s to %.0fh", keep, metadata.MaxKeep.Hours())
+	}
+	return nil
+}
+
+// accountFlag belongs to the commands that can create a cluster.
+type accountFlag struct {
+	AccountID string `name:"account-id" placeholder:"DIGITS" help:"AWS account in the ARNs of a new cluster: 12 digits. It can't change later. Give all brokers the same value (default: 000000000000)."`
+}

@@ -1,0 +1,105 @@
+package serve
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/channels/destination"
+	"shardstream/internal/reload"
+)
+
+// functionFlag names the functions of event source mappings that need no role.
+type functionFlag struct {
+	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, and http+URL for a plain POST. Repeat the flag for more functions."`
+
+	FunctionTimeout time.Duration `placeholder:"DURATION" help:"How long a call of a --function may take, and so how long its shard waits after a restart during the call (default: 16m, or 30s for http+URL)."`
+}
+
+func (f functionFlag) checkFunctions() error {
+	if f.FunctionTimeout != 0 && f.FunctionTimeout < time.Second {
+		return cli.Usagef("--function-timeout %v: want at least 1s", f.FunctionTimeout)
+	}
+	if _, err := new(destination.Set).WithFunctions(f.Function, f.FunctionTimeout); err != nil {
+		return cli.Usagef("--function: %w", err)
+	}
+	return nil
+}
+
+// deliveryFlags name the destinations of channels and mappings.
+type deliveryFlags struct {
+	functionFlag
+	DeliveryEndpoint string `placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
+	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --delivery-endpoint."`
+	IcebergWarehouse string `placeholder:"NAME" help:"Warehouse of --iceberg-catalog (default: the name of a channel's table bucket)."`
+	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog, and with the functions of mappings. Changes take effect within seconds."`
+	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
+	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels and mappings. With --no-deliver, other gateways must do it."`
+	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory, and more for tables (${default})."`
+
+	DeliveryVirtualHosts    bool   `help:"Put the bucket's name into the host name of --delivery-endpoint, as Alibaba OSS and Tencent COS need it."`
+	IcebergDefaultWarehouse bool   `help:"Name no warehouse, so that --iceberg-catalog uses its default."`
+	IcebergSigV4            string `name:"iceberg-sigv4" env:"SHARDSTREAM_ICEBERG_SIGV4" placeholder:"SERVICE" help:"Sign the requests to --iceberg-catalog with the usual AWS credentials, for this service: s3tables or glue."`
+}
+
+// destinations returns a function for the current destinations. If no flag names one, the buckets
+// are subdirectories of ownBuckets. If that is empty too, there are no destinations.
+func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *destination.Set, error) {
+	switch {
+	case f.DeliverJobs < 1:
+		return nil, cli.Usagef("--deliver-jobs %d: want at least 1, or give --no-deliver", f.DeliverJobs)
+	case f.DeliveryRoles != "" && f.DeliveryEndpoint+f.IcebergCatalog != "":
+		return nil, cli.Usagef("--delivery-roles can't be used with --delivery-endpoint or --iceberg-catalog: name the servers in the file")
+	case f.IcebergCatalog != "" && f.DeliveryEndpoint == "":
+		return nil, cli.Usagef("--iceberg-catalog needs --delivery-endpoint, for the files of the tables")
+	case f.IcebergWarehouse != "" && f.IcebergCatalog == "":
+		return nil, cli.Usagef("--iceberg-warehouse goes with --iceberg-catalog")
+	case (f.IcebergDefaultWarehouse || f.IcebergSigV4 != "") && f.IcebergCatalog == "":
+		return nil, cli.Usagef("--iceberg-default-warehouse and --iceberg-sigv4 go with --iceberg-catalog")
+	case f.DeliveryVirtualHosts && f.DeliveryEndpoint == "":
+		return nil, cli.Usagef("--delivery-virtual-hosts goes with --delivery-endpoint; a role has the member virtual-hosts")
+	}
+	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
+		return nil, cli.Usagef("--schemas %s: there is no such directory", f.Schemas)
+	}
+	set, err := &destination.Set{}, f.checkFunctions()
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case f.DeliveryRoles != "":
+		var file *reload.Files[destination.Set]
+		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) {
+			if file != nil {
+				return file.Current().Next(e.Ctx, c[0])
+			}
+			first, err := destination.Parse(e.Ctx, c[0], f.Schemas)
+			if err != nil {
+				return nil, err
+			}
+			return first.WithFunctions(f.Function, f.FunctionTimeout)
+		}, f.DeliveryRoles)
+		if err != nil {
+			return nil, cli.Usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
+		}
+		e.Background(func(ctx context.Context) {
+			file.Watch(ctx, e.Log, func(s *destination.Set) {
+				logMissing(e, f.DeliveryRoles, s.Missing)
+				for role, gains := range s.Gains {
+					logGains(e, f.DeliveryRoles, role, gains)
+				}
+			})
+		})
+		return file.Current, nil
+	case f.DeliveryEndpoint != "":
+		catalog := destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4}
+		if set, err = destination.ForAllRoles(e.Ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
+			return nil, cli.Usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
+		}
+	case ownBuckets != "":
+		set = destination.Directory(ownBuckets)
+	}
+	set, err = set.WithFunctions(f.Function, f.FunctionTimeout)
+	return func() *destination.Set { return set }, err
+}

@@ -1,0 +1,105 @@
+package serve
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"shardstream/cmd/internal/cli"
+)
+
+// readyNote is the content of the file of --ready-file.
+type readyNote struct {
+	Endpoint    string `json:"endpoint"`
+	Operator    string `json:"operator"`
+	PID         int    `json:"pid"`
+	Version     string `json:"version"`
+	Console     string `json:"console,omitempty"`
+	Admin       string `json:"admin,omitempty"`
+	Certificate string `json:"certificate,omitempty"`
+}
+
+// readyFile is the file that exists while dev serves. Without a path, its methods do nothing.
+type readyFile struct {
+	path    string
+	written []byte
+}
+
+// prepare removes the file of an earlier run, and checks that the directory takes a new file.
+func (f *readyFile) prepare() error {
+	if f.path == "" {
+		return nil
+	}
+	if info, err := os.Lstat(f.path); err == nil {
+		if !isReadyFile(f.path, info) {
+			return cli.Usagef("--ready-file %s exists and is not the ready file of an earlier run: remove it, or name a new file", f.path)
+		}
+		if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return f.unwritable(err)
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return f.unwritable(err)
+	}
+	trial, err := f.writeAside(nil)
+	return f.unwritable(cmp.Or(err, os.Remove(trial)))
+}
+
+// isReadyFile reports whether dev may replace a file. An empty file counts, because mktemp makes one.
+func isReadyFile(path string, info fs.FileInfo) bool {
+	if !info.Mode().IsRegular() || info.Size() > 64<<10 {
+		return false
+	}
+	var note readyNote
+	text, err := os.ReadFile(path)
+	return err == nil && (len(text) == 0 || json.Unmarshal(text, &note) == nil && note.Endpoint != "" && note.PID != 0)
+}
+
+// write creates the file in one step, so that no reader sees a part of it.
+func (f *readyFile) write(note readyNote) error {
+	if f.path == "" {
+		return nil
+	}
+	text, _ := json.Marshal(note) // can't fail for these types
+	f.written = append(text, '\n')
+	aside, err := f.writeAside(f.written)
+	if err == nil {
+		err = os.Rename(aside, f.path)
+	}
+	if err != nil {
+		os.Remove(aside)
+	}
+	return f.unwritable(err)
+}
+
+// writeAside writes a new file in the ready file's directory, and returns its path. Everybody may read
+// the file, because a container's user often differs from the reader.
+func (f *readyFile) writeAside(text []byte) (string, error) {
+	file, err := os.CreateTemp(filepath.Dir(f.path), ".shardstream-ready-*")
+	if err != nil {
+		return "", err
+	}
+	_, err = file.Write(text)
+	_ = file.Chmod(0o644) // some shared volumes have no modes
+	return file.Name(), cmp.Or(err, file.Close())
+}
+
+// remove removes the file, unless a later run has replaced it.
+func (f *readyFile) remove() {
+	if f.written == nil {
+		return
+	}
+	if text, err := os.ReadFile(f.path); err == nil && bytes.Equal(text, f.written) {
+		os.Remove(f.path)
+	}
+}
+
+func (f *readyFile) unwritable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return cli.Usagef("--ready-file %s: %w: name a file in an existing directory that this user can write", f.path, cmp.Or(errors.Unwrap(err), err))
+}

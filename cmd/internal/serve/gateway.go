@@ -1,0 +1,80 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/playground"
+	"shardstream/internal/mtls"
+)
+
+// GatewayCmd is `shardstream gateway`: the Kinesis API in front of brokers.
+type GatewayCmd struct {
+	Listen  string   `default:":4567" placeholder:"HOST:PORT" help:"Address of the Kinesis API: HTTP/1.1 and HTTP/2 (h2c), JSON and CBOR. With port 0 the system chooses a free port."`
+	Brokers []string `required:"" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated. One that answers is enough to find the others. A DNS name stands for all its addresses."`
+
+	tlsFlags
+	gatewayFlags
+
+	HTTPListen string `name:"http-listen" default:":7083" placeholder:"HOST:PORT" help:"Admin port for health and metrics (/healthz, /readyz, /metrics). Off when empty."`
+	adminFlags
+
+	ShutdownDelay   time.Duration `default:"5s" help:"How long the gateway keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Load balancers must drop the gateway in this time (${default})."`
+	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight."`
+
+	PlaygroundNodes   []string `hidden:"" env:"-" help:"Send the faults of these nodes to the playground that started this process."`
+	PlaygroundBuckets string   `hidden:"" env:"-" help:"Directory for the buckets of channels, unless other flags name destinations."`
+}
+
+func (GatewayCmd) Help() string {
+	return `A gateway serves the Kinesis API and stores nothing. Any number of gateways can run in front of the same brokers,
+and each can be stopped or started at any time. OTEL_EXPORTER_OTLP_ENDPOINT in the environment turns on traces.
+
+Examples:
+  shardstream gateway --brokers brokers.example.org:7070 --certs certs/gateway-1 --auth sigv4 --credentials keys.yaml
+  shardstream gateway --brokers 127.0.0.1:7110,127.0.0.1:7120 --listen 127.0.0.1:4568`
+}
+
+// Run serves until e.Ctx ends. A request that arrives before the gateway knows the cluster
+// waits. The admin port closes last, so that /readyz reports the shutdown.
+func (c *GatewayCmd) Run(e *cli.Env) (err error) {
+	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout}
+	if p.identity, err = c.identity(e, mtls.Gateway, mtls.Require); err != nil {
+		return err
+	}
+	if p.tls, err = c.tlsFlags.config(e); err != nil {
+		return err
+	}
+	if len(c.PlaygroundNodes) > 0 {
+		pipe, err := playground.InheritedPipe()
+		if err != nil {
+			return cli.Usagef("--playground-nodes: %w", err)
+		}
+		defer pipe.Close()
+		p.nodes = playground.Nodes(pipe, c.PlaygroundNodes)
+	}
+	if err := p.open(e, &c.gatewayFlags); err != nil {
+		return err
+	}
+	var a *adminPort
+	defer func() { a.close() }()
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := p.start(nil, e.Metrics); err != nil {
+		return err
+	}
+	if a, err = c.openAdmin(e, c.HTTPListen, p.gateway.Unready); err != nil {
+		return err
+	}
+	if a != nil {
+		fmt.Fprintf(e.Stdout, "admin:    http://%s/metrics\n", a.address)
+	}
+	fmt.Fprint(e.Stdout, c.addresses(p.endpoint()))
+	if err := serve(e.Ctx, p, nil, func() { fmt.Fprintln(e.Stdout, "ready") }); err != nil {
+		return err
+	}
+	p.announceShutdown(e, c.ShutdownDelay)
+	fmt.Fprintln(e.Stdout, "stopping: finishing the requests in flight")
+	return nil
+}

@@ -1,0 +1,303 @@
+package serve
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/broker"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/gateway"
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/brokers"
+	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/console"
+	"shardstream/gateway/faults"
+	"shardstream/internal/mtls"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// gatewayFlags are the flags that dev, gateway and broker share for their gateway.
+type gatewayFlags struct {
+	authFlags
+	deliveryFlags
+	AuditLog        string        `placeholder:"FILE|-|stream:NAME" help:"Write a JSON line for each control operation and each refused request: to a file, to standard output (-), or to a stream of this cluster."`
+	KMSKeyring      string        `name:"kms-keyring" placeholder:"FILE" help:"Keys for StartStreamEncryption, in a file made by 'shardstream keyring'. Changes take effect within a second. All gateways need the same keys."`
+	KMSEndpoint     string        `name:"kms-endpoint" placeholder:"URL" help:"Use the keys of AWS KMS ('aws') or of a service with the same API at this URL, with the usual AWS credentials."`
+	KMSRegion       string        `name:"kms-region" placeholder:"REGION" help:"Region of AWS KMS (default: from the environment or the AWS profile)."`
+	KMSDefaultKey   string        `name:"kms-default-key" placeholder:"ID" help:"The key of --kms-endpoint that stands for alias/aws/kinesis, which only AWS's own Kinesis may use."`
+	TransitionDelay time.Duration `default:"1s" help:"Minimum time that a stream stays CREATING, UPDATING and DELETING. Clients meet these states on AWS, where they take several seconds. With 0, a call answers once its change has taken effect."`
+	AccountLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's quotas for an account (aws): calls per second of each operation at each gateway, streams and consumers being created, consumers per stream, changes per day. Shard quotas are separate."`
+
+	QueuesOnProvisioned bool  `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
+	AllowFaults         *bool `negatable:"" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
+
+	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
+	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
+
+	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
+	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait (${default})."`
+	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
+}
+
+// auditLog returns the sink or the stream that --audit-log names.
+func (f *gatewayFlags) auditLog(e *cli.Env) (sink audit.Sink, stream string, err error) {
+	switch name, isStream := strings.CutPrefix(f.AuditLog, "stream:"); {
+	case isStream && !cli.ValidName(name):
+		err = cli.Usagef("--audit-log %s: a stream's name has 1 to 128 letters, digits, _ . or -", f.AuditLog)
+	case isStream:
+		stream = name
+	case name == "-":
+		sink = audit.Writer(e.Stdout)
+	case name != "":
+		if sink, err = audit.File(name); err != nil {
+			err = cli.Usagef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)
+		}
+	}
+	return sink, stream, err
+}
+
+// addresses returns the lines that tell where the API and the console are.
+func (f *gatewayFlags) addresses(endpoint string) string {
+	lines := "endpoint: " + endpoint + "\n"
+	if f.Console != "off" {
+		lines += "console:  " + reachableURL(endpoint) + console.PagePath + "\n"
+	}
+	return lines
+}
+
+// reachableURL is like connect.Reachable, for SCHEME://HOST:PORT.
+func reachableURL(endpoint string) string {
+	scheme, address, _ := strings.Cut(endpoint, "://")
+	return scheme + "://" + connect.Reachable(address)
+}
+
+// kinesisPort serves the Kinesis API: for dev, for gateway, and for broker
+// --gateway-listen. The command sets the first group of fields, calls open before it
+// starts anything else, and calls start when its broker runs.
+type kinesisPort struct {
+	flag, listen    string         // the flag that names the address, and the address
+	tls             *tls.Config    // nil: plain HTTP
+	brokers         []string       // gRPC addresses
+	identity        *mtls.Identity // for calls to brokers; nil: no TLS
+	ownKeyring      string         // see connect.KeyService.Open
+	ownBuckets      string         // see deliveryFlags.destinations
+	shutdownTimeout time.Duration
+	nodes           faults.Nodes // zero outside the playground
+
+	ready  chan struct{} // closed when the gateway knows the cluster
+	served chan error    // gets the reason if the port stops serving
+
+	config       gateway.Config
+	destinations func() *destination.Set
+	listener     net.Listener
+	pool         *brokers.Pool
+	gateway      *gateway.Gateway // nil before start
+	running      sync.WaitGroup
+	life         context.Context
+	end          func()
+	closedOnce   sync.Once
+}
+
+// open reads the files that the flags name and opens the port, so that a wrong setting
+// fails before anything runs.
+func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
+	for _, origin := range f.CORSOrigin {
+		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") || origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
+			return cli.Usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] without a path", origin)
+		}
+	}
+	service := connect.KeyService{Keyring: f.KMSKeyring, Endpoint: f.KMSEndpoint, Region: f.KMSRegion, DefaultKey: f.KMSDefaultKey}
+	keys, err := service.Open(e.Ctx, p.ownKeyring, e.Log)
+	if err != nil {
+		return err
+	}
+	credentials, err := f.authFlags.open(e)
+	if err == nil && credentials == nil {
+		err = f.checkOpenPort(e, p.flag, p.listen, "add --auth sigv4 --credentials FILE, listen on 127.0.0.1")
+	}
+	if err != nil {
+		return err
+	}
+	destinations, err := f.destinations(e, p.ownBuckets)
+	if err != nil {
+		return err
+	}
+	sink, auditStream, err := f.auditLog(e)
+	if err != nil {
+		return err
+	}
+	if p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, TLS: p.identity, Logger: e.Log}); err != nil {
+		return cli.Usagef("--brokers: %w", err)
+	}
+	if p.listener, err = listen(p.flag, p.listen); err != nil {
+		return err
+	}
+	p.config = gateway.Config{
+		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
+		QueuesOnProvisioned: f.QueuesOnProvisioned,
+		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
+		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.Log,
+	}
+	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
+	p.config.Support, p.config.Tracer = e.Support, e.Tracer
+	p.destinations = destinations
+	if f.Deliver {
+		p.config.DeliverJobs = f.DeliverJobs
+	}
+	if f.AllowFaults != nil && *f.AllowFaults {
+		p.config.Faults = faults.NewSet(p.nodes, e.Log)
+	}
+	host, _ := os.Hostname()
+	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
+	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, host+":"+port
+	p.ready, p.served = make(chan struct{}), make(chan error, 1)
+	p.life, p.end = context.WithCancel(context.Background())
+	return nil
+}
+
+// start serves the API in the background. node is the broker in this process, or nil. The gateway
+// calls that broker without the network.
+func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
+	p.config.Registerer = metrics
+	p.connect(&p.config, node)
+	if p.gateway, err = gateway.New(p.config, p.destinations); err != nil {
+		return cli.Usagef("%w", err)
+	}
+	p.running.Go(func() { p.served <- p.gateway.Serve(p.listener, p.tls) })
+	p.running.Go(func() {
+		if p.gateway.Ready(p.life) == nil {
+			close(p.ready)
+		}
+	})
+	return nil
+}
+
+// connect sets the clients with which cfg calls brokers. node is the broker in this process, or nil.
+func (p *kinesisPort) connect(cfg *gateway.Config, node *broker.Broker) {
+	cfg.Node = func(nodeID, address string) (pb.ClusterClient, error) {
+		if node != nil && nodeID == string(node.NodeID()) {
+			return node.Cluster(), nil
+		}
+		return p.pool.Node(nodeID, address)
+	}
+	if node != nil {
+		cfg.Cluster = node.Cluster()
+		cfg.Data = func(nodeID, address string) (pb.DataClient, error) {
+			if nodeID == string(node.NodeID()) {
+				return node.Data(), nil
+			}
+			return p.pool.Data(nodeID, address)
+		}
+	}
+}
+
+// allowReset lets clients call replace, which returns an empty broker. It must be called before start.
+func (p *kinesisPort) allowReset(replace func() (*broker.Broker, error)) {
+	p.config.Reset = func(cfg *gateway.Config) error {
+		node, err := replace()
+		if err != nil {
+			return err
+		}
+		p.connect(cfg, node)
+		if cfg.Faults != nil {
+			cfg.Faults = faults.NewSet(p.nodes, cfg.Logger)
+		}
+		return nil
+	}
+}
+
+func (p *kinesisPort) endpoint() string {
+	if p.tls != nil {
+		return "https://" + p.listener.Addr().String()
+	}
+	return "http://" + p.listener.Addr().String()
+}
+
+// announceShutdown asks clients to move to other gateways, and keeps serving for delay.
+func (p *kinesisPort) announceShutdown(e *cli.Env, delay time.Duration) {
+	p.gateway.AnnounceShutdown()
+	if delay > 0 {
+		fmt.Fprintf(e.Stdout, "stopping: serving for another %v while clients move to other gateways\n", delay)
+		time.Sleep(delay) // a second signal ends the process
+	}
+}
+
+// close lets the requests in flight finish and releases everything. A second call
+// does nothing.
+func (p *kinesisPort) close() (err error) {
+	p.closedOnce.Do(func() {
+		if p.gateway != nil {
+			if err = within(p.shutdownTimeout, p.gateway.Shutdown); err != nil {
+				err = fmt.Errorf("requests were cut off after --shutdown-timeout %v: %w", p.shutdownTimeout, err)
+			}
+		}
+		p.end()
+		p.running.Wait()
+		p.pool.Close()
+		p.listener.Close()
+	})
+	return err
+}
+
+// serve returns nil when ctx ends, or the error with which the gateway or the broker
+// stopped. It calls ready as soon as the gateway can serve. p or node may be nil.
+func serve(ctx context.Context, p *kinesisPort, node *broker.Broker, ready func()) error {
+	var isReady <-chan struct{}
+	var served, failed <-chan error
+	if p != nil {
+		isReady, served = p.ready, p.served
+	} else {
+		ready()
+	}
+	if node != nil {
+		failed = node.Failed()
+	}
+	for {
+		select {
+		case <-isReady:
+			isReady = nil
+			ready()
+		case <-ctx.Done():
+			return nil
+		case err := <-failed:
+			return brokerFailure(err)
+		case err := <-served:
+			return fmt.Errorf("the gateway stopped serving: %w", err)
+		}
+	}
+}
+
+func brokerFailure(err error) error {
+	return fmt.Errorf("this node had to stop; no acknowledged record is lost: %w", err)
+}
+
+// within calls stop with a context that ends after d.
+func within(d time.Duration, stop func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	defer cancel()
+	return stop(ctx)
+}
+
+// listen opens a TCP port. flag names the flag with the address, for errors.
+func listen(flag, address string) (net.Listener, error) {
+	l, err := net.Listen("tcp", address)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, fmt.Errorf("%s %s: another process listens there: stop it, or choose another port: %w", flag, address, syscall.EADDRINUSE)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", flag, address, err)
+	}
+	return l, nil
+}

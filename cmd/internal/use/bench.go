@@ -1,0 +1,351 @@
+package use
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/alecthomas/kong"
+	"github.com/aws/aws-sdk-go-v2/config"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/discard"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
+	"shardstream/internal/text"
+)
+
+// BenchCmd is `shardstream bench`.
+type BenchCmd struct {
+	Put       benchPut       `cmd:"" help:"PutRecord, one record per call."`
+	PutBatch  benchPutBatch  `cmd:"" help:"PutRecords, many records per call."`
+	Get       benchGet       `cmd:"" help:"Read a whole stream with GetRecords."`
+	E2E       benchE2E       `cmd:"" name:"e2e" help:"Time from put to get, with readers that poll."`
+	Subscribe benchSubscribe `cmd:"" help:"Time from put to event, with any number of subscriptions (enhanced fan-out)."`
+	Queue     benchQueue     `cmd:"" help:"Receive and acknowledge the records of a queue, and check that each comes once."`
+	Ceiling   benchCeiling   `cmd:"" help:"Puts to a server that stores nothing: the maximum for this client and machine."`
+}
+
+func (BenchCmd) Help() string {
+	return `Load generator and server usually share a machine. To leave the server most of it, the client speaks plain HTTP/1.1
+with prebuilt requests, one in flight on each connection. Only compare figures from one run on one machine.
+
+If --stream does not exist, bench creates it and deletes it at the end. Before it puts its random records into an existing
+stream, bench asks, unless that stream has the records of an earlier run and no others. A script needs --yes, except for an
+empty stream that its command line names.
+
+With --verify bench reads everything back: no acknowledged record may be lost, doubled, out of order or damaged, or have
+another sequence number than the acknowledgement said. If one does, the exit status is 1.
+
+Examples:
+  shardstream bench put --connections 16
+  shardstream bench put-batch --batch 500 --shards 8 --verify
+  shardstream bench queue --workers 256 --batch 1
+  shardstream bench e2e --rate 200 --json
+  shardstream bench subscribe --consumers 20 --shards 50 --rate 500
+  shardstream bench ceiling --batch 500`
+}
+
+type benchTarget struct {
+	Endpoint   string `default:"http://127.0.0.1:4567" env:"SHARDSTREAM_ENDPOINT,AWS_ENDPOINT_URL_KINESIS,AWS_ENDPOINT_URL" placeholder:"URL" help:"Kinesis endpoint (${default})."`
+	Region     string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"Region to sign for (${default})."`
+	Profile    string `placeholder:"NAME" help:"Take the region and the endpoint from this profile of ~/.aws/config, and sign with its key."`
+	Sign       bool   `help:"Sign every request with the AWS credentials of the environment, for endpoints that check signatures."`
+	Insecure   bool   `help:"Trust any certificate of an https endpoint."`
+	StreamName string `name:"stream" default:"shardstream-bench" help:"Stream to use. If it does not exist, it is created and deleted at the end (${default})."`
+	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
+	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
+	Keep       bool   `help:"Keep a stream that was created."`
+	Yes        bool   `env:"-" help:"Put records into an existing stream without asking."`
+	JSON       bool   `name:"json" help:"Print the result as JSON."`
+
+	invalid             error // see connect.EndpointFlags.Err
+	streamOnCommandLine bool  // a variable or a key of the file may be meant for dev's --stream
+}
+
+// benchStream is the default of --stream.
+const benchStream = "shardstream-bench"
+
+// AfterApply is called by kong.
+func (f *benchTarget) AfterApply(command *kong.Context) error {
+	f.streamOnCommandLine = cli.OriginOf(command, "stream").Rank == cli.ByFlag
+	target := f.endpointFlags()
+	err := target.AfterApply(command)
+	f.Endpoint, f.Region, f.invalid = target.Endpoint, target.Region, target.Err()
+	return err
+}
+
+func (f *benchTarget) endpointFlags() *connect.EndpointFlags {
+	return &connect.EndpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
+}
+
+// confirmPuts returns an error unless bench may put its records into the stream.
+func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
+	if f.Yes || s.Created() || f.StreamName == benchStream {
+		return nil
+	}
+	contents, err := s.Sample(e.Ctx)
+	state := "has other records"
+	switch {
+	case e.Ctx.Err() != nil:
+		return e.Ctx.Err()
+	case err != nil:
+		state = fmt.Sprintf("bench can't read it (%v)", err)
+	case contents == bench.OwnRecords, contents == bench.Empty && f.streamOnCommandLine && !text.IsTerminal(e.Stdin):
+		return nil
+	case contents == bench.Empty:
+		state = "is empty"
+	}
+	risk := fmt.Sprintf("stream %s exists and %s; its consumers would get bench's random records", f.StreamName, state)
+	if !f.streamOnCommandLine {
+		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
+	}
+	if !text.IsTerminal(e.Stdin) {
+		return cli.Usagef("%s: give --stream a new name, or add --yes", risk)
+	}
+	fmt.Fprintf(e.Stderr, "The %s.\nType yes to put them: ", risk)
+	return cli.ExpectAnswer(e, "yes")
+}
+
+// benchLoad is converted to bench.Load, so both must have the same fields in the same order.
+type benchLoad struct {
+	Connections int           `short:"c" default:"4" help:"Connections, each with one request in flight (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `placeholder:"RECORDS" help:"Records per second over all connections. As many as possible if 0."`
+	Verify      bool          `help:"Read everything back and check it."`
+}
+
+func (f benchLoad) check() error {
+	switch {
+	case f.Connections < 1 || f.Connections > 100_000:
+		return cli.Usagef("--connections %d: want 1 to 100000", f.Connections)
+	case f.Duration <= 0:
+		return cli.Usagef("--duration %s: want more than 0", f.Duration)
+	case f.Size < bench.MinSize || f.Size > sdk.MaxRecord:
+		return cli.Usagef("--size %d: want %d to %d", f.Size, bench.MinSize, sdk.MaxRecord)
+	case f.Keys < 1 || f.Keys > 1<<16:
+		return cli.Usagef("--keys %d: want 1 to %d", f.Keys, 1<<16)
+	case f.Rate < 0:
+		return cli.Usagef("--rate %v: want 0 or more", f.Rate)
+	}
+	return nil
+}
+
+type measurement func(context.Context, *bench.Stream) (*bench.Result, error)
+
+// measure runs a measurement that puts records.
+func (f *benchTarget) measure(e *cli.Env, run measurement) error {
+	return f.measureUnasked(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		if err := f.confirmPuts(e, s); err != nil {
+			return nil, err
+		}
+		return run(ctx, s)
+	})
+}
+
+func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) error {
+	if f.invalid != nil {
+		return f.invalid
+	}
+	if f.Shards < 1 {
+		return cli.Usagef("--shards %d: want at least 1", f.Shards)
+	}
+	target, err := client.NewTarget(f.Endpoint)
+	if err != nil {
+		return cli.Usagef("--endpoint %s: %v", f.Endpoint, err)
+	}
+	if f.Insecure {
+		target.SkipVerify()
+	}
+	if f.Profile != "" {
+		signer, err := f.endpointFlags().Client(e.Ctx)
+		if err != nil {
+			return err
+		}
+		target.Sign(f.Region, signer.Options().Credentials)
+	} else if f.Sign {
+		cfg, err := sdk.LoadConfig(e.Ctx, config.WithRegion(f.Region))
+		if err != nil {
+			return err
+		}
+		if _, err := cfg.Credentials.Retrieve(e.Ctx); err != nil {
+			return fmt.Errorf("--sign needs AWS credentials: %w", err)
+		}
+		target.Sign(f.Region, cfg.Credentials)
+	}
+	s, err := bench.Open(e.Ctx, bench.Config{
+		Target: target, Endpoint: f.Endpoint, Name: f.StreamName, Shards: f.Shards, Auto: f.Auto, Keep: f.Keep, Progress: e.Progress(!f.JSON),
+	})
+	if err != nil {
+		return err
+	}
+	defer s.Close(e.Ctx)
+	r, err := run(e.Ctx, s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(r.Print(e.Stdout, f.JSON), r.Err())
+}
+
+type benchPut struct {
+	benchTarget
+	benchLoad
+}
+
+func (c *benchPut) Run(e *cli.Env) error { return c.put(e, c.benchLoad, 0) }
+
+type benchPutBatch struct {
+	benchTarget
+	benchLoad
+	Batch int `default:"100" help:"Records in one PutRecords, 1 to 500 (${default})."`
+}
+
+func (c *benchPutBatch) Run(e *cli.Env) error {
+	if c.Batch < 1 || c.Batch > sdk.MaxBatch {
+		return cli.Usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
+	}
+	return c.put(e, c.benchLoad, c.Batch)
+}
+
+// put measures PutRecords, or PutRecord if batch is 0.
+func (f *benchTarget) put(e *cli.Env, l benchLoad, batch int) error {
+	if err := l.check(); err != nil {
+		return err
+	}
+	return f.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		return s.Put(ctx, bench.Load(l), batch)
+	})
+}
+
+type benchGet struct {
+	benchTarget
+	Connections int           `short:"c" default:"4" help:"Readers with one connection each, which share out the shards (${default})."`
+	Duration    time.Duration `short:"d" default:"30s" help:"Stop after this time even before the end of the stream (${default})."`
+	Limit       int           `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	Records     int           `default:"200000" help:"Records to put first if the stream is created (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of their data in bytes (${default})."`
+}
+
+func (c *benchGet) Run(e *cli.Env) error {
+	if c.Connections < 1 || c.Limit < 1 || c.Limit > 10000 || c.Records < 0 || c.Size < bench.MinSize || c.Size > sdk.MaxRecord {
+		return cli.Usagef("want --connections of at least 1, --limit of 1 to 10000, --records of at least 0, --size of %d to %d", bench.MinSize, sdk.MaxRecord)
+	}
+	return c.measureUnasked(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) { // it only reads an existing stream
+		return s.Get(ctx, bench.Drain{Connections: c.Connections, Duration: c.Duration, Limit: c.Limit, Records: c.Records, Size: c.Size})
+	})
+}
+
+type benchQueue struct {
+	benchTarget
+	Workers  int           `short:"c" default:"16" help:"Workers with one connection each (${default})."`
+	Batch    int           `default:"10" help:"Maximum number of records in one call, 1 to 10 (${default})."`
+	Duration time.Duration `short:"d" default:"10s" help:"How long to receive and acknowledge (${default})."`
+	Size     int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
+}
+
+func (benchQueue) Help() string {
+	return `Creates a queue and deletes it at the end. In each round, bench puts a backlog and the workers empty it. The puts are not
+measured. A failed call ends the run. If --stream exists, it must be on-demand and have no other producer.`
+}
+
+func (c *benchQueue) Run(e *cli.Env) error {
+	if c.Workers < 1 || c.Workers > 100_000 || c.Batch < 1 || c.Batch > 10 || c.Duration <= 0 || c.Size < bench.MinSize || c.Size > bench.MaxQueueSize {
+		return cli.Usagef("want --workers of 1 to 100000, --batch of 1 to 10, --duration above 0, --size of %d to %d", bench.MinSize, bench.MaxQueueSize)
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		return s.Work(ctx, bench.Work{Workers: c.Workers, Batch: c.Batch, Duration: c.Duration}, c.Size)
+	})
+}
+
+type benchE2E struct {
+	benchTarget
+	Connections int           `short:"c" default:"1" help:"Connections that put. Each shard has one more that reads (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `default:"200" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
+	Poll        time.Duration `default:"1ms" help:"Pause of a reader after an empty answer (${default}). AWS allows 5 calls per second and shard."`
+	Verify      bool          `help:"Read everything back and check it."`
+}
+
+func (c *benchE2E) Run(e *cli.Env) error {
+	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, c.Verify}
+	if err := l.check(); err != nil {
+		return err
+	}
+	if c.Poll < 0 {
+		return cli.Usagef("--poll %s: want 0 or more", c.Poll)
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		return s.EndToEnd(ctx, bench.Load(l), c.Poll)
+	})
+}
+
+type benchSubscribe struct {
+	benchTarget
+	Consumers   int           `default:"20" help:"Consumers to register. Each subscribes to every shard (${default})."`
+	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
+	Connections int           `short:"c" default:"4" help:"Connections that put (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `default:"100" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
+}
+
+func (c *benchSubscribe) Run(e *cli.Env) error {
+	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, false}
+	if err := l.check(); err != nil {
+		return err
+	}
+	if c.Consumers < 1 {
+		return cli.Usagef("--consumers %d: want at least 1", c.Consumers)
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		return s.Subscribe(ctx, bench.Load(l), c.Consumers, c.HTTP2)
+	})
+}
+
+type benchCeiling struct {
+	benchTarget
+	benchLoad
+	Batch int  `default:"100" help:"Records in one PutRecords, 1 to 500. 0 measures PutRecord (${default})."`
+	Alone bool `help:"Measure only the ceiling, not the endpoint."`
+}
+
+func (benchCeiling) Help() string {
+	return `First puts to a server inside this process, which reads, decodes and answers like a gateway but stores nothing. Then
+puts to the endpoint with the same client. The ratio shows how close the endpoint comes to the limit of this client,
+HTTP and this machine.`
+}
+
+func (c *benchCeiling) Run(e *cli.Env) error {
+	switch {
+	case c.Batch < 0 || c.Batch > sdk.MaxBatch:
+		return cli.Usagef("--batch %d: want 0 to %d", c.Batch, sdk.MaxBatch)
+	case c.Verify:
+		return cli.Usagef("--verify: the ceiling stores nothing that could be verified")
+	}
+	if err := c.check(); err != nil {
+		return err
+	}
+	load := bench.Load(c.benchLoad)
+	ceiling, err := bench.Ceiling(e.Ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.Progress(!c.JSON)}, discard.Put, load, c.Batch)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(ceiling.Print(e.Stdout, c.JSON), ceiling.Err()); err != nil || c.Alone || e.Ctx.Err() != nil {
+		return err
+	}
+	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
+		r, err := s.Put(ctx, load, c.Batch)
+		if err == nil {
+			r.OfCeiling = r.RecordsPerSecond / ceiling.RecordsPerSecond
+		}
+		return r, err
+	})
+}

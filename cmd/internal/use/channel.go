@@ -1,0 +1,300 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/gateway/channels/delivery"
+	"shardstream/internal/text"
+)
+
+// ChannelCmd is `shardstream channel`.
+type ChannelCmd struct {
+	Create channelCreateCmd `cmd:"" help:"Create a channel from a stream to a bucket or a table, and print its ARN."`
+	List   channelListCmd   `cmd:"" help:"List the channels and their lag."`
+	Status channelStatusCmd `cmd:"" aliases:"describe" help:"Show a channel's settings, lag, totals and last error."`
+	Update channelUpdateCmd `cmd:"" help:"Change a channel's freshness or logging, or clear its warning."`
+	Delete channelDeleteCmd `cmd:"" help:"Delete a channel. Its stream and its destination keep their data."`
+}
+
+func (ChannelCmd) Help() string {
+	return `A channel delivers each record of a stream exactly once, to objects in an S3 bucket or to an Iceberg table.
+The gateway's flags name the servers: --delivery-endpoint, --iceberg-catalog or --delivery-roles. Without them,
+'shardstream dev' keeps each bucket in a directory below its data directory.
+These commands use the Kinesis API. With --endpoint aws they call AWS.
+
+Examples:
+  shardstream channel create raw clicks --bucket lake --from trim-horizon --freshness 1s
+  shardstream channel status raw --wait
+  shardstream channel list`
+}
+
+// channelFlags name a channel and its endpoint.
+type channelFlags struct {
+	Channel string `arg:"" help:"Name or ARN of the channel."`
+	connect.EndpointFlags
+}
+
+func (f channelFlags) find(e *cli.Env) (*sdk.Channel, error) {
+	if a, err := arn.Parse(f.Channel); err == nil && f.Endpoint == "aws" {
+		f.Region = a.Region
+	}
+	client, err := f.Client(e.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	return sdk.FindChannel(e.Ctx, client, f.Channel)
+}
+
+type channelCreateCmd struct {
+	Name string `arg:"" name:"channel" help:"Name of the new channel."`
+	sourceFlags
+	Bucket string `required:"" env:"-" placeholder:"NAME" help:"Bucket for the objects. With --table it gets only the dead letters."`
+	connect.EndpointFlags
+	Freshness   time.Duration `default:"5m" help:"How long a record may wait for its delivery. A shorter time makes more and smaller files."`
+	Format      string        `default:"json" enum:"json,string,byte-array,gsr-json" help:"What the records are: json, string (UTF-8), byte-array, or for tables gsr-json. Other records become dead letters."`
+	Compression string        `placeholder:"TYPE" help:"none, gzip or zstd for objects (default: none); none, snappy or zstd for tables (default: zstd)."`
+
+	KeyTemplate  string `placeholder:"TEMPLATE" help:"Keys of the objects, such as 'clicks/!{yyyy}-!{MM}-!{dd}/part!{extension:.json}' (default: by channel, date and hour, below kinesis-channel/)."`
+	StorageClass string `placeholder:"CLASS" help:"Storage class of the objects: standard (the default), intelligent-tiering or glacier-ir."`
+
+	Table           string `placeholder:"NAMESPACE.NAME" help:"Deliver to this Iceberg table, which the channel creates."`
+	Schema          string `placeholder:"REGISTRY/NAME" help:"The table's JSON Schema: the file REGISTRY/NAME.json in the gateway's --schemas directory, or a Glue ARN."`
+	PartitionColumn string `placeholder:"FIELD" help:"The date-time field by whose hour the table is partitioned."`
+	TableBucket     string `default:"warehouse" placeholder:"NAME" help:"The catalog's warehouse, or the ARN of an S3 table bucket (${default})."`
+
+	DeadLetterBucket string `placeholder:"NAME" help:"Bucket for the list of records that can't be delivered (default: --bucket)."`
+	DeadLetterPrefix string `placeholder:"PREFIX" help:"Prefix of the keys of that list (default: kinesis-channel/errors/NAME/ID/)."`
+	Role             string `default:"shardstream" placeholder:"NAME" help:"Name or ARN of the role, which chooses an entry in the gateway's --delivery-roles (${default})."`
+	BucketOwner      string `placeholder:"ACCOUNT" help:"Account that must own the buckets (default: the stream's account). Shardstream does not check 000000000000."`
+	KMSKey           string `name:"kms-key" placeholder:"ID" help:"Let the store encrypt the files with this KMS key."`
+	Logging          bool   `help:"Log each delivery."`
+	cli.JSONFlag
+}
+
+func (channelCreateCmd) Help() string {
+	return `Waits until the channel is ACTIVE, which means that a gateway has checked the destination. If the check fails,
+the command prints the reason and deletes the channel. The formats json and string end each record with a newline.
+
+AWS, and a server with --account-limits aws, need an on-demand stream and a freshness of 5 to 15 minutes.
+
+Examples:
+  shardstream channel create raw clicks --bucket lake --from trim-horizon --freshness 1s
+  shardstream channel create packed clicks --bucket lake --compression zstd \
+      --key-template 'clicks/day=!{yyyy}-!{MM}-!{dd}/part!{extension:.json.zst}'
+  shardstream channel create rows clicks --bucket lake --freshness 1m \
+      --table web.clicks --schema web/click --partition-column time`
+}
+
+// slowCreation is how long channel create waits before it explains why.
+const slowCreation = 5 * time.Second
+
+func (c *channelCreateCmd) Run(e *cli.Env) error {
+	source, from, err := c.source()
+	if err := cmp.Or(err, c.check()); err != nil {
+		return err
+	}
+	if from.ForChannel() != "" && c.Endpoint == "aws" {
+		return cli.Usagef("--from %s: AWS delivers only new records", c.From)
+	}
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	if err != nil {
+		return err
+	}
+	parsed, err := arn.Parse(*streamARN)
+	if err != nil {
+		return err
+	}
+	in := c.input(parsed)
+	if tag := from.ForChannel(); tag != "" {
+		in.Tags = map[string]string{delivery.FromTag: tag}
+	}
+	began, said := time.Now(), ""
+	made, err := sdk.CreateChannel(e.Ctx, client, in, func(ch *sdk.Channel) {
+		if ch.Progress == nil || time.Since(began) < slowCreation {
+			return
+		}
+		if why := cmp.Or(ch.Progress.Error, "waiting for a gateway without --no-deliver to check the destination"); why != said {
+			said = why
+			fmt.Fprintf(e.Stderr, "channel %s is still CREATING: %s\n", c.Name, text.Printable([]byte(why)))
+		}
+	})
+	switch {
+	case err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Unable to assume"):
+		return fmt.Errorf("the gateway does not know the role %s: start it with --delivery-endpoint, or give --role with a role of its --delivery-roles", *in.ServiceExecutionRoleARN)
+	case err != nil:
+		return err
+	case made.ChannelStatus == types.ChannelStatusFailed:
+		failure := fmt.Errorf("channel %s has failed: %s", c.Name, text.Printable([]byte(aws.ToString(made.ChannelStatusReason))))
+		if err := made.Delete(e.Ctx); err != nil {
+			return fmt.Errorf("%w; deleting it failed too: %w", failure, err)
+		}
+		return failure
+	}
+	return c.Printf(e, channelRowOf(made), "%s", *made.ChannelARN)
+}
+
+func (c *channelCreateCmd) check() error {
+	namespace, name, _ := strings.Cut(c.Table, ".")
+	switch table := c.Table != ""; {
+	case !cli.ValidName(c.Name):
+		return cli.Usagef("%s: a channel's name has 1 to 128 letters, digits, _ . or -", c.Name)
+	case strings.ContainsAny(c.Bucket+c.DeadLetterBucket, ":/"):
+		return cli.Usagef("give only a bucket's name; --key-template and --dead-letter-prefix choose the keys")
+	case table && (namespace == "" || name == ""):
+		return cli.Usagef("--table %s: want NAMESPACE.NAME", c.Table)
+	case table && (c.Schema == "" || c.PartitionColumn == ""):
+		return cli.Usagef("--table needs --schema and --partition-column")
+	case table && !arn.IsARN(c.Schema) && (strings.Count(c.Schema, "/") != 1 || strings.HasSuffix(c.Schema, ".json")):
+		return cli.Usagef("--schema %s: want REGISTRY/NAME, for the file REGISTRY/NAME.json in the gateway's --schemas directory", c.Schema)
+	case table && c.KeyTemplate+c.StorageClass != "":
+		return cli.Usagef("--key-template and --storage-class can't be used with --table")
+	case !table && c.Schema+c.PartitionColumn != "":
+		return cli.Usagef("--schema and --partition-column go with --table")
+	}
+	return checkFreshness(c.Freshness)
+}
+
+func checkFreshness(d time.Duration) error {
+	return checkSeconds("--freshness", d, time.Second, 24*time.Hour)
+}
+
+// input returns the request for a channel of the stream with the ARN source.
+func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
+	// named returns the ARN of a resource in the stream's account, unless name is an ARN already.
+	named := func(service, region, kind, name string) *string {
+		if !arn.IsARN(name) {
+			name = arn.ARN{Partition: source.Partition, Service: service, Region: region, AccountID: source.AccountID, Resource: kind + "/" + name}.String()
+		}
+		return &name
+	}
+	bucket := func(name string) *string { return new("arn:" + source.Partition + ":s3:::" + name) }
+	owner := new(cmp.Or(c.BucketOwner, source.AccountID))
+	record := &types.RecordConfiguration{RecordFormatType: types.RecordFormatType(apiWord(c.Format))}
+	dead := &types.DeadLetterQueueS3Configuration{
+		BucketARN: bucket(cmp.Or(c.DeadLetterBucket, c.Bucket)), ExpectedBucketOwner: owner, ErrorOutputPrefix: unlessEmpty(c.DeadLetterPrefix),
+	}
+	in := &kinesis.CreateChannelInput{
+		ChannelName: &c.Name, ServiceExecutionRoleARN: named("iam", "", "role", c.Role),
+		StreamConfigurationList: []types.ChannelStreamConfiguration{{StreamARN: new(source.String()), RecordConfiguration: record}},
+		LoggingConfiguration:    &types.ChannelLoggingConfiguration{CloudWatchLogs: &types.CloudWatchLogs{Enabled: &c.Logging}},
+	}
+	if c.KMSKey != "" {
+		in.EncryptionConfiguration = &types.ChannelEncryptionConfiguration{EncryptionType: types.ChannelEncryptionTypeKms, KeyId: &c.KMSKey}
+	}
+	if c.Table == "" {
+		in.S3DestinationConfiguration = &types.S3DestinationConfiguration{
+			DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
+			StorageConfiguration: &types.S3StorageConfiguration{
+				BucketARN: bucket(c.Bucket), ExpectedBucketOwner: owner, OutputKeyTemplate: unlessEmpty(c.KeyTemplate),
+				CompressionType: types.S3CompressionType(apiWord(cmp.Or(c.Compression, "none"))), StorageClass: types.S3StorageClass(apiWord(c.StorageClass)),
+			},
+		}
+		return in
+	}
+	namespace, name, _ := strings.Cut(c.Table, ".")
+	record.GSRSchemaARN = named("glue", source.Region, "schema", c.Schema)
+	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
+		DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
+		S3TablesConfigurationList: []types.S3TablesConfiguration{{
+			TableBucketARN: named("s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
+			CompressionType: types.S3TablesCompressionType(apiWord(cmp.Or(c.Compression, "zstd"))),
+			PartitionSpec:   &types.PartitionSpec{PartitionFields: []types.PartitionField{{Transform: types.PartitionTransformTimeHour, SourceName: &c.PartitionColumn}}},
+		}},
+	}
+	return in
+}
+
+// apiWord converts a flag's value such as byte-array to the API's BYTE_ARRAY. flagWord does the reverse.
+func apiWord(s string) string { return strings.ReplaceAll(strings.ToUpper(s), "-", "_") }
+
+func flagWord[T ~string](s T) string { return strings.ReplaceAll(strings.ToLower(string(s)), "_", "-") }
+
+func unlessEmpty(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+type channelUpdateCmd struct {
+	channelFlags
+	Freshness    *time.Duration `help:"How long a record may wait for its delivery."`
+	Logging      *bool          `negatable:"" help:"Log each delivery."`
+	ClearWarning bool           `env:"-" help:"Only clear the channel's warning. Any other update clears it too."`
+	cli.JSONFlag
+}
+
+func (channelUpdateCmd) Help() string {
+	return `Waits until the channel is ACTIVE again. For any other change, create another channel.
+
+Examples:
+  shardstream channel update raw --freshness 10s
+  shardstream channel update raw --no-logging`
+}
+
+func (c *channelUpdateCmd) Run(e *cli.Env) error {
+	if c.Freshness == nil && c.Logging == nil && !c.ClearWarning {
+		return cli.Usagef("give --freshness, --logging or --no-logging, or --clear-warning")
+	}
+	if c.Freshness != nil {
+		if err := checkFreshness(*c.Freshness); err != nil {
+			return err
+		}
+	}
+	ch, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if c.Freshness == nil && c.Logging == nil { // the API needs a setting
+		c.Freshness = new(ageOf(float64(channelRowOf(ch).Freshness)))
+	}
+	in := &kinesis.UpdateChannelInput{}
+	if c.Logging != nil {
+		in.LoggingConfiguration = &types.ChannelLoggingUpdateInput{CloudWatchLogs: &types.CloudWatchLogsUpdateInput{Enabled: c.Logging}}
+	}
+	if c.Freshness != nil && ch.S3DestinationConfiguration != nil {
+		in.S3DestinationConfiguration = &types.S3DestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
+	} else if c.Freshness != nil {
+		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: sdk.Seconds(*c.Freshness)}
+	}
+	if err := ch.Update(e.Ctx, in); err != nil {
+		return err
+	}
+	return c.Printf(e, channelRowOf(ch), "channel %s updated", *ch.ChannelName)
+}
+
+type channelDeleteCmd struct {
+	channelFlags
+	removalFlags
+}
+
+func (channelDeleteCmd) Help() string {
+	return `Waits until the channel is gone. Records that it has not delivered yet stay undelivered. To avoid that, stop
+the producers and wait for the channel first.
+
+Examples:
+  shardstream channel status raw --wait && shardstream channel delete raw`
+}
+
+func (c *channelDeleteCmd) Run(e *cli.Env) error {
+	ch, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	return c.remove(e, "channel", *ch.ChannelName, *ch.ChannelARN, ch.Delete)
+}

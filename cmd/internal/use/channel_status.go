@@ -1,0 +1,261 @@
+package use
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/stream"
+)
+
+// channelRow is a channel as --json prints it. Without the right DescribeChannel, list omits the members
+// from destination on.
+type channelRow struct {
+	Name    string `json:"name"`
+	Status  string `json:"status"`
+	Reason  string `json:"reason,omitempty"`
+	Stream  string `json:"stream"`
+	Created string `json:"created"`
+	ARN     string `json:"arn"`
+
+	Destination string       `json:"destination,omitempty"` // s3://BUCKET or NAMESPACE.TABLE
+	KeyTemplate string       `json:"keyTemplate,omitempty"`
+	Format      string       `json:"format,omitempty"`
+	Compression string       `json:"compression,omitempty"`
+	Freshness   int32        `json:"freshnessSeconds,omitempty"`
+	DeadLetters string       `json:"deadLetters,omitempty"` // s3://BUCKET/PREFIX
+	Role        string       `json:"role,omitempty"`
+	Progress    *lag.Channel `json:"progress,omitempty"`
+	Problem     string       `json:"problem,omitempty"`
+}
+
+func channelRowOf(c *sdk.Channel) *channelRow {
+	r := &channelRow{
+		Name: *c.ChannelName, Status: string(c.ChannelStatus), Reason: aws.ToString(c.ChannelStatusReason), ARN: *c.ChannelARN,
+		Created: text.Time(c.ChannelCreationTimestamp.UnixMilli()), Role: *c.ServiceExecutionRoleARN, Progress: c.Progress,
+	}
+	for _, s := range c.StreamConfigurationList { // there is one
+		r.Stream, r.Format = path.Base(*s.StreamARN), flagWord(s.RecordConfiguration.RecordFormatType)
+	}
+	url := func(bucketARN *string) string { return "s3://" + (*bucketARN)[strings.LastIndex(*bucketARN, ":")+1:] }
+	if d := c.S3DestinationConfiguration; d != nil {
+		s, dead := d.StorageConfiguration, d.DeadLetterQueueS3Configuration
+		r.Destination, r.KeyTemplate, r.Compression = url(s.BucketARN), aws.ToString(s.OutputKeyTemplate), flagWord(s.CompressionType)
+		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
+	}
+	if d := c.S3TablesDestinationConfiguration; d != nil {
+		for _, t := range d.S3TablesConfigurationList { // there is one
+			r.Destination, r.Compression = *t.Namespace+"."+*t.TableName, flagWord(t.CompressionType)
+		}
+		dead := d.DeadLetterQueueS3Configuration
+		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
+	}
+	r.Problem = r.problem()
+	return r
+}
+
+// problem returns why the destination gets no records or has recently missed some, or "".
+func (r *channelRow) problem() string {
+	if r.Progress == nil {
+		return r.obstacle()
+	}
+	return cmp.Or(r.obstacle(), r.onlyDeadLetters(), troublesLine(r.Progress.Troubles))
+}
+
+// onlyDeadLetters returns why all records, or all of the last delivery, became dead letters, or "".
+func (r *channelRow) onlyDeadLetters() string {
+	switch p := r.Progress; {
+	case p == nil:
+	case p.DeadLetters > 0 && p.Records == 0:
+		return "all records became dead letters: " + cmp.Or(p.DeadLetterReason, "the reasons are in "+r.DeadLetters)
+	case p.OnlyDeadLetters:
+		return "the last delivery had only dead letters: " + p.DeadLetterReason
+	}
+	return ""
+}
+
+// obstacle returns why the channel does not finish records, or "".
+func (r *channelRow) obstacle() string {
+	switch p := r.Progress; {
+	case r.Reason != r.warning():
+		return r.Reason
+	case p == nil:
+	case p.Unattended:
+		return "no gateway delivers: start one without --no-deliver"
+	case p.Failures > 0:
+		return fmt.Sprintf("%s in a row: %s", text.Plural(int(p.Failures), "failure"), p.Error)
+	case len(p.Shards) > 0 && p.Shards[0].Problem != "":
+		return fmt.Sprintf("%s is unreadable: %s", stream.ShardName(p.Shards[0].Number), p.Shards[0].Problem)
+	}
+	return ""
+}
+
+// warning returns what a channel that still delivers has noticed at its destination, or "".
+func (r *channelRow) warning() string {
+	if r.Status != "ACTIVE" && r.Status != "UPDATING" {
+		return ""
+	}
+	return r.Reason
+}
+
+func ageOf(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
+
+type channelListCmd struct {
+	connect.EndpointFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (channelListCmd) Help() string {
+	return `WAITING counts the records that are not delivered yet, and OLDEST is the age of the oldest. An age up to the
+channel's freshness is normal. '-' means that the endpoint is not Shardstream, or that you lack the right DescribeChannel.
+
+Examples:
+  shardstream channel list
+  shardstream channel list --json | jq -r '.channels[] | select(.progress.failures > 0) | .name'`
+}
+
+func (c *channelListCmd) Run(e *cli.Env) error {
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	all, err := sdk.ListChannels(e.Ctx, client)
+	if err != nil {
+		return err
+	}
+	rows := []*channelRow{}
+	for _, ch := range all {
+		r := &channelRow{
+			Name: *ch.ChannelName, Status: string(ch.ChannelStatus), Reason: aws.ToString(ch.ChannelStatusReason),
+			Created: text.Time(ch.ChannelCreationTimestamp.UnixMilli()), ARN: *ch.ChannelARN,
+		}
+		for _, s := range ch.Streams { // there is one
+			r.Stream = path.Base(*s.StreamARN)
+		}
+		rows = append(rows, r)
+	}
+	askEach(rows, func(r *channelRow) {
+		if ch, err := sdk.FindChannel(e.Ctx, client, r.ARN); err == nil {
+			*r = *channelRowOf(ch)
+		}
+	})
+	switch {
+	case e.Ctx.Err() != nil:
+		return e.Ctx.Err()
+	case c.JSON:
+		return cli.PrintJSON(e.Stdout, map[string]any{"channels": rows})
+	case len(rows) == 0:
+		_, err := fmt.Fprintln(e.Stdout, "no channels")
+		return err
+	}
+	table := cli.NewTable(e.Stdout)
+	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\tDESTINATION\tDELIVERED\tDEAD\tWAITING\tOLDEST\tPROBLEM")
+	for _, r := range rows {
+		figures := "-\t-\t-\t-"
+		if p := r.Progress; p != nil {
+			figures = fmt.Sprintf("%s\t%s\t%s\t%v", text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
+	}
+	return table.Flush()
+}
+
+type channelStatusCmd struct {
+	channelFlags
+	Wait    bool          `help:"First wait until the channel has finished all records that were put before this command."`
+	Timeout time.Duration `default:"20m" help:"How long --wait may take."`
+	JSON    bool          `name:"json" help:"Print JSON."`
+}
+
+func (channelStatusCmd) Help() string {
+	return `A record is finished when it is delivered, is a dead letter, or has expired. --wait can take as long as the
+channel's freshness. Dead letters do not change the exit status; the last example fails if there are any.
+
+Examples:
+  shardstream channel status raw
+  shardstream channel status raw --wait --json | jq .progress.records
+  shardstream channel status raw --wait --json | jq -e '.progress.deadLetters == 0'`
+}
+
+func (c *channelStatusCmd) Run(e *cli.Env) error {
+	ch, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if c.Wait {
+		ctx, cancel := context.WithTimeout(e.Ctx, c.Timeout)
+		defer cancel()
+		if err := ch.AwaitDelivered(ctx); err != nil && ctx.Err() == context.DeadlineExceeded {
+			r := channelRowOf(ch)
+			return fmt.Errorf("channel %s still has undelivered records after %v: %s", r.Name, c.Timeout,
+				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", ageOf(float64(r.Freshness)))))
+		} else if err != nil {
+			return err
+		}
+	}
+	if c.JSON {
+		return cli.PrintJSON(e.Stdout, channelRowOf(ch))
+	}
+	return printChannel(e.Stdout, channelRowOf(ch))
+}
+
+// shownShards is how many of the shards that lag most channel status prints.
+const shownShards = 5
+
+func printChannel(w io.Writer, r *channelRow) error {
+	table := cli.NewTable(w)
+	line := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(table, "  %s\t%s\n", name, text.Printable([]byte(value)))
+		}
+	}
+	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, r.Status, r.Created)
+	line("PROBLEM", r.problem())
+	if line("WARNING", r.warning()); r.warning() != "" {
+		line("", "Then run: shardstream channel update "+r.Name+" --clear-warning")
+	}
+	line("ARN", r.ARN)
+	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))
+	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(float64(r.Freshness))))
+	line("keys", r.KeyTemplate)
+	line("role", r.Role)
+	p := r.Progress
+	if p == nil {
+		line("dead letters", r.DeadLetters)
+		return table.Flush()
+	}
+	line("delivered", fmt.Sprintf("%s (%s read, %s written)", text.Plural(p.Records, "record"), text.Bytes(p.BytesIn), text.Bytes(p.BytesOut)))
+	line("dead letters", fmt.Sprintf("%s, listed in %s", text.Count(p.DeadLetters), r.DeadLetters))
+	if p.DeadLetterReason != "" {
+		line("last reason", text.Time(p.DeadLetterMs)+" "+p.DeadLetterReason)
+	}
+	if p.Expired > 0 {
+		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")
+	}
+	if p.DeliveredMs > 0 {
+		line("last delivery", strings.TrimSpace(text.Time(p.DeliveredMs)+" "+p.LastObject))
+	}
+	if p.Error != "" {
+		line("last error", text.Time(p.ErrorMs)+" "+p.Error)
+	}
+	if len(p.Shards) == 0 {
+		line("waiting", "nothing")
+		return table.Flush()
+	}
+	line("waiting", fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(p.Lag.Records, "record"), text.Plural(len(p.Shards), "shard"), ageOf(p.Lag.Seconds)))
+	for _, s := range p.Shards[:min(len(p.Shards), shownShards)] {
+		line("", stream.ShardName(s.Number)+": "+cmp.Or(s.Problem, fmt.Sprintf("%s, %v", text.Plural(s.End-s.Next, "record"), ageOf(s.Seconds))))
+	}
+	return table.Flush()
+}

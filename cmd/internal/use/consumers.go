@@ -1,0 +1,288 @@
+package use
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/admin/health"
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/internal/values"
+)
+
+// ConsumersCmd is `shardstream consumers`.
+type ConsumersCmd struct {
+	List     consumersListCmd     `cmd:"" help:"List applications, fan-out consumers, queues and mappings with their lag."`
+	Describe consumersDescribeCmd `cmd:"" help:"Show a consumer's owner, checkpoint and lag in each shard."`
+	Rewind   consumersRewindCmd   `cmd:"" help:"Set the checkpoints of a stopped application or a paused mapping."`
+}
+
+type consumerFlags struct {
+	connect.ClusterFlags
+	Stream string `env:"-" placeholder:"NAME" help:"Only this stream. With an application's name: also its stream, if its table does not name one."`
+}
+
+// withBrokers lets use call the brokers. It passes the filter for a consumer's name and --stream.
+func (f *consumerFlags) withBrokers(v *health.View, name string, use func(lag.Cluster, lag.Filter) error) error {
+	filter := lag.Filter{Name: name, Stream: nameIn(v, f.Stream)}
+	if f.Stream != "" && v.Meta.StreamByName(filter.Stream) == nil {
+		return fmt.Errorf("stream %s does not exist: see 'shardstream stream list'", f.Stream)
+	}
+	data, disconnect := v.DataClients()
+	defer disconnect()
+	return use(lag.Cluster{Meta: v.Meta, Data: data}, filter)
+}
+
+// measure returns the consumers with a name, or all consumers if name is "".
+// After an error, the list is nil or incomplete.
+func (f *consumerFlags) measure(e *cli.Env, name string) (list []*lag.Consumer, err error) {
+	v, client, err := f.Reach(e, connect.ToRead)
+	if err != nil {
+		return nil, err
+	}
+	if v != nil {
+		err = f.withBrokers(v, name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
+			list, err = cluster.Measure(e.Ctx, filter)
+			if v.TLS != nil { // an operator's certificate can't read records (I31); without TLS, every caller can
+				return err
+			}
+			for i, n := range list {
+				list[i] = n.Reveal()
+			}
+			return err
+		})
+		return list, err
+	}
+	var age time.Duration
+	if stream, _, _ := parseStreamARN(f.Stream); name == "" {
+		list, age, err = sdk.ListConsumers(e.Ctx, client, stream)
+	} else {
+		list, age, err = sdk.DescribeConsumers(e.Ctx, client, lag.Filter{Name: name, Stream: stream})
+	}
+	if age > 5*time.Second {
+		fmt.Fprintf(e.Stderr, "note: the cluster measured this %v ago\n", age.Round(time.Second))
+	}
+	return list, adviseBrokers(err)
+}
+
+type consumersListCmd struct {
+	consumerFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (consumersListCmd) Help() string {
+	return `LAG counts the records that a consumer has not finished. OLDEST is the age of the oldest of them.
+
+Examples:
+  shardstream consumers list
+  shardstream consumers list --stream orders --json`
+}
+
+func (c *consumersListCmd) Run(e *cli.Env) error {
+	list, err := c.measure(e, "")
+	if err != nil && list == nil {
+		return err
+	}
+	for _, n := range list {
+		n.Shards = nil
+	}
+	return errors.Join(err, printConsumers(e.Stdout, list, c.JSON))
+}
+
+type consumersDescribeCmd struct {
+	Name string `arg:"" help:"A name from 'shardstream consumers list'."`
+	consumerFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (consumersDescribeCmd) Help() string {
+	return `Examples:
+  shardstream consumers describe billing
+  shardstream consumers describe billing --stream orders --json`
+}
+
+func (c *consumersDescribeCmd) Run(e *cli.Env) error {
+	list, err := c.measure(e, c.Name)
+	if err == nil && len(list) == 0 {
+		return fmt.Errorf("found no consumer %q: see 'shardstream consumers list'", c.Name)
+	} else if list == nil {
+		return err
+	}
+	return errors.Join(err, printConsumers(e.Stdout, list, c.JSON))
+}
+
+func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
+	if asJSON {
+		return cli.PrintJSON(w, map[string]any{"consumers": list})
+	}
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "CONSUMER\tKIND\tSTREAM\tWORKERS\tLAG\tOLDEST")
+	for _, n := range list {
+		workers := strconv.Itoa(n.Workers)
+		if n.Kind == lag.FanOut || n.Kind == lag.Queue || n.Kind == lag.Harlow {
+			workers = "-"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", cell(n.Name), kindOf(n), cli.Dash(n.Stream), workers, lagColumns(n.Lag))
+	}
+	for _, n := range list {
+		title := fmt.Sprintf("\n%s (%s):", cell(n.Name), strings.TrimSuffix(string(n.Kind)+", "+n.Stream, ", "))
+		switch {
+		case problemOf(n) != "":
+			fmt.Fprintln(table, title, text.Printable([]byte(problemOf(n))))
+		case n.UnknownShards > 0:
+			fmt.Fprintln(table, title, "the lag omits", text.Plural(n.UnknownShards, "shard"), "without a known position")
+		case len(n.Shards) > 0:
+			fmt.Fprintln(table, title)
+		}
+		if len(n.Shards) > 0 {
+			fmt.Fprintln(table, "SHARD\tSTATE\tOWNER\tRENEWED\tLAG\tOLDEST\tCHECKPOINT")
+		}
+		for _, s := range n.Shards {
+			owner := cell(s.Owner)
+			if s.Active && s.Owner == "" {
+				owner = "(subscribed)"
+			} else if !s.Active && s.Owner != "" {
+				owner += " (expired)"
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\n", s.Number, s.State, owner, cli.Dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cell(s.Checkpoint))
+		}
+		if n.Mapping != nil && len(n.Shards) > 0 {
+			fmt.Fprintln(table)
+			printMappingProgress(detailLines(table), n.Mapping.Progress)
+		}
+	}
+	return table.Flush()
+}
+
+// kindOf adds the function to the kind of a mapping, whose name is only a UUID.
+func kindOf(n *lag.Consumer) string {
+	switch {
+	case n.Mapping == nil:
+		return string(n.Kind)
+	case !n.Mapping.Enabled:
+		return fmt.Sprintf("%s (%s, paused)", n.Kind, n.Mapping.Function)
+	}
+	return fmt.Sprintf("%s (%s)", n.Kind, n.Mapping.Function)
+}
+
+// cell escapes the control characters in a text that a client wrote. It also cuts the text, because
+// each row is as wide as the widest.
+func cell(s string) string {
+	quoted := fmt.Sprintf("%.300q", cli.Dash(s))
+	return quoted[1 : len(quoted)-1]
+}
+
+func lagColumns(l *lag.Lag) string {
+	if l == nil {
+		return "unknown\t-"
+	}
+	oldest := (time.Duration(l.Seconds) * time.Second).String()
+	if l.Estimated {
+		oldest = "at most " + oldest
+	}
+	return text.Count(l.Records) + "\t" + oldest
+}
+
+type consumersRewindCmd struct {
+	Name string `arg:"" help:"The application, which is the name of its lease table, or the UUID of a mapping."`
+	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, or a time ago like 2h."`
+	consumerFlags
+	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
+	Yes  bool          `env:"-" help:"Do not ask for confirmation."`
+	cli.JSONFlag
+}
+
+func (consumersRewindCmd) Help() string {
+	return `Stop all workers first, or pause the mapping. The command shows its plan and asks before it changes anything.
+If it is interrupted, run it again before you start a worker.
+
+Examples:
+  shardstream consumers rewind billing --to 2026-01-31T12:00:00Z
+  shardstream consumers rewind billing --to 2h
+  shardstream consumers rewind billing --to latest --yes`
+}
+
+func (c *consumersRewindCmd) Run(e *cli.Env) error {
+	position, err := values.Position(c.To, time.Now())
+	to := lag.Target(position.At.UnixMilli())
+	switch {
+	case err != nil:
+		return cli.Usagef("--to %s: %v", c.To, err)
+	case position.Oldest:
+		to = lag.ToTrimHorizon
+	case position.Latest:
+		to = lag.ToLatest
+	}
+	steps, apply, err := c.plan(e, to)
+	if err != nil {
+		return err
+	}
+	if !c.JSON || !c.Yes {
+		if err := printRewind(c.Notes(e), steps); err != nil {
+			return err
+		}
+	}
+	if !c.Yes {
+		fmt.Fprintf(c.Notes(e), "Type yes to set %s of %s: ", text.Plural(len(steps), "checkpoint"), c.Name)
+		if err := cli.ExpectAnswer(e, "yes"); err != nil && !text.IsTerminal(e.Stdin) {
+			return fmt.Errorf("%w: without a terminal, add --yes", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if steps, err = apply(); err != nil {
+		return err
+	}
+	next := "You can start the workers."
+	if sdk.IsMappingID(c.Name) {
+		next = "To continue: shardstream mapping resume " + c.Name
+	}
+	return c.Printf(e, map[string]any{"steps": append([]lag.Step{}, steps...)}, "Set %s. %s", text.Plural(len(steps), "checkpoint"), next)
+}
+
+// plan returns the steps of the rewind, and a function that runs the rewind and returns the steps that it took.
+func (c *consumersRewindCmd) plan(e *cli.Env, to lag.Target) (steps []lag.Step, apply func() ([]lag.Step, error), err error) {
+	v, client, err := c.Reach(e, connect.ToChange)
+	if err != nil {
+		return nil, nil, err
+	}
+	if v == nil {
+		stream, _, _ := parseStreamARN(c.Stream)
+		filter := lag.Filter{Name: c.Name, Stream: stream}
+		steps, err = sdk.Rewind(e.Ctx, client, filter, to, c.Idle, true)
+		return steps, func() ([]lag.Step, error) { return sdk.Rewind(e.Ctx, client, filter, to, c.Idle, false) }, adviseBrokers(err)
+	}
+	err = c.withBrokers(v, c.Name, func(cluster lag.Cluster, filter lag.Filter) (err error) {
+		steps, err = cluster.PlanRewind(e.Ctx, filter, to, c.Idle)
+		return err
+	})
+	return steps, func() ([]lag.Step, error) {
+		now, err := c.Brokers().Look(e.Ctx) // the store's leader may have changed while the operator read the plan
+		if err != nil {
+			return nil, err
+		} else if now.Meta.Cluster.GetId() != v.Meta.Cluster.GetId() {
+			return nil, fmt.Errorf("another cluster answers at %s now; nothing was changed", now.AskedAt)
+		}
+		return steps, c.withBrokers(now, c.Name, func(cluster lag.Cluster, _ lag.Filter) error { return cluster.Rewind(e.Ctx, steps) })
+	}, err
+}
+
+func printRewind(w io.Writer, steps []lag.Step) error {
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "STREAM\tSHARD\tLAG\tNEW LAG\tCHECKPOINT\tNEW CHECKPOINT")
+	for _, s := range steps {
+		before := "unknown"
+		if s.Before != nil {
+			before = text.Count(*s.Before)
+		}
+		fmt.Fprintf(table, "%s\t%d\t%s\t%s\t%s\t%s\n", s.Stream, s.Shard, before, text.Count(s.After), cell(s.From), s.To)
+	}
+	return table.Flush()
+}

@@ -1,0 +1,144 @@
+package use
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/gateway/faults"
+)
+
+// FaultCmd is `shardstream fault`. A subcommand that injects a fault has the name of the fault's kind.
+type FaultCmd struct {
+	Throttle        apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with ProvisionedThroughputExceededException."`
+	InternalError   apiFaultCmd   `cmd:"" help:"Fail a stream's puts and gets with InternalFailure."`
+	ExpiredIterator apiFaultCmd   `cmd:"" help:"Fail a stream's gets with ExpiredIteratorException."`
+	Kill            nodeFaultCmd  `cmd:"" help:"Kill a node of the playground. It starts again when the fault ends."`
+	Pause           nodeFaultCmd  `cmd:"" help:"Pause a node of the playground, like a frozen machine."`
+	CutOff          nodeFaultCmd  `cmd:"" help:"Stop all traffic to and from a node of the playground."`
+	Slow            slowFaultCmd  `cmd:"" help:"Delay what a node of the playground sends."`
+	List            faultListCmd  `cmd:"" help:"List the active faults."`
+	Clear           faultClearCmd `cmd:"" help:"End one fault, or all."`
+}
+
+func (FaultCmd) Help() string {
+	return `Shows how your application behaves when Kinesis fails. A fault ends after a minute, unless you give --for.
+API faults work in 'dev', in the playground, and at a gateway with --allow-faults. They affect only that gateway.
+Node faults need 'shardstream playground'. The command signs with the usual AWS credentials, and needs an unrestricted key.
+
+Examples:
+  shardstream fault throttle orders --rate 0.2    # does the producer resend failed records?
+  shardstream fault expired-iterator orders       # does the consumer get a new iterator?
+  shardstream fault kill node-2 --for 20s         # do puts go on?
+  shardstream fault slow node-1 --delay 200ms     # are the timeouts long enough?
+  shardstream fault list
+  shardstream fault clear`
+}
+
+type injectFlags struct {
+	For time.Duration `default:"1m" env:"-" help:"How long the fault lasts. With 0, it lasts until you clear it."`
+	connect.EndpointFlags
+	cli.JSONFlag
+}
+
+func (f injectFlags) inject(e *cli.Env, command *kong.Context, spec faults.Spec) error {
+	if f.For != 0 && f.For < time.Millisecond {
+		return cli.Usagef("--for %v: want a time such as 30s, or 0 for no end", f.For)
+	}
+	spec.Kind, spec.DurationMs = faults.Kind(command.Selected().Name), new(f.For.Milliseconds())
+	var fault faults.Fault
+	if err := f.CallConsole(e, http.MethodPost, "faults", spec, &fault); err != nil {
+		return err
+	}
+	line := fault.Text
+	if f.For > 0 {
+		line += " for " + f.For.String()
+	}
+	return f.Printf(e, fault, "%s; to end it now: shardstream fault clear %d", line, fault.ID)
+}
+
+type apiFaultCmd struct {
+	StreamName string  `arg:"" name:"stream" help:"Name of the stream."`
+	Rate       float64 `default:"0.5" env:"-" help:"Share of the calls that fail, above 0 and at most 1. In PutRecords, each record fails on its own and is not stored."`
+	injectFlags
+}
+
+func (c *apiFaultCmd) Run(e *cli.Env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Stream: c.StreamName, Rate: c.Rate})
+}
+
+type nodeFaultCmd struct {
+	Node string `arg:"" help:"Name of the node, such as node-2. The fault replaces the node's previous fault."`
+	injectFlags
+}
+
+func (c *nodeFaultCmd) Run(e *cli.Env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Node: c.Node})
+}
+
+type slowFaultCmd struct {
+	Delay time.Duration `default:"100ms" env:"-" help:"How long the node waits before each write to a connection, at most 5s."`
+	nodeFaultCmd
+}
+
+func (c *slowFaultCmd) Run(e *cli.Env, command *kong.Context) error {
+	return c.inject(e, command, faults.Spec{Node: c.Node, DelayMs: c.Delay.Milliseconds()})
+}
+
+type faultListCmd struct {
+	connect.EndpointFlags
+	cli.JSONFlag
+}
+
+func (c *faultListCmd) Run(e *cli.Env) error {
+	var status faults.Status
+	if err := c.CallConsole(e, http.MethodGet, "faults", nil, &status); err != nil {
+		return err
+	}
+	return c.Print(e, status, func(table io.Writer) {
+		if len(status.Faults) == 0 {
+			fmt.Fprintln(table, "no fault is active")
+			return
+		}
+		fmt.Fprintln(table, "ID\tFAULT\tENDS")
+		for _, f := range status.Faults {
+			ends := "when cleared"
+			if f.EndsMs != 0 {
+				ends = "in " + (time.Duration(f.EndsMs-status.AtMs) * time.Millisecond).Round(time.Second).String()
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\n", f.ID, f.Text, ends)
+		}
+	})
+}
+
+type faultClearCmd struct {
+	ID *int `arg:"" optional:"" help:"Id from 'shardstream fault list' (default: all faults)."`
+	connect.EndpointFlags
+	cli.JSONFlag
+}
+
+func (c *faultClearCmd) Run(e *cli.Env) error {
+	path := "faults"
+	if c.ID != nil {
+		path = fmt.Sprint("faults/", *c.ID)
+	}
+	var answer struct {
+		Ended []faults.Fault `json:"ended"`
+	}
+	if err := c.CallConsole(e, http.MethodDelete, path, nil, &answer); err != nil {
+		return err
+	}
+	return c.Print(e, answer, func(w io.Writer) {
+		if len(answer.Ended) == 0 {
+			fmt.Fprintln(w, "found no fault to end")
+		}
+		for _, f := range answer.Ended {
+			fmt.Fprintln(w, "ended:", f.Text)
+		}
+	})
+}

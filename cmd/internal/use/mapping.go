@@ -1,0 +1,246 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/gateway/mappings/pump"
+)
+
+// MappingCmd is `shardstream mapping`.
+type MappingCmd struct {
+	Create   mappingCreateCmd   `cmd:"" help:"Call a function with the records of a stream, and print the mapping's UUID."`
+	List     mappingListCmd     `cmd:"" help:"List the mappings and their lag."`
+	Describe mappingDescribeCmd `cmd:"" aliases:"status" help:"Show a mapping's settings, lag, totals, last error and last failure records."`
+	Pause    mappingPauseCmd    `cmd:"" help:"Stop a mapping's calls. It keeps its checkpoints."`
+	Resume   mappingResumeCmd   `cmd:"" help:"Let a paused mapping continue."`
+	Delete   mappingDeleteCmd   `cmd:"" help:"Delete a mapping and its checkpoints. Its stream keeps its records."`
+}
+
+func (MappingCmd) Help() string {
+	return `An event source mapping calls a Lambda handler with batches of a stream's records, in the order of each key.
+The gateway's flags name the functions: --function or --delivery-roles. 'shardstream consumers rewind' moves a paused mapping.
+These commands use Lambda's API. With --endpoint aws they call AWS.
+
+Examples:
+  shardstream mapping create charge orders --from trim-horizon
+  shardstream mapping describe charge
+  shardstream mapping list`
+}
+
+// mappingFlags name a mapping and its endpoint.
+type mappingFlags struct {
+	Mapping string `arg:"" help:"UUID or ARN of the mapping, or the name of a function that has only one."`
+	connect.EndpointFlags
+}
+
+func (f mappingFlags) find(e *cli.Env) (*sdk.Mapping, error) {
+	if a, err := arn.Parse(f.Mapping); err == nil && f.Endpoint == "aws" {
+		f.Region = a.Region
+	}
+	client, err := f.Client(e.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	return sdk.FindMapping(e.Ctx, client, f.Mapping)
+}
+
+type mappingCreateCmd struct {
+	Function string `arg:"" help:"Name or ARN of the function."`
+	sourceFlags
+	connect.EndpointFlags
+	Paused bool `env:"-" help:"Make no calls until 'shardstream mapping resume'."`
+	DryRun bool `env:"-" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
+	Last   int  `env:"-" placeholder:"N" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
+
+	BatchSize      int           `default:"100" env:"-" placeholder:"N" help:"The most records in one call, up to 10000 (${default})."`
+	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
+	Parallel       int           `default:"1" env:"-" placeholder:"N" help:"Calls at a time for each shard, up to 10. Each key stays in order (${default})."`
+	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
+	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" help:"Pass a state from call to call within windows of this length, up to 15m."`
+
+	Retries         *int          `env:"-" placeholder:"N" help:"Discard a batch after this many retries (default: no limit)."`
+	MaxAge          time.Duration `env:"-" placeholder:"DURATION" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
+	Bisect          bool          `env:"-" help:"Split a failed batch in two, to find the record that fails."`
+	PartialFailures bool          `env:"-" help:"Read batchItemFailures in the function's response (ReportBatchItemFailures)."`
+	OnFailure       string        `env:"-" placeholder:"DESTINATION" help:"Where to put a failure record for each discarded batch: a stream's name, s3://BUCKET, or an ARN."`
+	cli.JSONFlag
+}
+
+func (mappingCreateCmd) Help() string {
+	return `Without --retries or --max-age, a batch that always fails blocks its shard until its records expire.
+
+Examples:
+  shardstream mapping create charge orders --from trim-horizon
+  shardstream mapping create ship orders --retries 3 --bisect --on-failure failed-orders
+  shardstream mapping create alert orders --filter '{"data": {"total": [{"numeric": [">", 1000]}]}}'
+  shardstream mapping create ship orders --filter '{"data": {"status": ["paid"]}}' --dry-run`
+}
+
+func (c *mappingCreateCmd) Run(e *cli.Env) error {
+	source, from, err := c.source()
+	if err := cmp.Or(err, c.check()); err != nil {
+		return err
+	}
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	if c.DryRun {
+		return c.dryRun(e, client, source, from)
+	}
+	if c.CreateStream {
+		if err := c.rehearse(e, client, source, from); err != nil {
+			return c.explain(err)
+		}
+	}
+	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	if err != nil {
+		return err
+	}
+	parsed, err := arn.Parse(*streamARN)
+	if err != nil {
+		return err
+	}
+	m, err := sdk.CreateMapping(e.Ctx, client, c.Function, !c.Paused, c.settings(parsed, from))
+	if err != nil {
+		return c.explain(err)
+	}
+	filters, _ := pump.ParseFilters(c.Filter) // the endpoint decides what is valid
+	printWarnings(e.Stderr, filters.Warnings())
+	return c.Printf(e, mappingRowOf(m, nil), "%s", m.UUID)
+}
+
+// rehearse returns the gateway's refusal of the function or the settings, and creates nothing. --create-stream asks first,
+// because deleting its stream afterwards could lose another client's records. The request names a consumer that can't
+// exist, and a gateway looks for the source last.
+func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source string, from sdk.Position) error {
+	if c.Endpoint == "aws" || !cli.ValidName(source) {
+		return nil
+	}
+	absent := arn.ARN{Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000", Resource: "stream/" + source + "/consumer/rehearsal:1"}
+	_, err := sdk.CreateMapping(e.Ctx, client, c.Function, false, c.settings(absent, from))
+	if sdk.CallCode(err) != "InvalidParameterValueException" || strings.Contains(err.Error(), "Stream not found") {
+		return nil // rights differ for the real source
+	}
+	return err
+}
+
+func (c *mappingCreateCmd) explain(err error) error {
+	if c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
+		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, or add the function to its --delivery-roles", c.Function)
+	}
+	return err
+}
+
+func (c *mappingCreateCmd) check() error {
+	switch {
+	case c.Last != 0 && !c.DryRun:
+		return cli.Usagef("--last goes with --dry-run; --from sets where a mapping starts")
+	case c.Last < 0 || c.Last > sdk.MaxLast:
+		return cli.Usagef("--last %d: want 1 to %d", c.Last, sdk.MaxLast)
+	case c.BatchSize < 1 || c.BatchSize > 10_000:
+		return cli.Usagef("--batch-size %d: want 1 to 10000", c.BatchSize)
+	case c.Parallel < 1 || c.Parallel > 10:
+		return cli.Usagef("--parallel %d: want 1 to 10", c.Parallel)
+	case c.Retries != nil && (*c.Retries < 0 || *c.Retries > 10_000):
+		return cli.Usagef("--retries %d: want 0 to 10000; omit the flag for no limit", *c.Retries)
+	case c.OnFailure != "" && !arn.IsARN(c.OnFailure) && !cli.ValidName(strings.TrimPrefix(c.OnFailure, "s3://")):
+		return cli.Usagef("--on-failure %s: want a stream's name, s3://BUCKET without a path, or an ARN", c.OnFailure)
+	}
+	return cmp.Or(
+		checkSeconds("--batch-window", c.BatchWindow, 0, 5*time.Minute),
+		checkSeconds("--tumbling-window", c.TumblingWindow, 0, 15*time.Minute),
+		checkSeconds("--max-age", cmp.Or(c.MaxAge, time.Minute), time.Minute, 7*24*time.Hour),
+	)
+}
+
+// settings returns the request for a mapping of the stream with the ARN source.
+func (c *mappingCreateCmd) settings(source arn.ARN, from sdk.Position) sdk.MappingSettings {
+	s := sdk.MappingSettings{
+		EventSourceArn: source.String(), BatchSize: c.BatchSize, MaximumBatchingWindowInSeconds: int(c.BatchWindow.Seconds()),
+		ParallelizationFactor: c.Parallel, TumblingWindowInSeconds: int(c.TumblingWindow.Seconds()), BisectBatchOnFunctionError: c.Bisect,
+		MaximumRetryAttempts: *cmp.Or(c.Retries, new(-1)), MaximumRecordAgeInSeconds: cmp.Or(int(c.MaxAge.Seconds()), -1),
+	}
+	s.StartAt(from)
+	if c.PartialFailures {
+		s.FunctionResponseTypes = []string{"ReportBatchItemFailures"}
+	}
+	for _, pattern := range c.Filter {
+		s.FilterCriteria.Filters = append(s.FilterCriteria.Filters, struct{ Pattern string }{pattern})
+	}
+	to := c.OnFailure
+	if bucket, ok := strings.CutPrefix(to, "s3://"); ok {
+		to = arn.ARN{Partition: source.Partition, Service: "s3", Resource: bucket}.String()
+	} else if to != "" && !arn.IsARN(to) { // a gateway writes to the stream with the queue's name
+		source.Service, source.Resource = "sqs", to
+		to = source.String()
+	}
+	s.DestinationConfig.OnFailure.Destination = to
+	return s
+}
+
+// mappingSwitch has what pause and resume share.
+type mappingSwitch struct {
+	mappingFlags
+	cli.JSONFlag
+}
+
+func (c *mappingSwitch) set(e *cli.Env, enabled bool, result string) error {
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if err := waitFor(e, "updating mapping "+m.UUID, func() error { return m.SetEnabled(e.Ctx, enabled) }); err != nil {
+		return err
+	}
+	return c.Printf(e, mappingRowOf(m, nil), "mapping %s %s", m.UUID, result)
+}
+
+type mappingPauseCmd struct{ mappingSwitch }
+
+func (mappingPauseCmd) Help() string {
+	return `Waits until the mapping is Disabled. Its records continue to expire meanwhile.
+
+Examples:
+  shardstream mapping pause charge`
+}
+
+func (c *mappingPauseCmd) Run(e *cli.Env) error { return c.set(e, false, "paused") }
+
+type mappingResumeCmd struct{ mappingSwitch }
+
+func (mappingResumeCmd) Help() string {
+	return `Examples:
+  shardstream mapping resume charge`
+}
+
+func (c *mappingResumeCmd) Run(e *cli.Env) error { return c.set(e, true, "resumed") }
+
+type mappingDeleteCmd struct {
+	mappingFlags
+	removalFlags
+}
+
+func (mappingDeleteCmd) Help() string {
+	return `Waits until the mapping is gone. To keep its position, pause it instead.
+
+Examples:
+  shardstream mapping delete charge`
+}
+
+func (c *mappingDeleteCmd) Run(e *cli.Env) error {
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	return c.remove(e, "mapping", m.UUID, m.EventSourceMappingArn, m.Delete)
+}

@@ -1,0 +1,250 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/stream"
+)
+
+// mappingRow is a mapping as --json prints it. Only the console's API supplies the members from lag on.
+type mappingRow struct {
+	UUID       string              `json:"uuid"`
+	Function   string              `json:"function"`
+	Stream     string              `json:"stream"`
+	State      string              `json:"state"`
+	ARN        string              `json:"arn"`
+	LastResult string              `json:"lastResult"`
+	Settings   sdk.MappingSettings `json:"settings"` // with the names of Lambda's API
+	Problem    string              `json:"problem,omitempty"`
+
+	Lag      *lag.Lag             `json:"lag,omitempty"`
+	Progress *lag.MappingProgress `json:"progress,omitempty"`
+	Troubles []lag.Trouble        `json:"troubles,omitempty"`
+	Unpacks  bool                 `json:"unpacks,omitempty"`
+	shards   []lag.Shard
+}
+
+// mappingRowOf adds a measurement to a mapping, unless n is nil.
+func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
+	r := &mappingRow{
+		UUID: m.UUID, Function: m.Function(), Stream: m.Stream(), State: m.State, ARN: m.EventSourceMappingArn,
+		LastResult: m.LastProcessingResult, Settings: m.MappingSettings,
+	}
+	if n != nil && n.Mapping != nil {
+		r.Lag, r.Progress, r.shards, r.Troubles, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, n.Troubles, problemOf(n)
+		r.Unpacks = n.Mapping.Unpacks
+	}
+	if problem, ok := strings.CutPrefix(r.LastResult, "PROBLEM: "); ok && r.Progress == nil {
+		r.Problem = cmp.Or(r.Problem, problem)
+	}
+	return r
+}
+
+// problemOf returns a consumer's troubles and why its lag is unknown, or "". It can include the text of a function.
+func problemOf(n *lag.Consumer) string {
+	var parts []string
+	var said lag.Reason
+	switch m := n.Mapping; { // a gateway of 1.0.0 sends the progress, but no troubles
+	case m == nil || m.Progress == nil:
+	case m.Progress.Unattended:
+		said, parts = lag.Unattended, []string{"no gateway works on it: " + m.GatewayAdvice()}
+	case m.Progress.FailingShards > 0:
+		said, parts = lag.Failing, []string{"it fails in " + text.Plural(m.Progress.FailingShards, "shard") + ": " + m.Progress.Error}
+	}
+	for _, t := range n.Troubles {
+		if t.Reason != said {
+			parts = append(parts, "it "+t.What)
+		}
+	}
+	if n.Problem != "" {
+		parts = append(parts, n.Problem)
+	}
+	return strings.Join(parts, "; ")
+}
+
+type mappingListCmd struct {
+	connect.EndpointFlags
+	Stream string `env:"-" placeholder:"NAME" help:"Only the mappings of this stream."`
+	cli.JSONFlag
+}
+
+func (mappingListCmd) Help() string {
+	return `LAG counts the records that a mapping has not finished, and OLDEST is the age of the oldest. '-' means that the
+endpoint does not serve the console's API, or that you lack the right lambda:GetEventSourceMapping. In a large cluster,
+only 'shardstream mapping describe' has the totals.
+
+Examples:
+  shardstream mapping list
+  shardstream mapping list --stream orders --json | jq -r '.mappings[] | select(.problem) | .uuid'`
+}
+
+func (c *mappingListCmd) Run(e *cli.Env) error {
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	only, _, _ := parseStreamARN(c.Stream)
+	all, err := sdk.ListMappings(e.Ctx, client, only)
+	if err != nil {
+		return err
+	}
+	consumers, _, _ := sdk.ListConsumers(e.Ctx, client, only) // the list works without the figures
+	measured, rows := make(map[string]*lag.Consumer), []*mappingRow{}
+	for _, n := range consumers {
+		if n.Kind == lag.Mapping {
+			measured[n.Name] = n
+		}
+	}
+	for _, m := range all {
+		rows = append(rows, mappingRowOf(m, measured[m.UUID]))
+	}
+	return c.Print(e, map[string]any{"mappings": rows}, func(w io.Writer) {
+		if len(rows) == 0 {
+			fmt.Fprintln(w, "no mappings")
+			return
+		}
+		fmt.Fprintln(w, "UUID\tFUNCTION\tSTREAM\tSTATE\tHANDLED\tDISCARDED\tLAG\tOLDEST\tPROBLEM")
+		for _, r := range rows {
+			totals, behind := "-\t-", "-\t-"
+			if p := r.Progress; p != nil {
+				totals = text.Count(p.Handled) + "\t" + text.Count(p.Discarded)
+			}
+			if r.Lag != nil {
+				behind = lagColumns(r.Lag)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
+		}
+	})
+}
+
+type mappingDescribeCmd struct {
+	mappingFlags
+	cli.JSONFlag
+}
+
+func (mappingDescribeCmd) Help() string {
+	return `Lag, totals, errors and failure records come from the console's API. Without it, the command shows the rest.
+
+Examples:
+  shardstream mapping describe charge
+  shardstream mapping describe charge --json | jq .lag.records`
+}
+
+func (c *mappingDescribeCmd) Run(e *cli.Env) error {
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	n, err := m.Measure(e.Ctx)
+	if err != nil && c.Endpoint != "aws" {
+		fmt.Fprintf(e.Stderr, "note: lag and totals are unknown: %v. An operator can run 'shardstream consumers describe %s --broker HOST:PORT'\n", err, m.UUID)
+	}
+	r := mappingRowOf(m, n)
+	return c.Print(e, r, r.print)
+}
+
+// detailLines returns a function that prints a name and a value, unless the value is empty. Functions choose some values.
+func detailLines(w io.Writer) func(name, value string) {
+	return func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(w, "  %s\t%s\n", name, text.Printable([]byte(value)))
+		}
+	}
+}
+
+func (r *mappingRow) print(w io.Writer) {
+	line, s := detailLines(w), r.Settings
+	fmt.Fprintf(w, "mapping %s: %s\n", r.UUID, r.State)
+	line("PROBLEM", r.Problem)
+	for _, t := range r.Troubles {
+		if t.Reason != lag.Unattended && t.Reason != lag.Failing { // the problem says it all
+			line("do", t.Do)
+		}
+	}
+	line("ARN", r.ARN)
+	line("function", r.Function)
+	from := flagWord(s.StartingPosition)
+	if s.StartingPositionTimestamp != 0 {
+		from = text.Time(int64(s.StartingPositionTimestamp * 1000))
+	}
+	line("stream", r.Stream+", from "+from)
+	line("batches", fmt.Sprintf("up to %s, window %v, %d at a time for each shard",
+		text.Plural(s.BatchSize, "record"), ageOf(float64(s.MaximumBatchingWindowInSeconds)), s.ParallelizationFactor))
+	if r.Unpacks {
+		line("aggregates", "unpacked: the function gets the KPL's user records")
+	}
+	for _, f := range s.FilterCriteria.Filters {
+		line("filter", f.Pattern)
+	}
+	if s.TumblingWindowInSeconds > 0 {
+		line("tumbling window", ageOf(float64(s.TumblingWindowInSeconds)).String())
+	}
+	line("retries", retryRules(s))
+	line("on failure", s.DestinationConfig.OnFailure.Destination)
+	line("last result", r.LastResult)
+	printMappingProgress(line, r.Progress)
+	if r.Lag == nil {
+		return
+	}
+	behind := slices.DeleteFunc(r.shards, func(s lag.Shard) bool { return s.Lag == nil || s.Lag.Records == 0 })
+	if len(behind) == 0 {
+		line("waiting", "nothing")
+		return
+	}
+	line("waiting", fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(r.Lag.Records, "record"), text.Plural(len(behind), "shard"), ageOf(r.Lag.Seconds)))
+	slices.SortStableFunc(behind, func(a, b lag.Shard) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
+	for _, s := range behind[:min(len(behind), shownShards)] {
+		figures := fmt.Sprintf("%s: %s, %v", stream.ShardName(s.Number), text.Plural(s.Lag.Records, "record"), ageOf(s.Lag.Seconds))
+		line("", strings.TrimSuffix(figures+": "+s.Error, ": "))
+	}
+}
+
+func retryRules(s sdk.MappingSettings) string {
+	rules := "no limit"
+	if s.MaximumRetryAttempts >= 0 {
+		rules = fmt.Sprint("at most ", s.MaximumRetryAttempts)
+	}
+	if s.MaximumRecordAgeInSeconds > 0 {
+		rules += fmt.Sprint(", up to an age of ", ageOf(float64(s.MaximumRecordAgeInSeconds)))
+	}
+	if s.BisectBatchOnFunctionError {
+		rules += ", with bisection"
+	}
+	if len(s.FunctionResponseTypes) > 0 {
+		rules += ", with partial failures"
+	}
+	return rules
+}
+
+// printMappingProgress prints nothing if p is nil.
+func printMappingProgress(line func(name, value string), p *lag.MappingProgress) {
+	if p == nil {
+		return
+	}
+	line("records", fmt.Sprintf("%s handled, %s filtered out, %s discarded", text.Count(p.Handled), text.Count(p.Filtered), text.Count(p.Discarded)))
+	if p.NotJSON > 0 {
+		line("not JSON", text.Count(p.NotJSON)+" of the records that were filtered out")
+	}
+	if p.Skipped > 0 {
+		line("skipped", text.Plural(p.Skipped, "record")+", by rewinds")
+	}
+	line("last success", text.Time(p.HandledMs))
+	if p.Expired > 0 {
+		line("LOST", text.Plural(p.Expired, "record")+" expired before delivery")
+	}
+	if p.Error != "" {
+		line("last error", text.Time(p.ErrorMs)+" "+p.Error)
+	}
+	for _, f := range p.FailureRecords {
+		line("failure record", f.Record)
+	}
+}

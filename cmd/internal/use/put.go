@@ -1,0 +1,195 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/input"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/jsonmatch"
+	"shardstream/internal/text"
+)
+
+// PutCmd is `shardstream put`.
+type PutCmd struct {
+	StreamName string   `arg:"" name:"stream" help:"Name or ARN of the stream."`
+	Files      []string `arg:"" name:"file" optional:"" help:"Files to read, in this order. Without a file, or for -, put reads stdin."`
+	formatFlags
+	keyFlags
+	Create       int  `placeholder:"SHARDS" help:"Create the stream with this many shards if it does not exist."`
+	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
+	connect.EndpointFlags
+	Batch       int           `default:"500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
+	Concurrency int           `default:"8" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same one, in order."`
+	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a batch before it gives up (${default})."`
+	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
+	cli.JSONFlag
+}
+
+type formatFlags struct {
+	Format    string   `enum:"lines,json,csv" default:"lines" env:"-" help:"What becomes a record: lines (each line, the default), json (each value) or csv (each row, as a JSON object)."`
+	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
+	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
+	SkipLines int      `env:"-" placeholder:"N" help:"Skip this many lines at the start of each CSV file, such as a title."`
+}
+
+type keyFlags struct {
+	KeyJSON      string         `name:"key-json" env:"-" placeholder:"PATH" xor:"key" help:"Use the value at this path as the key, such as user.id. Implies --format json."`
+	KeyColumn    string         `env:"-" placeholder:"NAME" xor:"key" help:"Use the cell in this column as the key. Implies --format csv."`
+	PartitionKey string         `aliases:"key" placeholder:"KEY" xor:"key" help:"One key for all lines: they keep their order, in one shard."`
+	KeyField     int            `placeholder:"N" xor:"key" help:"Use the Nth field of a line, or the Nth column of CSV, as the key, counted from 1."`
+	KeySeparator string         `placeholder:"TEXT" help:"Separator between the fields of a line; '\\t' is a tab. If empty, any white space."`
+	KeyRegexp    *regexp.Regexp `placeholder:"RE" xor:"key" help:"Use the match of this expression's first group as the key, or the whole match if it has no group."`
+	KeyRandom    bool           `xor:"key" help:"Use a random key for each line: the most even spread, but no order."`
+}
+
+func (PutCmd) Help() string {
+	return `Each line becomes one record, without its line end. With --format json, put reads JSON lines, indented objects or an array of objects. With --format csv, each row becomes a JSON object with the names of the header.
+
+The partition key selects the shard, and records with the same key keep their order. Without a --key option the key is a hash of the record, which spreads records evenly. If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
+
+Failed records are retried before any later record with their key. If a line is malformed, is above the stream's record limit, or lacks the key of --key-json or --key-column, put names the line and continues. The exit status is then 1.
+
+After Ctrl-C or SIGTERM, put stops reading, and gives up at the first batch that takes another 5 s. The exit status is 1 if input is left that is not put.
+
+Examples:
+  echo hello | shardstream put greetings --create-stream
+  shardstream put orders orders.csv --create 4 --key-column customer
+  shardstream put events monday.jsonl tuesday.jsonl --key-json user.id
+  gzip -dc events.json.gz | shardstream put events --format json
+  tail -F access.log | shardstream put logs --key-field 1
+  shardstream put clicks clicks.txt --endpoint aws --region eu-central-1`
+}
+
+func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
+	switch {
+	case c.Batch < 1 || c.Batch > sdk.MaxBatch:
+		return cli.Usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
+	case c.Concurrency < 1 || c.Concurrency > 1000:
+		return cli.Usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
+	case c.Create < 0:
+		return cli.Usagef("--create %d: want at least 1 shard", c.Create)
+	}
+	in, err := c.reader(e)
+	if err != nil {
+		return err
+	}
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	if err := in.Check(); err != nil {
+		return err
+	}
+	p := &sdk.Put{
+		Client: client, Endpoint: c.Endpoint, Stream: c.StreamName,
+		Batch: c.Batch, Concurrency: c.Concurrency, GiveUpAfter: c.GiveUpAfter, Progress: e.Progress(!c.Quiet), Problems: e.Stderr,
+	}
+	if err := p.AwaitStream(e.Ctx, c.creation()); e.Ctx.Err() != nil {
+		return fmt.Errorf("%w before the first record", sdk.ErrInterrupted)
+	} else if err != nil {
+		return err
+	}
+	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && cli.OriginOf(command, "concurrency").Rank == cli.ByDefault {
+		p.Concurrency = 1 // the shard then has the lines in their order
+	}
+	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
+	if !c.Quiet {
+		c.advise(e, in, p.Auto)
+	}
+	err = p.Run(e.Ctx, in.Read)
+	if summary := p.Summary(&in.Counts); c.JSON {
+		err = cmp.Or(err, cli.PrintJSON(e.Stdout, summary))
+	} else if !c.Quiet {
+		fmt.Fprintln(e.Stderr, summary)
+	} else if n := summary.WithoutKey + summary.WithoutSeparator + summary.Quoted; n > 0 {
+		fmt.Fprintf(e.Stderr, "warning: the key is missing or doubtful in %s\n", text.Plural(n, "record"))
+	}
+	return err
+}
+
+// advise points out options that probably do not do what the user wants.
+func (c *PutCmd) advise(e *cli.Env, in *input.Reader, isAuto bool) {
+	hasKey := c.keyFlags != keyFlags{}
+	if isAuto && hasKey {
+		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
+	}
+	formats := map[string]string{".csv": input.CSV, ".tsv": input.CSV, ".json": input.JSON}
+	if format := formats[strings.ToLower(filepath.Ext(in.Files[0]))]; format != "" && in.Format == input.Lines {
+		fmt.Fprintf(e.Stderr, "each line of %s becomes a record as it is; --format %s reads its structure\n", in.Files[0], format)
+	}
+}
+
+// creation returns the request that creates a missing stream, or nil.
+func (c *PutCmd) creation() *kinesis.CreateStreamInput {
+	switch {
+	case c.Create > 0:
+		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, ShardCount: new(int32(c.Create))}
+	case c.CreateStream:
+		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}}
+	}
+	return nil
+}
+
+// reader returns the reader that the flags describe.
+func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
+	in := &input.Reader{
+		Files: c.Files, Stdin: e.Stdin, Format: c.Format, Limit: sdk.MaxRecord,
+		Table: input.Table{Columns: c.Columns, SkipLines: c.SkipLines},
+		Keys: input.Keys{
+			Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
+		},
+	}
+	if len(in.Files) == 0 {
+		in.Files = []string{"-"}
+	}
+	if in.Format == input.Lines && c.KeyJSON != "" {
+		in.Format = input.JSON
+	} else if in.Format == input.Lines && c.KeyColumn != "" {
+		in.Format = input.CSV
+	}
+	switch {
+	case c.KeyField < 0:
+		return nil, cli.Usagef("--key-field %d: fields are counted from 1", c.KeyField)
+	case c.KeySeparator != "" && c.KeyField == 0:
+		return nil, cli.Usagef("--key-separator goes with --key-field; for CSV, use --separator")
+	case c.KeyJSON != "" && in.Format != input.JSON:
+		return nil, cli.Usagef("--key-json goes with --format json; for CSV, use --key-column")
+	case c.KeyColumn != "" && in.Format != input.CSV:
+		return nil, cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
+	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
+		return nil, cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
+	case c.SkipLines < 0:
+		return nil, cli.Usagef("--skip-lines %d: want at least 0", c.SkipLines)
+	case slices.Contains(in.Files, ""):
+		return nil, cli.Usagef("a file's name is empty")
+	}
+	if c.KeyJSON != "" {
+		path, err := jsonmatch.ParsePath(c.KeyJSON)
+		if err != nil {
+			return nil, cli.Usagef("--key-json: %w", err)
+		}
+		in.Keys.JSON = &input.JSONKey{Path: path, Text: c.KeyJSON}
+	}
+	switch separator := cmp.Or(c.Separator, c.KeySeparator); {
+	case in.Format != input.CSV || separator == "":
+	case separator == `\t` || strings.EqualFold(separator, "tab"):
+		in.Table.Separator = '\t'
+	case len(separator) > 1 || strings.ContainsAny(separator, "\"\r\n"):
+		return nil, cli.Usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
+	default:
+		in.Table.Separator = separator[0]
+	}
+	return in, nil
+}

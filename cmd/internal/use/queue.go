@@ -1,0 +1,294 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+)
+
+// QueueCmd is `shardstream queue`.
+type QueueCmd struct {
+	List        queueListCmd        `cmd:"" help:"List the queues and their backlog."`
+	Describe    queueDescribeCmd    `cmd:"" aliases:"status" help:"Show a queue's stream, settings and backlog."`
+	Create      queueCreateCmd      `cmd:"" help:"Create a queue on a stream, and print its ARN."`
+	Delete      queueDeleteCmd      `cmd:"" help:"Delete a queue. Its stream keeps the records."`
+	Receive     queueReceiveCmd     `cmd:"" help:"Receive a few records and print them."`
+	DeadLetters queueDeadLettersCmd `cmd:"" help:"Show the records that were delivered too often."`
+	Restore     queueRestoreCmd     `cmd:"" help:"Deliver dead letters again."`
+}
+
+func (QueueCmd) Help() string {
+	return `A queue delivers each record of a stream to one of many workers, and again if that worker does not acknowledge it.
+These commands use the Kinesis API. With --endpoint aws they call AWS.
+
+Examples:
+  shardstream queue create resize photos --create-stream
+  echo cat.jpg | shardstream put photos
+  shardstream work resize -- ./resize.sh
+  shardstream queue dead-letters resize`
+}
+
+// queueFlags name a queue and its endpoint.
+type queueFlags struct {
+	Queue string `arg:"" help:"Name or ARN of the queue."`
+	connect.EndpointFlags
+}
+
+func (f queueFlags) find(e *cli.Env) (*sdk.Queue, error) {
+	if a, err := arn.Parse(f.Queue); err == nil && f.Endpoint == "aws" {
+		f.Region = a.Region
+	}
+	client, err := f.Client(e.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	return sdk.FindQueue(e.Ctx, client, f.Queue)
+}
+
+// open returns the queue as soon as it can deliver records.
+func (f queueFlags) open(e *cli.Env) (*sdk.Queue, error) {
+	q, err := f.find(e)
+	if err != nil {
+		return nil, err
+	}
+	return q, q.AwaitCreated(e.Ctx)
+}
+
+// checkSeconds checks a duration that the API takes in seconds.
+func checkSeconds(flag string, d, least, most time.Duration) error {
+	if d < least || d > most || d%time.Second != 0 {
+		return cli.Usagef("%s %v: want whole seconds from %v to %v", flag, d, least, most)
+	}
+	return nil
+}
+
+// queueRow is a queue as --json prints it.
+type queueRow struct {
+	Name    string `json:"name"`
+	Status  string `json:"status"`
+	Stream  string `json:"stream"`
+	Created string `json:"created"`
+	ARN     string `json:"arn"`
+
+	Backlog  *backlogRow   `json:"backlog,omitempty"`
+	Problem  string        `json:"problem,omitempty"`
+	Troubles []lag.Trouble `json:"troubles,omitempty"`
+}
+
+type queueListCmd struct {
+	connect.EndpointFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (queueListCmd) Help() string {
+	return `OLDEST is the age of the oldest record that is visible or in flight. '-' means that the endpoint is not Shardstream,
+that you lack the right DescribeQueue, or that the queue's leader did not answer.
+
+Examples:
+  shardstream queue list
+  shardstream queue list --endpoint aws --region eu-central-1 --json`
+}
+
+func (c *queueListCmd) Run(e *cli.Env) error {
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	all, err := sdk.ListQueues(e.Ctx, client)
+	if err != nil {
+		return err
+	}
+	rows := []*queueRow{}
+	for _, q := range all {
+		r := &queueRow{Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN}
+		for _, s := range q.Streams { // there is one
+			r.Stream = path.Base(*s.StreamARN)
+		}
+		rows = append(rows, r)
+	}
+	if err := addBacklogs(e.Ctx, c.EndpointFlags, rows...); err != nil {
+		return err
+	}
+	if c.JSON {
+		return cli.PrintJSON(e.Stdout, map[string]any{"queues": rows})
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(e.Stdout, "no queues")
+		return err
+	}
+	table := cli.NewTable(e.Stdout)
+	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\t"+backlogColumns+"\tCREATED\tARN")
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
+	}
+	err = table.Flush()
+	for _, r := range rows {
+		if r.Problem != "" {
+			fmt.Fprintf(e.Stderr, "queue %s: %s\n", r.Name, r.Problem) // scripts count the table's columns and lines
+		}
+	}
+	return err
+}
+
+type queueDescribeCmd struct {
+	queueFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (queueDescribeCmd) Help() string {
+	return `Examples:
+  shardstream queue describe resize
+  shardstream queue describe resize --json | jq -r .arn`
+}
+
+// queueDetails is a queue as describe --json prints it.
+type queueDetails struct {
+	queueRow
+	From        string `json:"from"`
+	Start       string `json:"start,omitempty"` // may be absent while the queue is CREATING
+	Visibility  int32  `json:"visibilitySeconds"`
+	MaxReceives int32  `json:"maxReceives"` // 0: no dead letters
+}
+
+func detailsOf(q *sdk.Queue) queueDetails {
+	d := queueDetails{queueRow: queueRow{
+		Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN,
+	}}
+	for _, s := range q.StreamConfigurationList { // there is one
+		from := cmp.Or(s.StartingPosition, &types.QueueStartingPosition{})
+		d.Stream, d.From = path.Base(*s.StreamARN), flagWord(from.Type)
+		if from.Timestamp != nil {
+			d.Start = text.Time(from.Timestamp.UnixMilli())
+		}
+	}
+	if a := q.QueueAttributes; a != nil {
+		d.Visibility = aws.ToInt32(a.VisibilityTimeoutSeconds)
+		if dead := a.DeadLetterConfiguration; dead != nil && dead.TargetType != types.TargetTypeNone {
+			d.MaxReceives = aws.ToInt32(dead.MaxReceiveCount)
+		}
+	}
+	return d
+}
+
+func (c *queueDescribeCmd) Run(e *cli.Env) error {
+	q, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	d := detailsOf(q)
+	if err := addBacklogs(e.Ctx, c.EndpointFlags, &d.queueRow); err != nil {
+		return err
+	}
+	if c.JSON {
+		return cli.PrintJSON(e.Stdout, d)
+	}
+	receives := "no limit"
+	if d.MaxReceives > 0 {
+		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
+	}
+	table := cli.NewTable(e.Stdout)
+	fmt.Fprintf(table, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
+	if d.Problem != "" {
+		fmt.Fprintf(table, "  PROBLEM\t%s\n", d.Problem)
+	}
+	fmt.Fprintf(table, "  ARN\t%s\n", d.ARN)
+	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, cli.Dash(d.Start))
+	fmt.Fprintf(table, "  visibility\t%v\n", time.Duration(d.Visibility)*time.Second)
+	fmt.Fprintf(table, "  max receives\t%s\n", receives)
+	if b := d.Backlog; b != nil {
+		fmt.Fprintf(table, "  backlog\t%s visible, %s in flight, %s\n", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))
+		fmt.Fprintf(table, "  oldest record\t%s\n", b.oldest())
+		if b.Expired > 0 {
+			fmt.Fprintf(table, "  LOST\t%s expired without an acknowledgement\n", text.Plural(b.Expired, "record"))
+		}
+	}
+	return table.Flush()
+}
+
+type queueCreateCmd struct {
+	Name string `arg:"" name:"queue" help:"Name of the new queue."`
+	sourceFlags
+	connect.EndpointFlags
+	Visibility  time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
+	MaxReceives int32         `default:"6" placeholder:"N" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
+	cli.JSONFlag
+}
+
+func (queueCreateCmd) Help() string {
+	return `Waits until the queue is ACTIVE. The stream must be in on-demand mode, unless the server runs with
+--queues-on-provisioned. A stream can have several queues, and each delivers every record.
+
+Examples:
+  shardstream queue create resize photos --create-stream
+  shardstream queue create billing orders --from trim-horizon --max-receives 3`
+}
+
+func (c *queueCreateCmd) Run(e *cli.Env) error {
+	source, from, err := c.source()
+	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, sdk.MaxVisibility)); err != nil {
+		return err
+	}
+	dead := &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: &c.MaxReceives}
+	switch {
+	case !cli.ValidName(c.Name):
+		return cli.Usagef("%s: a queue's name has 1 to 128 letters, digits, _ . or -", c.Name)
+	case c.MaxReceives < 0 || c.MaxReceives > 1000:
+		return cli.Usagef("--max-receives %d: want 0 to 1000", c.MaxReceives)
+	case c.MaxReceives == 0:
+		dead = &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
+	}
+	client, err := c.Client(e.Ctx)
+	if err != nil {
+		return err
+	}
+	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	if err != nil {
+		return err
+	}
+	q, err := sdk.CreateQueue(e.Ctx, client, &kinesis.CreateQueueInput{
+		QueueName:               &c.Name,
+		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: streamARN, StartingPosition: from.ForQueue()}},
+		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
+	})
+	switch {
+	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
+		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned",
+			path.Base(*streamARN))
+	case err != nil:
+		return err
+	}
+	return c.Printf(e, detailsOf(q), "%s", *q.QueueARN)
+}
+
+type queueDeleteCmd struct {
+	queueFlags
+	removalFlags
+}
+
+func (queueDeleteCmd) Help() string {
+	return `Waits until the queue is gone. You lose which records were acknowledged and which are dead letters.
+
+Examples:
+  shardstream queue delete resize`
+}
+
+func (c *queueDeleteCmd) Run(e *cli.Env) error {
+	q, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	return c.remove(e, "queue", *q.QueueName, *q.QueueARN, q.Delete)
+}

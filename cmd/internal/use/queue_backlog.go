@@ -1,0 +1,144 @@
+package use
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"shardstream/admin/health"
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// backlogRow is a queue's backlog as --json prints it. It is nil if the backlog is unknown.
+type backlogRow struct {
+	Visible    uint64 `json:"visible"`
+	InFlight   uint64 `json:"inFlight"`
+	Dead       uint64 `json:"deadLetters"`
+	Oldest     int64  `json:"oldestSeconds"`
+	HeldBack   bool   `json:"heldBack"`
+	Incomplete bool   `json:"incomplete"`
+	Expired    uint64 `json:"expired"`
+}
+
+func backlogOf(b *pb.Backlog) *backlogRow {
+	t := b.GetTotal()
+	if t == nil {
+		return nil
+	}
+	return &backlogRow{
+		t.Visible, t.InFlight, t.DeadVisible + t.DeadInFlight, t.OldestAgeMs / 1000, b.HeldBack, t.Incomplete, b.Losses.GetExpired(),
+	}
+}
+
+const backlogColumns = "VISIBLE\tIN FLIGHT\tDEAD\tOLDEST"
+
+func (b *backlogRow) columns() string {
+	if b == nil {
+		return "-\t-\t-\t-"
+	}
+	return fmt.Sprintf("%s\t%s\t%s\t%s", text.Count(b.Visible), text.Count(b.InFlight), text.Count(b.Dead), b.oldest())
+}
+
+// oldest returns the age of the oldest record, followed by the backlog's warnings.
+func (b *backlogRow) oldest() string {
+	s := "none"
+	if b.Visible+b.InFlight > 0 {
+		s = (time.Duration(b.Oldest) * time.Second).String()
+	}
+	if b.Incomplete {
+		s += " (some shards are unreadable)"
+	}
+	if b.HeldBack {
+		s += " (a limit holds back new records)"
+	}
+	return s
+}
+
+// addBacklogs sets the backlog and the problem of the queues for which the endpoint reports it.
+func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow) error {
+	if f.Endpoint == "aws" {
+		return nil
+	}
+	client, err := f.Client(ctx)
+	if err != nil {
+		return err
+	}
+	askEach(rows, func(r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
+	return ctx.Err()
+}
+
+func (r *queueRow) setBacklog(backlog *pb.Backlog) {
+	r.Backlog, r.Troubles = backlogOf(backlog), lag.QueueTroubles(r.Name, backlog)
+	switch b := r.Backlog; {
+	case len(r.Troubles) == 0:
+	case r.Troubles[0].Reason == lag.Discarded && b.Visible+b.InFlight == 0:
+		r.Problem = fmt.Sprintf("only dead letters are left: %s reached max receives without an acknowledgement "+
+			"(see 'shardstream queue dead-letters %s')", text.Plural(b.Dead, "record"), r.Name)
+	default:
+		r.Problem = troublesLine(r.Troubles)
+	}
+}
+
+// troublesLine returns the troubles of a queue or a channel with their advice, or "".
+func troublesLine(troubles []lag.Trouble) string {
+	var parts []string
+	for _, t := range troubles {
+		parts = append(parts, fmt.Sprintf("%s (%s)", t.What, t.Do))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// askEach asks about several rows at once, because a shard without a leader takes seconds.
+func askEach[Row any](rows []Row, ask func(Row)) {
+	for some := range slices.Chunk(rows, 8) {
+		var asking sync.WaitGroup
+		for _, r := range some {
+			asking.Go(func() { ask(r) })
+		}
+		asking.Wait()
+	}
+}
+
+// streamQueueRow is a queue as stream describe --json prints it.
+type streamQueueRow struct {
+	Name    string      `json:"name"`
+	Status  string      `json:"status"`
+	Leader  string      `json:"leader"` // node id; empty while the queue is offline
+	Backlog *backlogRow `json:"backlog,omitempty"`
+	ledger  uint64
+}
+
+func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []*streamQueueRow {
+	rows := []*streamQueueRow{}
+	for _, name := range v.Meta.LedgerNames() {
+		if l := v.Meta.StreamByName(name); l.Queue.GetStreamId() == s.Id {
+			rows = append(rows, &streamQueueRow{Name: l.Queue.Name, Status: rowOf(l).Status, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id})
+		}
+	}
+	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
+	askEach(rows, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
+	return rows
+}
+
+func printStreamQueues(w io.Writer, rows []*streamQueueRow) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, r.Status, cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
+	}
+	return table.Flush()
+}

@@ -1,0 +1,72 @@
+package use
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"shardstream/admin/lag"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func TestChannelStatusNamesTheProblem(t *testing.T) {
+	for want, p := range map[string]*lag.Channel{
+		// The failures are old, because no gateway has tried since.
+		"no gateway delivers: start one without --no-deliver": {Unattended: true, Failures: 2, Error: "refused"},
+		"2 failures in a row: refused":                        {Failures: 2, Error: "refused"},
+		"shardId-000000000003 is unreadable: offline":         {Shards: []lag.ChannelShard{{Number: 3, Problem: "offline"}}},
+		"has lost 2 records (act)":                            {Troubles: []lag.Trouble{{What: "has lost 2 records", Do: "act"}}},
+
+		"all records became dead letters: not JSON":                             {DeadLetters: 3, DeadLetterReason: "not JSON"},
+		"all records became dead letters: the reasons are in s3://lake/errors/": {DeadLetters: 3},
+		"the last delivery had only dead letters: not JSON":                     {Records: 1, DeadLetters: 3, DeadLetterReason: "not JSON", OnlyDeadLetters: true},
+		`1 failure in a row: \x1b[2J`:                                           {Failures: 1, Error: "\x1b[2J", DeadLetters: 3},
+	} {
+		var out strings.Builder
+		err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", DeadLetters: "s3://lake/errors/", Progress: p})
+		if line := strings.Split(out.String(), "\n")[1]; err != nil || strings.Join(strings.Fields(line), " ") != "PROBLEM "+want {
+			t.Errorf("got %q and %v, want the problem %q", line, err, want)
+		}
+	}
+}
+
+func TestChannelStatusShowsWarningBesideProblem(t *testing.T) {
+	var out strings.Builder
+	err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", Reason: "a copy delivers", Progress: &lag.Channel{Failures: 1, Error: "refused"}})
+	const want = "PROBLEM 1 failure in a row: refused WARNING a copy delivers Then run: shardstream channel update raw --clear-warning"
+	if err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("got %q and %v", out.String(), err)
+	}
+}
+
+func TestDeadLettersDoNotHideTheLossOfAQueue(t *testing.T) {
+	r := queueRow{Name: "q"}
+	r.setBacklog(&pb.Backlog{
+		Total: &pb.BacklogFigures{DeadVisible: 1}, Losses: &pb.QueueLosses{Expired: 3, ExpiredMs: 1}, Activity: &pb.QueueActivity{NowMs: 2},
+	})
+	if r.Backlog.Expired != 3 || !strings.HasPrefix(r.Problem, "has lost 3 records") || !strings.Contains(r.Problem, "has 1 dead letter") {
+		t.Errorf("got %+v and the problem %q", r.Backlog, r.Problem)
+	}
+}
+
+// TestDataKeysOfAStream checks the time until which an operator must keep a wrapping key.
+func TestDataKeysOfAStream(t *testing.T) {
+	const at = 1_795_507_200_000
+	var out strings.Builder
+	const day = 24 * 3_600_000
+	// The cluster was down for ten days, and has now been down for another day.
+	cluster, now := &pb.ClusterInfo{GapsMs: []int64{at + day, at + 11*day}, NowMs: at + 12*day}, time.UnixMilli(at+13*day)
+	printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{RetentionHours: 48, DataKeys: []*pb.DataKey{
+		{Id: 2, KeyId: "alias/a", CreatedMs: at, RetiredMs: at + 3_600_000},
+		{Id: 3, KeyId: "alias/b", CreatedMs: at + 3_600_000},
+	}}, now))
+	if got := out.String(); got != "data key 2, wrapped by alias/a: used until 2026-11-24T09:00:00.000Z, needed until 2026-12-08T09:00:00.000Z\n"+
+		"data key 3, wrapped by alias/b: in use since 2026-11-24T09:00:00.000Z\n"+
+		"An outage or a longer retention postpones these dates. Backups need their keys for as long as they exist.\n\n" {
+		t.Errorf("%q", got)
+	}
+	out.Reset()
+	if printDataKeys(&out, dataKeyRows(cluster, &pb.Stream{}, now)); out.Len() > 0 {
+		t.Errorf("%q of a stream that was never encrypted", out.String())
+	}
+}

@@ -1,0 +1,60 @@
+package use
+
+import (
+	"fmt"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+)
+
+type streamCreateCmd struct {
+	streamFlags
+	Shards int32 `xor:"mode" placeholder:"N" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
+	Auto   bool  `xor:"mode" help:"Spread records evenly over the shards. Records then need no key, and have no order."`
+	cli.JSONFlag
+}
+
+func (streamCreateCmd) Help() string {
+	return `Waits until the stream takes records.
+
+Examples:
+  shardstream stream create orders --shards 8
+  shardstream stream create logs --auto`
+}
+
+func (c *streamCreateCmd) Run(e *cli.Env) error {
+	name, _, _ := parseStreamARN(c.Name)
+	in := &kinesis.CreateStreamInput{StreamName: &name}
+	switch {
+	case c.Shards < 0:
+		return cli.Usagef("--shards %d: want at least 1", c.Shards)
+	case c.Shards > 0:
+		in.ShardCount = &c.Shards
+	default:
+		in.StreamModeDetails = &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}
+	}
+	if c.Auto {
+		in.RecordDistributionStrategy = types.RecordDistributionStrategyAuto
+	}
+	client, err := c.Gateway(e, cli.ByVariable) // as released, create works with a SHARDSTREAM_BROKER that does not answer
+	if err != nil {
+		return err
+	}
+	if _, err := sdk.Call(e.Ctx, client.CreateStream, in); err != nil {
+		return err
+	}
+	var s *sdk.Stream
+	if err := waitFor(e, "creating stream "+name, func() (err error) {
+		s, err = sdk.AwaitCreated(e.Ctx, client, name)
+		return err
+	}); err != nil {
+		return err
+	}
+	if c.Auto && s.RecordDistributionStrategy != types.RecordDistributionStrategyAuto {
+		return fmt.Errorf("created stream %s, but %s ignored --auto; update its gateways", name, c.Endpoint)
+	}
+	return c.Printf(e, settingsRowOf(s), "created stream %s", name)
+}

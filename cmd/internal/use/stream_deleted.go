@@ -1,0 +1,226 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// doneFlag is the --json of the commands that only an operator can run.
+type doneFlag struct {
+	JSON bool `name:"json" help:"Print JSON: one object on a line for each change."`
+}
+
+// propose sends a command to the brokers, and prints the message once it has taken effect.
+func (f doneFlag) propose(e *cli.Env, brokers *connect.BrokerFlags, cmd *pb.Command, message string) error {
+	if _, err := brokers.Propose(e.Ctx, cmd); err != nil {
+		return err
+	}
+	return cli.JSONFlag(f).PrintDone(e, message)
+}
+
+// protectFlags are the flags that protect and unprotect share.
+type protectFlags struct {
+	streamFlags
+	doneFlag
+}
+
+func (f *protectFlags) set(e *cli.Env, protected bool, result string) error {
+	v, client, err := f.Reach(e, connect.ToChange)
+	if err != nil {
+		return err
+	}
+	if v != nil {
+		name := nameIn(v, f.Name)
+		cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}}
+		return f.propose(e, f.Brokers(), cmd, "stream "+name+" "+result)
+	}
+	s, err := f.findAt(e, client)
+	if err != nil {
+		return err
+	}
+	if err := sdk.Protect(e.Ctx, client, *s.StreamName, protected); err != nil {
+		return adviseBrokers(err)
+	}
+	return cli.JSONFlag(f.doneFlag).PrintDone(e, "stream "+*s.StreamName+" "+result)
+}
+
+type streamProtectCmd struct{ protectFlags }
+
+func (streamProtectCmd) Help() string {
+	return `DeleteStream fails for a protected stream with ResourceInUseException, and so does 'terraform destroy'. Only an
+operator can remove the protection: no access key can. Clients can still shorten the retention and delete queues.
+
+Examples:
+  shardstream stream protect orders`
+}
+
+func (c *streamProtectCmd) Run(e *cli.Env) error { return c.set(e, true, "is protected from deletion") }
+
+type streamUnprotectCmd struct{ protectFlags }
+
+func (streamUnprotectCmd) Help() string {
+	return `Examples:
+  shardstream stream unprotect orders`
+}
+
+func (c *streamUnprotectCmd) Run(e *cli.Env) error { return c.set(e, false, "is not protected") }
+
+// keptStreams returns the deleted streams that the cluster keeps, by name and then in the order of
+// their deletion.
+func keptStreams(m *metadata.View) (kept []*metadata.Stream) {
+	for s := range m.All {
+		if metadata.IsKept(s.Stream) {
+			kept = append(kept, s)
+		}
+	}
+	slices.SortFunc(kept, func(a, b *metadata.Stream) int {
+		return cmp.Or(cmp.Compare(a.Deletion.Name, b.Deletion.Name), cmp.Compare(a.Deletion.AtMs, b.Deletion.AtMs), cmp.Compare(a.Id, b.Id))
+	})
+	return kept
+}
+
+// deletedRow is a kept stream as --json prints it.
+type deletedRow struct {
+	streamRow
+	Deleted   string `json:"deleted"`
+	KeptUntil string `json:"keptUntil"`
+}
+
+func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
+	rows := []deletedRow{}
+	for _, s := range keptStreams(m) {
+		until := metadata.LivedUntil(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
+		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until)}
+		r.Name, r.Status = s.Deletion.Name, "DELETED"
+		rows = append(rows, r)
+	}
+	if c.JSON {
+		return cli.PrintJSON(w, map[string]any{"streams": rows})
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(w, "no deleted streams (brokers keep them for --keep-deleted)")
+		return err
+	}
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL")
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, *r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
+	}
+	return table.Flush()
+}
+
+// keptFlags are the flags that undelete and purge share.
+type keptFlags struct {
+	connect.ClusterFlags
+	doneFlag
+	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"Which stream, if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
+}
+
+// find returns the kept streams that have the name and the id; an empty name matches all. It fails
+// if there is none, or if there are several and several is false.
+func (f *keptFlags) find(e *cli.Env, name string, several bool) ([]*metadata.Stream, error) {
+	v, _, err := f.Reach(e, connect.ToOperate)
+	if err != nil {
+		return nil, err
+	}
+	name = nameIn(v, name)
+	found := slices.DeleteFunc(keptStreams(v.Meta), func(s *metadata.Stream) bool {
+		return name != "" && s.Deletion.Name != name || f.ID != 0 && s.Id != f.ID
+	})
+	const see = "(see 'shardstream stream list --deleted')"
+	if len(found) > 1 && !several {
+		return nil, fmt.Errorf("%d deleted streams have the name %s: choose one with --id %s", len(found), name, see)
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	what := "deleted stream"
+	if name != "" {
+		what += " " + name
+	}
+	if f.ID != 0 {
+		what += fmt.Sprintf(" with the id %d", f.ID)
+	}
+	return nil, fmt.Errorf("the cluster keeps no %s %s", what, see)
+}
+
+type streamUndeleteCmd struct {
+	keptFlags
+	Name string `arg:"" help:"The name that the stream had."`
+	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. Not possible if it has data keys or resource policies."`
+}
+
+func (streamUndeleteCmd) Help() string {
+	return `Brings a deleted stream back with its records, sequence numbers, consumers, mappings, tags and settings. Brokers keep a
+deleted stream for --keep-deleted (24 hours), and its records continue to expire meanwhile. If a new stream has taken the
+name, delete the new stream first, or use --as.
+
+Examples:
+  shardstream stream list --deleted
+  shardstream stream undelete orders
+  shardstream stream undelete orders --id 7 --as orders-old`
+}
+
+func (c *streamUndeleteCmd) Run(e *cli.Env) error {
+	name, _, _ := parseStreamARN(cmp.Or(c.As, c.Name))
+	if c.Name == "" || !cli.ValidName(name) {
+		return cli.Usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
+	}
+	found, err := c.find(e, c.Name, false)
+	if err != nil {
+		return err
+	}
+	cmd := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: found[0].Id, Name: name}}}
+	var functions []string
+	for _, m := range found[0].Mappings {
+		functions = append(functions, m.Settings.GetFunction())
+	}
+	back := "stream " + name + " is back"
+	if functions != nil {
+		back += ", with its records" + andMappings(functions)
+	}
+	return c.propose(e, c.Brokers(), cmd, back+"; to prevent another deletion: shardstream stream protect "+name)
+}
+
+type streamPurgeCmd struct {
+	keptFlags
+	Name string `arg:"" optional:"" help:"The name that the stream had."`
+	All  bool   `env:"-" help:"Purge all deleted streams with this name. Without a name, purge all deleted streams."`
+}
+
+func (streamPurgeCmd) Help() string {
+	return `Brokers keep a deleted stream for --keep-deleted (24 hours). A purge ends that time now, and nobody can undo it. It
+never affects a stream that clients have not deleted.
+
+Examples:
+  shardstream stream list --deleted
+  shardstream stream purge orders
+  shardstream stream purge --all`
+}
+
+func (c *streamPurgeCmd) Run(e *cli.Env) error {
+	if c.Name == "" && !c.All {
+		return cli.Usagef("name a deleted stream, or add --all (see 'shardstream stream list --deleted')")
+	}
+	found, err := c.find(e, c.Name, c.All)
+	if err != nil {
+		return err
+	}
+	for _, s := range found {
+		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
+		if err := c.propose(e, c.Brokers(), cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, and log when they have erased its last records", s.Deletion.Name, s.Id)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package use
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+	"shardstream/internal/values"
+)
+
+// TailCmd is `shardstream tail`.
+type TailCmd struct {
+	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
+	connect.EndpointFlags
+	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
+	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	selectionFlags
+	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
+	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
+	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
+	cli.JSONFlag
+	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
+	Gunzip       bool          `env:"-" help:"Decode records that are compressed with gzip."`
+	PollInterval time.Duration `default:"200ms" help:"Pause after an empty answer from a shard (${default}). AWS allows 5 calls per second and shard."`
+	GiveUpAfter  time.Duration `env:"-" placeholder:"DURATION" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
+	Limit        int32         `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+}
+
+func (TailCmd) Help() string {
+	return `Reads all shards at once and follows them through splits and merges. It reads a child shard only after its parents, so
+records with the same partition key keep their order. Records of different shards have no order, except those of --last.
+On a terminal, control characters appear as text. In a pipe or a file, the bytes are exact.
+
+Examples:
+  shardstream tail logs
+  shardstream tail orders --last 10
+  shardstream tail orders --from 1h --until 30m --key customer-7
+  shardstream tail orders --from trim-horizon --no-follow > orders.txt
+  shardstream tail orders --from 2026-01-31T12:00:00Z --json | jq -r .partitionKey`
+}
+
+func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
+	if err := refuseRepeats(command); err != nil {
+		return err
+	}
+	t := &sdk.Tail{
+		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip, JSON: c.JSON || c.Format == "json",
+		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
+	}
+	var err error
+	if t.From, err = parseStart(c.From); err != nil {
+		return err
+	}
+	if t.Selection, err = c.selection(t.From.Time()); err != nil {
+		return err
+	}
+	switch {
+	case c.Limit < 1 || c.Limit > 10000:
+		return cli.Usagef("--limit %d: want 1 to 10000", c.Limit)
+	case c.GiveUpAfter < 0:
+		return cli.Usagef("--give-up-after %v: want 0 or more", c.GiveUpAfter)
+	case t.Last < 0 || t.Last > sdk.MaxLast:
+		return cli.Usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
+	case t.Last > 0 && t.From.IsSequence():
+		return cli.Usagef("--last and --from with a sequence number can't be used together")
+	case t.Last == 0 && t.From == sdk.Latest && c.Until != "" && t.Until.Before(time.Now()):
+		return cli.Usagef("--until %s is in the past, but tail starts with new records: add --from or --last, or name a later time such as +10m", c.Until)
+	}
+	if t.Client, err = c.Client(e.Ctx); err != nil {
+		return err
+	}
+	if t.Stream, err = sdk.StreamName(e.Ctx, t.Client, c.StreamName); err != nil {
+		return err
+	}
+	return t.Run(e.Ctx, e.Stdout)
+}
+
+// selectionFlags choose the records of tail and search.
+type selectionFlags struct {
+	Until     string   `env:"-" placeholder:"TIME" help:"Stop after the records that arrived at this time, such as 10m (ago), +10m (from now) or 2026-01-31T13:00:00Z."`
+	Shard     []string `env:"-" placeholder:"SHARD" help:"Read only this shard, as 3 or shardId-000000000003. Repeatable or comma-separated."`
+	Key       *string  `env:"-" placeholder:"KEY" help:"Print only records with this partition key, and read only the shards of its hash. A final * makes it a prefix."`
+	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
+}
+
+// refuseRepeats fails if a condition is repeated, because kong would silently use the last one.
+func refuseRepeats(command *kong.Context) error {
+	seen := map[string]bool{}
+	for _, p := range command.Path {
+		if p.Flag == nil || !slices.Contains([]string{"key", "where", "regexp", "pattern", "sequence"}, p.Flag.Name) {
+			continue
+		}
+		if name := p.Flag.Name; seen[name] && name == "where" {
+			return cli.Usagef(`--where is repeated: join the tests in one --where, with "and" or "or"`)
+		} else if seen[name] {
+			return cli.Usagef("--%s is repeated, but takes only one value", name)
+		}
+		seen[p.Flag.Name] = true
+	}
+	return nil
+}
+
+// selection checks the flags. from is the time of --from, if it has one.
+func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
+	if f.Key != nil {
+		if s.Key, s.AllShards = *f.Key, f.AllShards; s.Key == "" {
+			return s, cli.Usagef("--key is empty: name a partition key, or leave the flag out")
+		}
+	}
+	for _, name := range f.Shard {
+		number, err := strconv.ParseUint(strings.TrimPrefix(values.Word(name), "shardid-"), 10, 31)
+		if err != nil {
+			return s, cli.Usagef("--shard %s: want a number like 3, or an id like shardId-000000000003", name)
+		}
+		s.Shards = append(s.Shards, uint32(number))
+	}
+	if f.Until == "" {
+		return s, nil
+	}
+	if ahead, ok := strings.CutPrefix(f.Until, "+"); ok {
+		var d time.Duration
+		d, err = values.Duration(ahead)
+		s.Until = time.Now().Add(d)
+	} else {
+		s.Until, err = values.Time(f.Until, time.Now())
+	}
+	if err == nil && s.Until.Before(from) {
+		err = fmt.Errorf("this is %s, before --from at %s", text.Time(s.Until.UnixMilli()), text.Time(from.UnixMilli()))
+	}
+	if err != nil {
+		return s, cli.Usagef("--until %s: %v", f.Until, err)
+	}
+	return s, nil
+}
+
+// parseStart is like parsePosition, but also reads a sequence number, which has more digits than any Unix time.
+func parseStart(s string) (sdk.Position, error) {
+	number := strings.TrimSpace(s)
+	if len(number) <= 20 || strings.Trim(number, "0123456789") != "" {
+		return parsePosition(s)
+	}
+	from, err := sdk.AtSequence(number)
+	if err != nil {
+		return from, cli.Usagef("--from %s: %v", s, err)
+	}
+	return from, nil
+}
+
+func parsePosition(s string) (sdk.Position, error) {
+	switch p, err := values.Position(s, time.Now()); {
+	case err != nil:
+		return sdk.Position{}, cli.Usagef("--from %s: %v", s, err)
+	case p.Oldest:
+		return sdk.TrimHorizon, nil
+	case p.Latest:
+		return sdk.Latest, nil
+	default:
+		return sdk.At(p.At), nil
+	}
+}

@@ -16,6 +16,10 @@ func Text(raw []byte) []byte {
 	if bytes.IndexByte(rest, '\\') < 0 {
 		return rest
 	}
+	return unescapeAll(rest)
+}
+
+func unescapeAll(rest []byte) []byte {
 	text := make([]byte, 0, len(rest))
 	for i := bytes.IndexByte(rest, '\\'); i >= 0; i = bytes.IndexByte(rest, '\\') {
 		r, size := Unescape(rest[i:])

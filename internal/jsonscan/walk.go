@@ -60,10 +60,11 @@ var separates = [256]bool{' ': true, '\t': true, '\r': true, '\n': true, ',': tr
 
 // Next returns the first value of b and the bytes after it. It returns nil at the end of an object or an array.
 func Next(b []byte) (value, rest []byte) {
-	for len(b) > 0 && separates[b[0]] {
-		b = b[1:]
+	start, end := 0, 0
+	for start < len(b) && separates[b[start]] {
+		start++
 	}
-	end := 0
+	b = b[start:]
 	switch {
 	case IsString(b):
 		end = stringEnd(b, 0)
@@ -82,6 +83,11 @@ func Next(b []byte) (value, rest []byte) {
 
 // stringEnd returns the index after the string that starts at b[start], or len(b).
 func stringEnd(b []byte, start int) int {
+	if i := start + 1; i+8 < len(b) { // most names end here, without the cost of a call
+		if i += plainBytes(b[i : i+8]); b[i] == '"' {
+			return i + 1
+		}
+	}
 	for i := start + 1; ; i++ {
 		n := bytes.IndexByte(b[i:], '"')
 		if n < 0 {

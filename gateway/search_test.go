@@ -271,6 +271,13 @@ func TestSearchBoundsItsAnswers(t *testing.T) {
 	if out := e.finds(search.Query{Key: "bomb", Text: strings.Repeat("needle", 9)}, ""); out.Undecoded != 1 {
 		t.Errorf("got %+v", out.Totals)
 	}
+	e.put("s", "outer", pack.Aggregate("inner=needle")+"damage")
+	e.put("s", "inner", pack.Gzip(pack.Gzip("needle")))
+	for key, want := range map[string]uint64{"inner": 2, "outer": 1} {
+		if out := e.finds(search.Query{Key: key, Where: "a"}, ""); out.Undecoded != want {
+			t.Errorf("key %s: got %+v", key, out.Totals)
+		}
+	}
 	e.allReleased()
 	if held := e.g.service.Reads.InUse(); held != 0 {
 		t.Errorf("reads still hold %d bytes", held)

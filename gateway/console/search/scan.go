@@ -149,6 +149,9 @@ func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.R
 	}
 	content, first := payload.Open(r), w.shard.part
 	if !content.IsAggregate() {
+		if !w.filter.key.Matches(r.PartitionKey) {
+			w.counted.Undecoded++ // one of its parts may have the key
+		}
 		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
 	}
 	for i, part := range content.Parts {
@@ -179,7 +182,7 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {
 		return false, err
 	}
-	if !isGzip && payload.IsGzip(stored) {
+	if payload.IsPacked(data) {
 		w.counted.Undecoded++
 	}
 	return true, nil

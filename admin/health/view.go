@@ -11,7 +11,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,6 +18,7 @@ import (
 	"shardstream/admin"
 	"shardstream/admin/lag"
 	"shardstream/internal/mtls"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -129,24 +129,17 @@ func (v *View) AskNodes(ctx context.Context, req *pb.NodeStatusRequest) {
 // AskNodesWith is like AskNodes for a caller that has its own connections.
 func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, problem string)) {
 	v.Nodes = make(map[string]*Node)
-	slots := make(chan struct{}, nodesAtOnce)
-	var asking sync.WaitGroup
 	for _, b := range v.Meta.Brokers {
-		n := &Node{}
-		v.Nodes[b.NodeId] = n
+		v.Nodes[b.NodeId] = &Node{}
+	}
+	parallel.Each(v.Meta.Brokers, nodesAtOnce, func(_ int, b *pb.Broker) {
+		n := v.Nodes[b.NodeId]
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			n.Problem = "it was removed"
-			continue
+		} else if n.Status, n.Problem = ask(b); n.Status != nil && n.Status.NodeId != b.NodeId {
+			n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.Address(b))
 		}
-		slots <- struct{}{}
-		asking.Go(func() {
-			defer func() { <-slots }()
-			if n.Status, n.Problem = ask(b); n.Status != nil && n.Status.NodeId != b.NodeId {
-				n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.Address(b))
-			}
-		})
-	}
-	asking.Wait()
+	})
 }
 
 // Address returns the address at which this process reaches a broker.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -96,15 +97,11 @@ func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, er
 		}
 		var found [tablesAtOnce][]*application
 		var errs [tablesAtOnce]error
-		var reading sync.WaitGroup
-		for i, t := range some {
-			reading.Go(func() {
-				if found[i], errs[i] = c.readTable(ctx, t, f); errs[i] == errNoTable {
-					errs[i] = nil
-				}
-			})
-		}
-		reading.Wait()
+		parallel.Each(some, tablesAtOnce, func(i int, t *pb.Table) {
+			if found[i], errs[i] = c.readTable(ctx, t, f); errs[i] == errNoTable {
+				errs[i] = nil
+			}
+		})
 		for _, a := range slices.Concat(found[:]...) {
 			apps, leases = append(apps, a), leases+len(a.leases)
 		}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -111,16 +112,7 @@ func (b *Bundle) AddMetadata(name string, v *metadata.View) {
 // AddProcesses adds all parts of the processes. d is the length of the CPU profile, and the minimum
 // time between the two readings of the metrics.
 func (b *Bundle) AddProcesses(ctx context.Context, processes []Process, d time.Duration) {
-	slots := make(chan struct{}, processesAtOnce)
-	var asking sync.WaitGroup
-	for _, p := range processes {
-		slots <- struct{}{}
-		asking.Go(func() {
-			defer func() { <-slots }()
-			b.addProcess(ctx, p, d)
-		})
-	}
-	asking.Wait()
+	parallel.Each(processes, processesAtOnce, func(_ int, p Process) { b.addProcess(ctx, p, d) })
 }
 
 func (b *Bundle) addProcess(ctx context.Context, p Process, d time.Duration) {

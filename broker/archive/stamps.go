@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"shardstream/internal/foreign"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -66,7 +67,7 @@ func (a *Archive) vouch(ctx context.Context, uploads bool) error {
 		return err
 	}
 	errs := make([]error, len(peers))
-	each(len(peers), len(peers), func(i int) { errs[i] = a.ask(ctx, state, peers[i]) })
+	parallel.Each(peers, len(peers), func(i int, peer *pb.Broker) { errs[i] = a.ask(ctx, state, peer) })
 	if err := cmp.Or(cmp.Or(slices.DeleteFunc(slices.Clone(errs), isPostponed)...), cmp.Or(errs...)); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/internal/bucket"
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -146,7 +147,7 @@ func (a *Archive) sweep(ctx context.Context, swept, state *metadata.State) (bool
 	for len(ranges) > 0 {
 		n := min(len(ranges), rangesAtOnce)
 		found, errs := make([][]string, n), make([]error, n)
-		each(n, callsAtOnce, func(i int) { found[i], errs[i] = a.nextGarbage(ctx, state, &ranges[i]) })
+		parallel.Each(ranges[:n], callsAtOnce, func(i int, _ keyRange) { found[i], errs[i] = a.nextGarbage(ctx, state, &ranges[i]) })
 		if err := cmp.Or(errs...); err != nil {
 			return false, err
 		}
@@ -156,8 +157,8 @@ func (a *Archive) sweep(ctx context.Context, swept, state *metadata.State) (bool
 				return false, err
 			}
 			errs := make([]error, len(gone))
-			each(len(gone), callsAtOnce, func(i int) {
-				if errs[i] = a.delete(ctx, gone[i]); errs[i] == nil {
+			parallel.Each(gone, callsAtOnce, func(i int, key string) {
+				if errs[i] = a.delete(ctx, key); errs[i] == nil {
 					a.deleted.Add(1)
 				}
 			})

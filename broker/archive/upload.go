@@ -5,11 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"shardstream/broker/archive/chunk"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -70,8 +69,8 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 	unusable := a.join(ctx)
 	id := a.control.Meta.State().Cluster().GetArchive().GetId()
 	jobs, lacking := a.jobs(leading())
-	each(len(jobs), workers, func(i int) {
-		if j := jobs[i]; ctx.Err() == nil {
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil {
 			j.err = a.findOldest(j)
 		}
 	})
@@ -85,14 +84,14 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		a.doubt.Store(&failure{err: unusable})
 	}
 	until := time.Now().Add(uploadTime)
-	each(len(jobs), workers, func(i int) {
-		if j := jobs[i]; ctx.Err() == nil && j.err == nil && unusable == nil && lacking[j.id] == "" {
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil && j.err == nil && unusable == nil && lacking[j.id] == "" {
 			j.err = a.work(ctx, j, due, until)
 		}
 	})
 	until = time.Now().Add(expireTime)
-	each(len(jobs), workers, func(i int) {
-		if j := jobs[i]; ctx.Err() == nil && unusable == nil && lacking[j.id] == "" {
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil && unusable == nil && lacking[j.id] == "" {
 			j.err = cmp.Or(j.err, a.expire(ctx, j, until), a.measure(ctx, j, until))
 		}
 	})
@@ -134,20 +133,6 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		}
 	}
 	return more, err
-}
-
-// each calls f for the numbers below n, in a few goroutines.
-func each(n, goroutines int, f func(int)) {
-	var next atomic.Int64
-	var running sync.WaitGroup
-	for range min(n, goroutines) {
-		running.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-				f(i)
-			}
-		})
-	}
-	running.Wait()
 }
 
 // jobs returns the work on the shards. For each shard that has a replica on a broker without access

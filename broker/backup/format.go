@@ -28,11 +28,11 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/internal/bucket"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -171,17 +171,12 @@ type Progress struct{ Done, Total, Bytes atomic.Int64 }
 func each[T any](ctx context.Context, items []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range shardsAtOnce {
-		workers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(items)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				if err := f(ctx, items[i]); err != nil {
-					cancel(err)
-				}
+	parallel.Each(items, shardsAtOnce, func(_ int, item T) {
+		if ctx.Err() == nil {
+			if err := f(ctx, item); err != nil {
+				cancel(err)
 			}
-		})
-	}
-	workers.Wait()
+		}
+	})
 	return context.Cause(ctx)
 }

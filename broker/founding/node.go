@@ -3,6 +3,7 @@
 package founding
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/internal/parallel"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -360,37 +362,25 @@ func (f *Node) askAll(ctx context.Context, p *promise, members []member.Member, 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	refusals := make([]string, len(p.Founders))
-	slots := make(chan struct{}, callsAtOnce)
-	var calls sync.WaitGroup
-	for i, n := range p.Founders[1:] {
+	parallel.Each(p.Founders[1:], callsAtOnce, func(i int, n *pb.Founder) {
 		if n.NodeId == string(f.self.NodeID) {
-			continue
+			return
 		}
 		address := grpcOf(members, n.NodeId)
 		if address == "" {
 			refusals[i] = fmt.Sprintf("gossip shows no living node %s, which is on the list", n.NodeId)
-			continue
+			return
 		}
-		slots <- struct{}{}
-		calls.Go(func() {
-			defer func() { <-slots }()
-			answer, err := f.peers.Promise(ctx, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
-			switch {
-			case accept(answer, err):
-			case err != nil:
-				refusals[i] = fmt.Sprintf("node %s at %s does not answer: %v", n.NodeId, address, err)
-			default:
-				refusals[i] = answer.Detail
-			}
-		})
-	}
-	calls.Wait()
-	for _, r := range refusals {
-		if r != "" {
-			return r
+		answer, err := f.peers.Promise(ctx, address, &pb.PromiseRequest{ClusterId: p.ClusterID, Founders: p.Founders})
+		switch {
+		case accept(answer, err):
+		case err != nil:
+			refusals[i] = fmt.Sprintf("node %s at %s does not answer: %v", n.NodeId, address, err)
+		default:
+			refusals[i] = answer.Detail
 		}
-	}
-	return ""
+	})
+	return cmp.Or(refusals...)
 }
 
 // promised accepts a node that is bound to the list and has no cluster.

@@ -2,13 +2,15 @@ package queues
 
 import (
 	"context"
-	"sync"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/broker/queues/dispatch"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -73,22 +75,17 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	queues := s.queues.All()
-	state, slots := s.control.Meta.State(), make(chan struct{}, queuesAtOnce)
-	var measuring sync.WaitGroup
-	for id, q := range queues {
+	state := s.control.Meta.State()
+	parallel.Each(slices.Collect(maps.Keys(queues)), queuesAtOnce, func(_ int, id uint64) {
+		q := queues[id]
 		settings, source := state.Stream(id).GetQueue(), state.Stream(q.streamID)
 		if settings == nil || source == nil {
-			continue // a new queue may already have the same labels
+			return // a new queue may already have the same labels
 		}
-		slots <- struct{}{}
-		measuring.Go(func() {
-			defer func() { <-slots }()
-			if b, err := s.measure(ctx, q); err == nil {
-				q.export(out, state.Cluster(), source, settings.Name, b)
-			}
-		})
-	}
-	measuring.Wait()
+		if b, err := s.measure(ctx, q); err == nil {
+			q.export(out, state.Cluster(), source, settings.Name, b)
+		}
+	})
 }
 
 func (q *queue) export(out chan<- prometheus.Metric, cluster *pb.ClusterInfo, source *pb.Stream, name string, b *pb.Backlog) {

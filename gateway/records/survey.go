@@ -3,10 +3,10 @@ package records
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"shardstream/gateway/operation"
+	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -103,15 +103,9 @@ func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (a
 	}
 	shards := p.survey.pending
 	answers, kinds := make([]*pb.FindRepeatResponse, len(shards)), make([]stream.Kind, len(shards))
-	var wg sync.WaitGroup
-	for first := range min(surveyWidth, len(shards)) {
-		wg.Go(func() {
-			for i := first; i < len(shards); i += surveyWidth {
-				answers[i], kinds[i] = findRepeat(c, m, v, p.takeover(c, shards[i], p.invocation))
-			}
-		})
-	}
-	wg.Wait()
+	parallel.Each(shards, surveyWidth, func(i int, s *pb.Shard) {
+		answers[i], kinds[i] = findRepeat(c, m, v, p.takeover(c, s, p.invocation))
+	})
 	p.survey.pending = nil
 	for i, s := range shards {
 		switch {

@@ -5,9 +5,9 @@ import (
 	"context"
 	"runtime/debug"
 	"slices"
-	"sync"
 	"time"
 
+	"shardstream/internal/parallel"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -77,21 +77,11 @@ func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *sha
 // placeAll asks for the ranges of new shards before any shard is read, so that all ranges end at about
 // the same time, and the total is known early.
 func (s *step) placeAll(ctx context.Context) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, placeWidth)
-	for _, sh := range s.shards {
-		if sh.stage != unasked {
-			continue
-		}
-		if slots <- struct{}{}; s.stopped.Load() {
-			break
-		}
-		wg.Go(func() {
-			defer func() { <-slots }()
+	parallel.Each(s.shards, placeWidth, func(_ int, sh *shard) {
+		if sh.stage == unasked && !s.stopped.Load() {
 			s.work(ctx, sh, s.place)
-		})
-	}
-	wg.Wait()
+		}
+	})
 }
 
 // scanAll scans shards in parallel. A shard waits for its ancestors, so that each key's records keep

@@ -20,6 +20,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/durable"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -358,10 +359,8 @@ func (b *Broker) askAnybody(ctx context.Context, group *member.Group, mark incar
 				"%s is a copy from an earlier time, broker %s has newer metadata, and no raft leader answers: if other brokers have a vote, start them first; if this broker has the only vote, put the newest state of this directory back",
 				b.cfg.DataDir, newer)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, recallPause) != nil {
 			return false, context.Cause(ctx)
-		case <-time.After(recallPause):
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -61,10 +62,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	if f.bytes >= f.limit {
 		f.bytes = 0
-		select {
-		case f.large <- struct{}{}:
-		default: // a signal is already pending
-		}
+		wait.Wake(f.large)
 	}
 	if state != before {
 		f.state.publish(state)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"shardstream/internal/wait"
 )
 
 // commitTimeout is the shortest pause after which an idle leader repeats its commit index. It is
@@ -15,10 +17,7 @@ const commitTimeout = 400 * time.Millisecond
 
 // nudge asks nudgeLoop to send the commit index to the followers.
 func (n *Node) nudge() {
-	select {
-	case n.nudges <- struct{}{}:
-	default: // a nudge is already pending
-	}
+	wait.Wake(n.nudges)
 }
 
 // nudgeLoop appends an empty entry after a nudge, if this node leads and has followers. The message

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"shardstream/internal/wait"
 )
 
 // Raft's timeouts are long, because short timeouts cause endless elections on overloaded machines.
@@ -35,10 +37,7 @@ func (n *Node) LeaderSuspect() {
 		return
 	}
 	n.trans.suspected.Store(new(time.Now()))
-	select {
-	case n.suspects <- struct{}{}:
-	default:
-	}
+	wait.Wake(n.suspects)
 }
 
 // suspectsLeader reports whether this node follows a leader and has suspected it since its last

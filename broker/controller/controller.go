@@ -245,10 +245,7 @@ func (c *controller) untilNextLook(now time.Time, state *metadata.State) time.Du
 }
 
 func (c *controller) wake() {
-	select {
-	case c.wakes <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.wakes)
 }
 
 // judge calls the detector and carries out its verdict.

@@ -18,6 +18,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/internal/parallel"
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -451,10 +452,7 @@ func (f *Node) Promise(_ context.Context, req *pb.PromiseRequest) (*pb.PromiseRe
 	}
 	f.promise = keep
 	f.logger.Info("forming: bound to a founding list", "founder", keep.founder().NodeId, "nodes", names(keep.Founders), "cluster", keep.ClusterID)
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(f.wake)
 	return answer, nil
 }
 

@@ -122,10 +122,7 @@ func (s *Leaders[L]) leadEpoch(ctx context.Context, id uint64) error {
 	}
 	epoch, woken := state.Shard(id, 0).GetEpoch(), make(chan struct{}, 1)
 	leader := s.New(ctx, Config{State: state, Ledger: state.Stream(id), Log: log, Epoch: stream.Epoch(epoch), Wake: func() {
-		select {
-		case woken <- struct{}{}:
-		default:
-		}
+		wait.Wake(woken)
 	}})
 	defer s.publish(id, leader)()
 	defer leader.Close()

@@ -213,10 +213,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 			if b, ok := sent.get(answer.Number); ok {
 				s.take(answer, b.at, b.since)
 			}
-			select {
-			case heard <- struct{}{}:
-			default:
-			}
+			wait.Wake(heard)
 		}
 	}()
 	defer func() {

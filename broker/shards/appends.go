@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -131,7 +132,7 @@ func (x *exchange) ended(r *appendResult) {
 	x.mu.Lock()
 	x.results = append(x.results, r)
 	x.mu.Unlock()
-	wake(x.wake)
+	wait.Wake(x.wake)
 }
 
 // take returns the complete results, and the number of batches that have no result yet.

@@ -10,6 +10,7 @@ import (
 
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -78,7 +79,7 @@ func (e *env) ProposeInSync(r *replica.Replica, c *pb.InSyncChange) {
 	e.mu.Lock()
 	e.changes[r] = c
 	e.mu.Unlock()
-	wake(e.wakeChanges)
+	wait.Wake(e.wakeChanges)
 }
 
 // ProposeSeal queues the final offset of a closing shard.
@@ -89,15 +90,7 @@ func (e *env) ProposeSeal(r *replica.Replica, epoch stream.Epoch, version uint64
 		Epoch: uint32(epoch), Version: version, FinalOffset: uint64(final), LastArrivalMs: lastArrival,
 	}
 	e.mu.Unlock()
-	wake(e.wakeChanges)
-}
-
-// wake signals c, a channel of capacity 1, without blocking.
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Wake(e.wakeChanges)
 }
 
 // reportReplicas queues reports to the metadata about damaged replicas, and about new
@@ -114,7 +107,7 @@ func (e *env) reportReplicas(suspect, created []*pb.ReplicaRef) {
 		e.created[r.ReplicaId] = r
 	}
 	e.mu.Unlock()
-	wake(e.wakeChanges)
+	wait.Wake(e.wakeChanges)
 }
 
 // propose sends queued changes of in-sync sets, final offsets of closing shards and reports

@@ -181,10 +181,10 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		leftovers:  make(map[stream.ReplicaKey]struct{}), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
-	records.OnSound(func() { wake(h.wakeDamage) })
+	records.OnSound(func() { wait.Wake(h.wakeDamage) })
 	records.OnDamage(func(d recordlog.Damage) {
 		logger.Error("stored records are damaged", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
-		wake(h.wakeDamage)
+		wait.Wake(h.wakeDamage)
 	})
 	return h
 }

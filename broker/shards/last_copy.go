@@ -38,7 +38,7 @@ func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, g
 			h.mu.Lock()
 			h.leftovers[key] = struct{}{}
 			h.mu.Unlock()
-			wake(h.wakeLeftovers)
+			wait.Wake(h.wakeLeftovers)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (h *Host) dropLeftovers(ctx context.Context) {
 			if err := h.compareLeftovers(ctx, q.leader, q.stream, copies); err != nil {
 				h.logger.Debug("replaced copies could not be compared with their leader yet; will retry", "leader", q.leader, "error", err)
 			}
-			wake(h.wakeLeftovers)
+			wait.Wake(h.wakeLeftovers)
 		}
 		if wait.For(ctx, leftoversEvery) != nil {
 			return

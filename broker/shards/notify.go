@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 )
 
@@ -67,7 +68,7 @@ func (n *notifier) announce(old, now *metadata.State) {
 	defer n.mu.Unlock()
 	for id := range streams {
 		for c := range n.byStream[id] {
-			wake(c)
+			wait.Wake(c)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -285,7 +286,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 			}
 		}
 		if queue.len() > 0 {
-			wake(queue.wake) // the next frame can have a ping or marks that are due
+			wait.Wake(queue.wake) // the next frame can have a ping or marks that are due
 		}
 		if f.Ping == 0 && len(f.Hands)+len(f.Fetches)+len(f.Cuts)+len(f.Appends)+len(f.Marks) == 0 {
 			continue
@@ -359,7 +360,7 @@ func (q *ready) add(r *replica.Replica) {
 		q.items = append(q.items, r)
 	}
 	q.mu.Unlock()
-	wake(q.wake)
+	wait.Wake(q.wake)
 }
 
 func (q *ready) len() int {

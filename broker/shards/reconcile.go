@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -409,7 +410,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 	}
 	h.shards.put(key.Shard, s)
 	h.unrestored = append(h.unrestored, s)
-	wake(h.wakeRestore)
+	wait.Wake(h.wakeRestore)
 	return s
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -143,7 +144,7 @@ func (i *inbound) receive(ctx context.Context) error {
 		deliver(host, from, f.Marks, (*replica.Replica).HandleMark)
 		if f.Ping > 0 {
 			i.ping.Store(f.Ping)
-			wake(i.pinged)
+			wait.Wake(i.pinged)
 		}
 	}
 }
@@ -166,7 +167,7 @@ func (i *inbound) answer(ctx context.Context) {
 			f := &pb.AnswerFrame{}
 			all, ok := i.fill(ctx, f)
 			if !ok {
-				wake(queue.wake) // pass the signal on to the next stream
+				wait.Wake(queue.wake) // pass the signal on to the next stream
 				return
 			}
 			if all {

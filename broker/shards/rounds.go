@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/wait"
 )
 
 // rounds calls a method of replicas at an interval, for each replica until the method returns false. An
@@ -27,7 +28,7 @@ func (o *rounds) add(r *replica.Replica) {
 	o.mu.Lock()
 	o.replicas = append(o.replicas, r)
 	o.mu.Unlock()
-	wake(o.wake)
+	wait.Wake(o.wake)
 }
 
 // run makes the calls until ctx ends.

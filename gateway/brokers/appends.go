@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -148,10 +149,7 @@ func (x *exchange) call(ctx context.Context, batch *pb.ShardBatch) (*pb.AppendRe
 }
 
 func (x *exchange) signal() {
-	select {
-	case x.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(x.wake)
 }
 
 // forget removes a call whose caller has given up, so that its batch is not sent late.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -68,9 +69,7 @@ func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *gr
 				return last
 			}
 		}
-		select {
-		case <-time.After(pause/2 + rand.N(pause)):
-		case <-ctx.Done():
+		if wait.For(ctx, pause/2+rand.N(pause)) != nil {
 			return last
 		}
 		patience, pause = min(2*patience, maxAttempt), min(2*pause, maxPause)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/stream"
 )
 
@@ -106,10 +107,7 @@ func (s *Set) Add(spec Spec) (Fault, error) {
 	}
 	s.publish(append(others, f))
 	s.log.Warn("injected a fault", "id", f.ID, "fault", f.Text, "duration", spec.duration())
-	select {
-	case s.added <- struct{}{}:
-	default:
-	}
+	wait.Wake(s.added)
 	return f, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -73,10 +74,8 @@ func (r *Cache) watch(ctx context.Context) {
 			r.cfg.Log.Warn("metadata watch broke, trying another broker", "error", cause)
 			broken, warned = true, time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, pause/2+rand.N(pause)) != nil {
 			return
-		case <-time.After(pause/2 + rand.N(pause)):
 		}
 		pause = min(2*pause, maxWatchPause)
 	}

@@ -63,10 +63,7 @@ func (a *arrivals) arrived(g client.Got, latency *hdrhistogram.Histogram) bool {
 
 func (a *arrivals) add(n int64) {
 	a.count.Add(n)
-	select {
-	case a.changed <- struct{}{}:
-	default:
-	}
+	wait.Wake(a.changed)
 }
 
 // finish waits until want records have arrived, or until none has arrived for five seconds.

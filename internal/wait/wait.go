@@ -1,4 +1,4 @@
-// Package wait pauses a goroutine until a time has passed or its context has ended.
+// Package wait pauses a goroutine until a time has passed or its context has ended, and wakes one that waits for work.
 package wait
 
 import (
@@ -13,4 +13,12 @@ func For(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 	}
 	return ctx.Err()
+}
+
+// Wake signals the goroutine that waits on c, which has a capacity of 1. It never blocks: a pending signal stands for this one too.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }

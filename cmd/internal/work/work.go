@@ -258,10 +258,7 @@ func (w *Worker) finish(r sdk.QueueRecord, acknowledged bool) {
 			w.failures++
 		}
 	}
-	select {
-	case w.finished <- struct{}{}:
-	default:
-	}
+	wait.Wake(w.finished)
 }
 
 // callFailed stops the worker if err is permanent. Otherwise it prints a warning now and then.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -99,10 +100,7 @@ func (s *Sampler) wait(ctx context.Context, pause time.Duration) bool {
 // askedLocked makes the sampler use its short pause for a while.
 func (s *Sampler) askedLocked() {
 	if time.Since(s.askedAt) > viewedFor {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		wait.Wake(s.wake)
 	}
 	s.askedAt = time.Now()
 }

@@ -215,3 +215,12 @@ func figures(res *pb.CommandResult, current, limit uint64) *pb.CommandResult {
 	res.Current, res.Limit = current, limit
 	return res
 }
+
+// applyItems applies the items of a command in their order. A refused item does not fail the command.
+func applyItems[T any](items []T, apply func(T) stream.Kind) *pb.CommandResult {
+	kinds := make([]pb.ErrorKind, len(items))
+	for i, item := range items {
+		kinds[i] = pb.ErrorKind(apply(item))
+	}
+	return &pb.CommandResult{Items: kinds}
+}

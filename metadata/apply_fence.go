@@ -35,7 +35,7 @@ func (d *draft) fenceBroker(c *pb.FenceBroker) *pb.CommandResult {
 //
 // An offline shard keeps its whole in-sync set, so that whichever member returns first can lead.
 func (d *draft) vacate(sh *pb.Shard, node string) {
-	led := replica(sh, sh.GetLeader()).GetNodeId() == node
+	led := ReplicaByID(sh, sh.GetLeader()).GetNodeId() == node
 	switch {
 	case led:
 		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -87,8 +87,8 @@ func (d *draft) stopBroker(c *pb.StopBroker) *pb.CommandResult {
 
 func (d *draft) release(sh *pb.Shard, node string) {
 	moves := false
-	if replica(sh, sh.GetLeader()).GetNodeId() == node {
-		next := replica(sh, d.candidate(sh))
+	if ReplicaByID(sh, sh.GetLeader()).GetNodeId() == node {
+		next := ReplicaByID(sh, d.candidate(sh))
 		// Two stopping brokers would pass the leadership back and forth.
 		if d.Broker(next.GetNodeId()).GetState() == pb.BrokerState_BROKER_STATE_STOPPING || next == nil {
 			return

@@ -13,11 +13,7 @@ func (d *draft) alterInSync(c *pb.AlterInSync) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
 	}
-	items := make([]pb.ErrorKind, len(c.GetChanges()))
-	for i, change := range c.GetChanges() {
-		items[i] = pb.ErrorKind(d.changeInSync(c.GetNodeId(), change))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetChanges(), func(change *pb.InSyncChange) stream.Kind { return d.changeInSync(c.GetNodeId(), change) })
 }
 
 func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
@@ -26,7 +22,7 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	case sh == nil:
 		return stream.NotFound
 	case sh.GetEpoch() != c.GetEpoch(), sh.GetVersion() != c.GetVersion(),
-		replica(sh, sh.GetLeader()).GetNodeId() != node:
+		ReplicaByID(sh, sh.GetLeader()).GetNodeId() != node:
 		return stream.Stale
 	case c.GetResign():
 		d.elect(d.editShard(sh.GetStreamId(), sh.GetNumber()))
@@ -39,7 +35,7 @@ func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	case !validChange(sh, c):
 		return stream.Invalid
 	}
-	if c.GetAdded() != 0 && !d.joins(replica(sh, c.GetAdded()), c.GetAddedIncarnation()) {
+	if c.GetAdded() != 0 && !d.joins(ReplicaByID(sh, c.GetAdded()), c.GetAddedIncarnation()) {
 		// Raise the version, so that the leader notices the refusal. The leader
 		// waits for the proposed member until it reads a newer version (I3).
 		d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -66,7 +62,7 @@ func validChange(sh *pb.Shard, c *pb.InSyncChange) bool {
 		return false
 	}
 	for i, id := range ids {
-		if slices.Contains(ids[:i], id) || replica(sh, id) == nil ||
+		if slices.Contains(ids[:i], id) || ReplicaByID(sh, id) == nil ||
 			id != c.GetAdded() && !slices.Contains(sh.GetInSync(), id) {
 			return false
 		}

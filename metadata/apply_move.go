@@ -8,11 +8,7 @@ import (
 )
 
 func (d *draft) setFactors(c *pb.SetFactors) *pb.CommandResult {
-	items := make([]pb.ErrorKind, len(c.GetChanges()))
-	for i, change := range c.GetChanges() {
-		items[i] = pb.ErrorKind(d.setFactor(change))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetChanges(), d.setFactor)
 }
 
 func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
@@ -58,11 +54,7 @@ func (d *draft) shardAt(id uint64, number uint32, version uint64) (*pb.Shard, st
 
 // moveLeaders moves leaderships to in-sync replicas on LIVE brokers.
 func (d *draft) moveLeaders(c *pb.MoveLeaders) *pb.CommandResult {
-	items := make([]pb.ErrorKind, len(c.GetMoves()))
-	for i, move := range c.GetMoves() {
-		items[i] = pb.ErrorKind(d.moveLeader(move))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetMoves(), d.moveLeader)
 }
 
 func (d *draft) moveLeader(c *pb.ReplicaChange) stream.Kind {
@@ -70,7 +62,7 @@ func (d *draft) moveLeader(c *pb.ReplicaChange) stream.Kind {
 	if sh == nil {
 		return kind
 	}
-	r := replica(sh, c.GetReplicaId())
+	r := ReplicaByID(sh, c.GetReplicaId())
 	switch {
 	case r == nil:
 		return stream.NotFound
@@ -89,11 +81,7 @@ func (d *draft) moveLeader(c *pb.ReplicaChange) stream.Kind {
 // addReplicas adds NEW replicas to shards. A replica joins the in-sync set
 // later, when the shard's leader reports that it has caught up (I9).
 func (d *draft) addReplicas(c *pb.AddReplicas) *pb.CommandResult {
-	items := make([]pb.ErrorKind, len(c.GetPlaces()))
-	for i, place := range c.GetPlaces() {
-		items[i] = pb.ErrorKind(d.addReplica(place))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetPlaces(), d.addReplica)
 }
 
 func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
@@ -104,9 +92,7 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 	if d.Broker(c.GetNodeId()).GetState() != pb.BrokerState_BROKER_STATE_LIVE {
 		return stream.WrongState
 	}
-	if slices.ContainsFunc(sh.GetReplicas(), func(r *pb.Replica) bool {
-		return r.GetNodeId() == c.GetNodeId() && r.GetState() != pb.ReplicaState_REPLICA_STATE_LOST
-	}) {
+	if ReplicaOn(sh, stream.NodeID(c.GetNodeId())) != nil {
 		return stream.AlreadyExists
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
@@ -120,11 +106,7 @@ func (d *draft) addReplica(c *pb.ReplicaPlace) stream.Kind {
 }
 
 func (d *draft) dropReplicas(c *pb.DropReplicas) *pb.CommandResult {
-	items := make([]pb.ErrorKind, len(c.GetReplicas()))
-	for i, r := range c.GetReplicas() {
-		items[i] = pb.ErrorKind(d.dropReplica(r))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetReplicas(), d.dropReplica)
 }
 
 // dropReplica removes a replica unless that could lose records. It refuses to drop the leader, the

@@ -114,7 +114,7 @@ func hasEnd(sh *pb.Shard) bool {
 // has changed since the operator inspected it.
 func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResult {
 	b := d.Broker(c.GetNodeId())
-	listed := replica(sh, c.GetReplicaId())
+	listed := ReplicaByID(sh, c.GetReplicaId())
 	switch {
 	case sh == nil:
 		return refuse(stream.NotFound, "there is no shard %d of stream %d", c.GetShard(), c.GetStreamId())

@@ -45,7 +45,7 @@ func TestRecoverShard(t *testing.T) {
 		t.Errorf("wrong recovery record: %v", r)
 	}
 	for _, was := range before.GetReplicas() {
-		if is := replica(sh, was.GetId()); was.GetId() != old && (is != nil || !slices.Contains(r.GetEnded(), was.GetId())) {
+		if is := ReplicaByID(sh, was.GetId()); was.GetId() != old && (is != nil || !slices.Contains(r.GetEnded(), was.GetId())) {
 			t.Errorf("replica %v is still valid after the recovery", was)
 		}
 	}

@@ -100,10 +100,8 @@ func (d *draft) checkIncarnation(node string, incarnation uint64) *pb.CommandRes
 // no longer exists.
 func (d *draft) findReplica(ref *pb.ReplicaRef) (*pb.Shard, int) {
 	sh := d.Shard(ref.GetStreamId(), ref.GetShard())
-	for i, r := range sh.GetReplicas() {
-		if r.GetId() == ref.GetReplicaId() {
-			return sh, i
-		}
+	if i := replicaIndex(sh, ref.GetReplicaId()); i >= 0 {
+		return sh, i
 	}
 	return nil, 0
 }

@@ -52,7 +52,7 @@ func TestSplit(t *testing.T) {
 	w.must(unfence("b", 1))
 	w.must(unfence("c", 1))
 	parent := w.s.Shard(id, 0)
-	leader := replica(parent, parent.GetLeader()).GetNodeId()
+	leader := ReplicaByID(parent, parent.GetLeader()).GetNodeId()
 	w.yields("WRONG_STATE", seals(leader, 1, sealOf(parent, 10))) // the seal of an open shard
 	w.must(sealParents(id))
 	sealing := w.s.Shard(id, 0)

@@ -105,7 +105,7 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 	// The final offset is valid only if the leader and the in-sync set have not
 	// changed since the leader determined it.
 	case sh.GetEpoch() != c.GetEpoch(), sh.GetVersion() != c.GetVersion(),
-		replica(sh, sh.GetLeader()).GetNodeId() != node:
+		ReplicaByID(sh, sh.GetLeader()).GetNodeId() != node:
 		return stream.Stale
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())

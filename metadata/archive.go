@@ -158,11 +158,7 @@ func (d *draft) archiveShards(c *pb.ArchiveShards) *pb.CommandResult {
 	if a := d.cluster.GetArchive(); a == nil || a.GetId() != c.GetArchiveId() {
 		return refuse(stream.Stale, "the cluster has another archive")
 	}
-	items := make([]pb.ErrorKind, len(c.GetChanges()))
-	for i, change := range c.GetChanges() {
-		items[i] = pb.ErrorKind(d.archiveShard(c.GetNodeId(), change))
-	}
-	return &pb.CommandResult{Items: items}
+	return applyItems(c.GetChanges(), func(change *pb.ArchiveChange) stream.Kind { return d.archiveShard(c.GetNodeId(), change) })
 }
 
 // archiveShard checks the epoch, so every later leader has the change in its metadata before it leads (T1).

@@ -40,7 +40,7 @@ func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnatio
 		}}}}
 	case 11, 12:
 		var at string
-		if r := replica(sh, some); r != nil {
+		if r := ReplicaByID(sh, some); r != nil {
 			at = r.GetNodeId()
 		}
 		if rapid.IntRange(0, 4).Draw(t, "dropped replica") == 0 {
@@ -55,7 +55,7 @@ func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnatio
 			ReplicationFactor: rapid.Uint32Range(0, 4).Draw(t, "factor"), MinInSync: rapid.Uint32Range(0, 3).Draw(t, "floor"),
 		})
 	}
-	leader := replica(sh, sh.GetLeader()).GetNodeId()
+	leader := ReplicaByID(sh, sh.GetLeader()).GetNodeId()
 	c := &pb.InSyncChange{StreamId: id, Epoch: sh.GetEpoch(), Version: version}
 	for _, m := range sh.GetInSync() {
 		if m == sh.GetLeader() || rapid.IntRange(0, 2).Draw(t, "keep member") > 0 {
@@ -64,7 +64,7 @@ func drawClusterCommand(t *rapid.T, s *State, node string, id uint64, incarnatio
 	}
 	if rapid.Bool().Draw(t, "adds") {
 		c.Added = some
-		c.AddedIncarnation = incarnation(replica(sh, some).GetNodeId())
+		c.AddedIncarnation = incarnation(ReplicaByID(sh, some).GetNodeId())
 		c.InSync = append(c.InSync, some)
 	}
 	return alter(leader, incarnation(leader), c)

@@ -65,7 +65,8 @@ func inSyncOn(sh *pb.Shard, node string) bool {
 	})
 }
 
-func replica(sh *pb.Shard, id uint64) *pb.Replica {
+// ReplicaByID returns the shard's replica with an id, or nil.
+func ReplicaByID(sh *pb.Shard, id uint64) *pb.Replica {
 	if i := replicaIndex(sh, id); i >= 0 {
 		return sh.GetReplicas()[i]
 	}
@@ -84,4 +85,19 @@ func ReplicaOn(sh *pb.Shard, node stream.NodeID) *pb.Replica {
 		}
 	}
 	return nil
+}
+
+// IsSoundMember reports whether a replica is in the shard's in-sync set, and neither new, suspect nor lost.
+func IsSoundMember(sh *pb.Shard, r *pb.Replica) bool {
+	return r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(sh.GetInSync(), r.GetId())
+}
+
+// CountReplicas returns how many of the shard's replicas meet a condition.
+func CountReplicas(sh *pb.Shard, is func(*pb.Shard, *pb.Replica) bool) (n int) {
+	for _, r := range sh.GetReplicas() {
+		if is(sh, r) {
+			n++
+		}
+	}
+	return n
 }

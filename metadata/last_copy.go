@@ -35,7 +35,7 @@ func LastCopy(sh *pb.Shard, id uint64) *pb.LastCopy {
 // handOver begins a new epoch with the member that the leader has named.
 func (d *draft) handOver(sh *pb.Shard, successor uint64) {
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber()) // after a refusal too, the leader waits for a new version
-	if d.rank(sh, replica(sh, successor)) > 0 && d.CanElect(sh) {
+	if d.rank(sh, ReplicaByID(sh, successor)) > 0 && d.CanElect(sh) {
 		sh.Leader = successor
 		sh.Epoch++
 	}
@@ -43,7 +43,7 @@ func (d *draft) handOver(sh *pb.Shard, successor uint64) {
 
 // retire turns a replica outside the in-sync set into a last copy. Its broker gets a new replica.
 func (d *draft) retire(sh *pb.Shard, c *pb.LastCopy) stream.Kind {
-	r := replica(sh, c.GetReplicaId())
+	r := ReplicaByID(sh, c.GetReplicaId())
 	if r == nil || r.GetNodeId() != c.GetNodeId() || slices.Contains(sh.GetInSync(), r.GetId()) {
 		return stream.Invalid
 	}
@@ -60,7 +60,7 @@ func (d *draft) keepCopy(c *pb.KeepCopy) *pb.CommandResult {
 		return res
 	}
 	sh, id := d.Shard(c.GetStreamId(), c.GetShard()), c.GetCopy().GetReplicaId()
-	if sh != nil && !finished(sh) && replica(sh, id) == nil && LastCopy(sh, id) == nil {
+	if sh != nil && !finished(sh) && ReplicaByID(sh, id) == nil && LastCopy(sh, id) == nil {
 		d.putLastCopy(sh, c.GetCopy())
 	}
 	return &pb.CommandResult{}

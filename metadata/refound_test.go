@@ -68,7 +68,7 @@ func TestRefound_I24(tb *testing.T) {
 				if sh.State == pb.ShardState_SHARD_STATE_OPEN && !IsLedger(s) && (CreatedSecond(sh) <= old.now()/1000 || len(w.s.Brokers()) > 1 && sh.MinInSync < 2) {
 					t.Fatalf("this shard takes records: %v", sh)
 				}
-				if !finished(sh) && (sh.Leader == 0 || sh.Epoch <= before.GetEpoch() || slices.ContainsFunc(sh.Replicas, func(r *pb.Replica) bool { return replica(before, r.Id) != nil })) {
+				if !finished(sh) && (sh.Leader == 0 || sh.Epoch <= before.GetEpoch() || slices.ContainsFunc(sh.Replicas, func(r *pb.Replica) bool { return ReplicaByID(before, r.Id) != nil })) {
 					t.Fatalf("%v after %v", sh, before)
 				}
 			}

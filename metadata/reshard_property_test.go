@@ -166,7 +166,7 @@ func drawReshard(t *rapid.T, s *State, node string, id uint64) *pb.Command {
 			}
 		}
 		sh := s.Shard(id, some)
-		leader := replica(sh, sh.GetLeader()).GetNodeId()
+		leader := ReplicaByID(sh, sh.GetLeader()).GetNodeId()
 		return seals(leader, s.Broker(leader).GetIncarnation(), sealOf(sh, rapid.Uint64Range(0, 2).Draw(t, "final")))
 	case 7:
 		return expire(id, some)
@@ -231,7 +231,7 @@ func TestReshardProperties(tb *testing.T) {
 			do(sealParents(id))
 			for _, n := range w.s.Stream(id).GetReshard().GetParents() {
 				sh := w.s.Shard(id, n)
-				leader := replica(sh, sh.GetLeader()).GetNodeId()
+				leader := ReplicaByID(sh, sh.GetLeader()).GetNodeId()
 				final := uint64(n)
 				if sh.GetSealed() {
 					final = sh.GetFinalOffset()

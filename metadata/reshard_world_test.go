@@ -63,7 +63,7 @@ func (w *world) sealAll(id uint64) {
 	byNode := make(map[string][]*pb.Seal)
 	for _, n := range w.s.Stream(id).GetReshard().GetParents() {
 		sh := w.s.Shard(id, n)
-		leader := replica(sh, sh.GetLeader()).GetNodeId()
+		leader := ReplicaByID(sh, sh.GetLeader()).GetNodeId()
 		byNode[leader] = append(byNode[leader], sealOf(sh, uint64(n)))
 	}
 	for node, all := range byNode {
@@ -76,7 +76,7 @@ func (w *world) sealAll(id uint64) {
 func (w *world) sealOne(id uint64, n uint32) {
 	w.tb.Helper()
 	sh := w.s.Shard(id, n)
-	leader := replica(sh, sh.GetLeader()).GetNodeId()
+	leader := ReplicaByID(sh, sh.GetLeader()).GetNodeId()
 	w.yields("NONE", seals(leader, w.s.Broker(leader).GetIncarnation(), sealOf(sh, uint64(n))))
 }
 

@@ -72,16 +72,16 @@ func CreatedSecond(s *pb.Shard) int64 { return s.CreatedMs / 1000 }
 
 // LiveInSync returns how many in-sync replicas of a shard can confirm records now: their
 // nodes are live, and their disks have lost nothing. Puts need MinInSync of them.
-func LiveInSync(s *pb.Shard, live map[string]bool) (n int) {
-	for _, r := range s.Replicas {
-		if r.State == pb.ReplicaState_REPLICA_STATE_CREATED && live[r.NodeId] && slices.Contains(s.InSync, r.Id) {
-			n++
-		}
-	}
-	return n
+func LiveInSync(s *pb.Shard, live map[string]bool) int {
+	return CountReplicas(s, func(s *pb.Shard, r *pb.Replica) bool { return live[r.NodeId] && IsSoundMember(s, r) })
 }
 
 // IsUnderReplicated reports whether LiveInSync is below the shard's replication factor.
 func IsUnderReplicated(s *pb.Shard, live map[string]bool) bool {
 	return LiveInSync(s, live) < int(s.ReplicationFactor)
+}
+
+// ShardID returns the id of a shard.
+func ShardID(s *pb.Shard) stream.ShardID {
+	return stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}
 }

@@ -260,7 +260,7 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 			old := before.Shard(st.GetId(), uint32(i))
 			for _, r := range sh.GetReplicas() {
 				// RecoverShard may bring back the id of a dropped replica.
-				if replica(old, r.GetId()) == nil && r.GetId() <= h.replicas && c.GetRecoverShard().GetReplicaId() != r.GetId() {
+				if ReplicaByID(old, r.GetId()) == nil && r.GetId() <= h.replicas && c.GetRecoverShard().GetReplicaId() != r.GetId() {
 					t.Fatalf("replica id %d was used before (I8)", r.GetId())
 				}
 				highest = max(highest, r.GetId())
@@ -289,7 +289,7 @@ func (h *history) check(t *rapid.T, before, after *State, c *pb.Command) {
 		before.each(func(e *entry) {
 			for i, sh := range e.shards {
 				now := after.Shard(e.stream.GetId(), uint32(i))
-				if replica(sh, sh.GetLeader()).GetNodeId() == b.GetNodeId() && now.GetEpoch() <= sh.GetEpoch() {
+				if ReplicaByID(sh, sh.GetLeader()).GetNodeId() == b.GetNodeId() && now.GetEpoch() <= sh.GetEpoch() {
 					t.Fatalf("%s restarted and still leads in epoch %d (I4)", b.GetNodeId(), sh.GetEpoch())
 				}
 			}
@@ -316,7 +316,7 @@ func checkStep(t *rapid.T, before *State, old, sh *pb.Shard, c *pb.Command) {
 		}
 		// A replica joins only through AlterInSync (I9), and only if it is CREATED
 		// and its broker is LIVE or DRAINING (I11).
-		r := replica(old, id)
+		r := ReplicaByID(old, id)
 		if c.GetAlterInSync() == nil || r.GetState() != pb.ReplicaState_REPLICA_STATE_CREATED ||
 			electable(before.Broker(r.GetNodeId())) == 0 || before.Broker(r.GetNodeId()).GetState() == pb.BrokerState_BROKER_STATE_STOPPING {
 			t.Fatalf("replica %d joined: %v after %v", id, sh, old)

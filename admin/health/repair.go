@@ -71,13 +71,8 @@ func (x *examiner) replacement(node string, ref *pb.ReplicaRef, damaged map[uint
 	if s := x.v.Meta.Stream(ref.GetStreamId()); s != nil {
 		shard = s.Shard(ref.GetShard())
 	}
-	sound := uint32(0)
-	for _, r := range shard.GetReplicas() {
-		if r.State == pb.ReplicaState_REPLICA_STATE_CREATED && !damaged[r.Id] && slices.Contains(shard.InSync, r.Id) {
-			sound++
-		}
-	}
-	if sound <= shard.GetSpare() || len(x.v.Meta.Brokers) == 1 {
+	sound := metadata.CountReplicas(shard, func(sh *pb.Shard, r *pb.Replica) bool { return metadata.IsSoundMember(sh, r) && !damaged[r.Id] })
+	if sound <= int(shard.GetSpare()) || len(x.v.Meta.Brokers) == 1 {
 		return "see shardstream cluster recover --broker " + x.brokers[node].GetGrpcAddress()
 	}
 	if do := x.obstacle(shard, nil); do != "" {

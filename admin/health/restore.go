@@ -13,11 +13,7 @@ import (
 // another broker has copied it.
 func onlyRestored(s *pb.Shard) *pb.Replica {
 	if r, restored := metadata.LastRecovery(s); restored && s.ReplicationFactor > 1 && slices.Equal(s.InSync, []uint64{r.ReplicaId}) {
-		for _, replica := range s.Replicas {
-			if replica.Id == r.ReplicaId {
-				return replica
-			}
-		}
+		return metadata.ReplicaByID(s, r.ReplicaId)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (x *examiner) shards() {
 			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
 			switch {
 			case metadata.AwaitsCopy(shard):
-				unfinished.add("finish the recovery: "+RecoverCommand(x.fencedNodes()), name)
+				unfinished.add("finish the recovery: "+RecoverCommand(absentBrokers(x.v, nil)), name)
 				continue
 			case !metadata.IsFormed(shard): // a recovery has opened the shard
 				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
@@ -184,15 +184,6 @@ func (x *examiner) stallRemedy(shard *pb.Shard, leader *pb.ReplicaStatus) string
 		do += "; it waits for " + strings.Join(awaited, ", ") + ", so check the disks there, and the network in between"
 	}
 	return do
-}
-
-func (x *examiner) fencedNodes() (nodes []string) {
-	for _, b := range x.v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
-			nodes = append(nodes, b.NodeId)
-		}
-	}
-	return nodes
 }
 
 // downHolders returns the sorted nodes that have a replica of the shard and do not answer.

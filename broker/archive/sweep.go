@@ -128,7 +128,7 @@ func changedRanges(swept, state *metadata.State) (ranges []keyRange) {
 				continue
 			}
 			for era := range max(metadata.Era(was), metadata.Era(sh)) + 1 {
-				ranges = append(ranges, wholeDir(dirOf(cluster, stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}, era)))
+				ranges = append(ranges, wholeDir(dirOf(cluster, metadata.ShardID(sh), era)))
 			}
 		}
 	}

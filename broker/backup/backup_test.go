@@ -108,7 +108,7 @@ func (n *node) has(want string) {
 		}
 		var records []string
 		for next := uint64(0); ; {
-			r, err := n.Read(n.t.Context(), idOf(shard), next)
+			r, err := n.Read(n.t.Context(), metadata.ShardID(shard), next)
 			must(n.t, err)
 			if len(r.RawBatches) == 0 {
 				break

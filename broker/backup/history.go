@@ -144,7 +144,7 @@ func tips(chunks []object) (found []object) {
 // metadata does not decide, and only while the archive answers.
 func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip object) (differs bool, err error) {
 	read := func(ctx context.Context) error {
-		r, err := c.source.Read(ctx, idOf(shard), tip.To-1)
+		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.To-1)
 		if err != nil {
 			return err
 		}

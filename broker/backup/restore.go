@@ -214,9 +214,11 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 	progress.Total.Store(countRecords(mine))
 	r := metadata.Refounding{
 		ClusterID: cluster, Founder: nodes[0], Nodes: nodes, TokenKey: make([]byte, 32),
-		Restored: func(sh *pb.Shard) (string, uint64) { return cmp.Or(homes[idOf(sh)], nodes[0]), parts[idOf(sh)].End },
+		Restored: func(sh *pb.Shard) (string, uint64) {
+			return cmp.Or(homes[metadata.ShardID(sh)], nodes[0]), parts[metadata.ShardID(sh)].End
+		},
 		Whole: func(sh *pb.Shard, start, end uint64) bool {
-			p := parts[idOf(sh)] // the log begins after a hole at the part's start
+			p := parts[metadata.ShardID(sh)] // the log begins after a hole at the part's start
 			return !slices.ContainsFunc(p.Holes, func(h hole) bool { return p.Start < h.Start && h.Start < min(end, p.End) && start < h.End })
 		},
 	}
@@ -258,10 +260,6 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 	})
 }
 
-func idOf(sh *pb.Shard) stream.ShardID {
-	return stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}
-}
-
 // createReplicas creates the replicas that the state expects on a node's disk.
 func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map[stream.ShardID]stream.ReplicaKey, error) {
 	byShard := make(map[stream.ShardID]stream.ReplicaKey)
@@ -270,7 +268,7 @@ func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map
 	for _, s := range state.Streams() {
 		for _, sh := range state.Shards(s.Id) {
 			if r := metadata.ReplicaOn(sh, stream.NodeID(node)); r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED {
-				key := stream.ReplicaKey{Shard: idOf(sh), Replica: stream.ReplicaID(r.Id)}
+				key := stream.ReplicaKey{Shard: metadata.ShardID(sh), Replica: stream.ReplicaID(r.Id)}
 				byShard[key.Shard], keys, epochs = key, append(keys, key), append(epochs, recordlog.Adoption{Key: key, Epoch: stream.Epoch(sh.Epoch)})
 			}
 		}

@@ -3,6 +3,7 @@ package controller
 import (
 	"slices"
 
+	"shardstream/metadata"
 	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -31,7 +32,7 @@ func (p *planner) balance() {
 			})
 		}
 		shards = append(shards, placement.Shard{
-			ID: idOf(shard), Factor: int(shard.ReplicationFactor), Replicas: replicas[first:], Closed: shard.State == pb.ShardState_SHARD_STATE_CLOSED,
+			ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Replicas: replicas[first:], Closed: shard.State == pb.ShardState_SHARD_STATE_CLOSED,
 		})
 	}
 	leaders := placement.PreferredLeaders

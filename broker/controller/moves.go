@@ -59,7 +59,7 @@ func (p *planner) startMoves(perNode int, may func(*pb.Shard) bool) {
 	for _, shard := range p.steady {
 		// A replica on a full disk can't catch up, and the move relieves that disk.
 		if may(shard) && canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.full(r.NodeId) }) {
-			movable[idOf(shard)] = shard
+			movable[metadata.ShardID(shard)] = shard
 		}
 	}
 	brokers, underway := p.targets()
@@ -89,7 +89,7 @@ func (p *planner) mover() *placement.Mover {
 			if len(shard.Replicas) == 0 {
 				continue
 			}
-			placed := placement.Shard{ID: idOf(shard), Factor: int(shard.ReplicationFactor), Replicas: make([]placement.Replica, len(shard.Replicas))}
+			placed := placement.Shard{ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Replicas: make([]placement.Replica, len(shard.Replicas))}
 			for i, r := range shard.Replicas {
 				placed.Replicas[i] = placement.Replica{Node: stream.NodeID(r.NodeId), Lost: !p.staysIn(shard, r)}
 			}
@@ -107,7 +107,7 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 	if len(shard.Replicas) <= int(shard.ReplicationFactor) || len(p.groups) < 2 || p.state.HasHole(shard) {
 		return false
 	}
-	home := p.mover().Home(idOf(shard))
+	home := p.mover().Home(metadata.ShardID(shard))
 	if home == nil {
 		return false
 	}
@@ -129,7 +129,7 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 	}
 	switch {
 	case waits: // but a drain does not wait for more replicas than the shard needs
-		return !slices.ContainsFunc(leaving, func(r *pb.Replica) bool { return !p.stays(r) }) || p.healthyReplicas(shard) < int(shard.ReplicationFactor)
+		return !slices.ContainsFunc(leaving, func(r *pb.Replica) bool { return !p.stays(r) }) || metadata.CountReplicas(shard, p.healthy) < int(shard.ReplicationFactor)
 	case !slices.Contains(home, stream.NodeID(metadata.LeaderNode(shard))): // the next plan drops the replicas
 		to := p.successor(shard, func(node string) bool { return p.unfit(node) || !slices.Contains(home, stream.NodeID(node)) })
 		if to == 0 {

@@ -517,13 +517,7 @@ func neededReplicas(shard *pb.Shard) int {
 
 // stayingReplicas returns how many replicas of a shard need no replacement.
 func (p *planner) stayingReplicas(shard *pb.Shard) int {
-	n := 0
-	for _, r := range shard.Replicas {
-		if p.staysIn(shard, r) {
-			n++
-		}
-	}
-	return n
+	return metadata.CountReplicas(shard, p.staysIn)
 }
 
 // dropSurplus drops a replica if the shard has enough others, and reports whether it did. It prefers a
@@ -593,22 +587,8 @@ func (p *planner) dropSurplus(shard *pb.Shard) bool {
 
 // isAdded reports whether the shard has as many replicas as it needs that are older than r.
 func isAdded(shard *pb.Shard, r *pb.Replica) bool {
-	older := 0
-	for _, other := range shard.Replicas {
-		if other.Id < r.Id {
-			older++
-		}
-	}
+	older := metadata.CountReplicas(shard, func(_ *pb.Shard, other *pb.Replica) bool { return other.Id < r.Id })
 	return older >= int(shard.ReplicationFactor)
-}
-
-func (p *planner) healthyReplicas(shard *pb.Shard) (n int) {
-	for _, r := range shard.Replicas {
-		if p.healthy(shard, r) {
-			n++
-		}
-	}
-	return n
 }
 
 // healthy reports whether a replica is undamaged and in sync, and its broker is live.

@@ -15,7 +15,7 @@ func (p *planner) repair() {
 	var shards []placement.Shard
 	byID := make(map[stream.ShardID]*pb.Shard, len(p.incomplete))
 	for _, shard := range p.incomplete {
-		s := placement.Shard{ID: idOf(shard), Factor: neededReplicas(shard)}
+		s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard)}
 		for _, r := range shard.Replicas {
 			if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
 				continue // the broker has lost this replica, and can get a new replica
@@ -50,10 +50,6 @@ func (p *planner) targets() (brokers []placement.Broker, underway map[stream.Nod
 		}
 	}
 	return brokers, underway
-}
-
-func idOf(shard *pb.Shard) stream.ShardID {
-	return stream.ShardID{Stream: stream.StreamID(shard.StreamId), Number: shard.Number}
 }
 
 // replaceSuspect drops a damaged follower and reports whether it did. A later plan adds a new

@@ -2,7 +2,6 @@ package operation
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"shardstream/metadata"
@@ -24,12 +23,7 @@ func (c cause) Error() string { return string(c) }
 
 // WhyOffline returns the message for a shard without a leader.
 func WhyOffline(s *pb.Shard) string {
-	sound := uint32(0)
-	for _, r := range s.Replicas {
-		if r.State == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(s.InSync, r.Id) {
-			sound++
-		}
-	}
+	sound := uint32(metadata.CountReplicas(s, metadata.IsSoundMember))
 	why := "The brokers that have all its records are down."
 	switch {
 	case metadata.AwaitsCopy(s) || !metadata.IsFormed(s):

@@ -189,7 +189,7 @@ func TestKeyringIsCreatedByTheFirstKey(t *testing.T) {
 	if err := (&KeyringFile{}).Write(path, true); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("Write with create and an existing file: %v", err)
 	}
-	if left, err := filepath.Glob(filepath.Join(filepath.Dir(path), ".keyring-*")); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(path + ".tmp*"); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }

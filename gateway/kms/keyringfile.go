@@ -6,9 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -181,10 +179,10 @@ func ReadKeyringFile(path string) (*KeyringFile, error) {
 	return f, nil
 }
 
-// Write writes the keyring to a file atomically. If create is set, the file must not exist
+// Write writes the keyring atomically and durably. If create is set, the file must not exist
 // (fs.ErrExist), and only its owner can read it. Otherwise Write replaces the file and
 // keeps its owner and mode.
-func (f *KeyringFile) Write(path string, create bool) (err error) {
+func (f *KeyringFile) Write(path string, create bool) error {
 	if err := f.check(); err != nil {
 		return err
 	}
@@ -192,35 +190,11 @@ func (f *KeyringFile) Write(path string, create bool) (err error) {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Dir(path)
-	temp, err := os.CreateTemp(dir, ".keyring-*") // creates the file with mode 0600
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if e := os.Remove(temp.Name()); e != nil && !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
-		}
-	}()
-	_, err = temp.Write(append([]byte(keyringHead), body...))
-	if err == nil && !create {
-		err = sameAccess(temp, path)
-	}
-	if err == nil {
-		err = temp.Sync()
-	}
-	if err = errors.Join(err, temp.Close()); err != nil {
-		return err
-	}
+	text := append([]byte(keyringHead), body...)
 	if create {
-		err = os.Link(temp.Name(), path)
-	} else {
-		err = os.Rename(temp.Name(), path)
+		return durable.Create(path, text)
 	}
-	if err != nil {
-		return err
-	}
-	return durable.SyncDir(dir) // otherwise a crash could lose the key of encrypted records
+	return durable.Replace(path, text, func(f *os.File) error { return sameAccess(f, path) })
 }
 
 // sameAccess sets the owner and mode of f to those of the file at path. Often root edits

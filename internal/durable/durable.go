@@ -19,26 +19,36 @@ func SyncDir(dir string) error {
 }
 
 // WriteFile creates or replaces a file that only its owner can read.
-func WriteFile(path string, content []byte) error { return write(path, content, nil) }
+func WriteFile(path string, content []byte) error { return write(path, content, nil, os.Rename) }
+
+// Create is like WriteFile, but fails with fs.ErrExist if the file exists.
+func Create(path string, content []byte) error { return write(path, content, nil, os.Link) }
+
+// Replace is like WriteFile, but setAccess gives the new file its owner and permissions before it takes the name.
+func Replace(path string, content []byte, setAccess func(*os.File) error) error {
+	return write(path, content, setAccess, os.Rename)
+}
 
 // Rewrite is like WriteFile, but an existing file keeps its owner, group and permissions.
 func Rewrite(path string, content []byte) error {
 	if old, err := os.Lstat(path); err == nil && old.Mode().IsRegular() {
-		return write(path, content, old)
+		return Replace(path, content, func(f *os.File) error {
+			owner := old.Sys().(*syscall.Stat_t)
+			return errors.Join(f.Chmod(old.Mode().Perm()), f.Chown(int(owner.Uid), int(owner.Gid)))
+		})
 	}
 	return WriteFile(path, content)
 }
 
-func write(path string, content []byte, old os.FileInfo) error {
+func write(path string, content []byte, setAccess func(*os.File) error, publish func(from, to string) error) error {
 	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp*")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(tmp.Name())
 	_, err = tmp.Write(content)
-	if err == nil && old != nil {
-		owner := old.Sys().(*syscall.Stat_t)
-		err = errors.Join(tmp.Chmod(old.Mode().Perm()), tmp.Chown(int(owner.Uid), int(owner.Gid)))
+	if err == nil && setAccess != nil {
+		err = setAccess(tmp)
 	}
 	if err == nil {
 		err = tmp.Sync()
@@ -46,7 +56,7 @@ func write(path string, content []byte, old os.FileInfo) error {
 	if err = errors.Join(err, tmp.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
+	if err := publish(tmp.Name(), path); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(path))

@@ -141,12 +141,7 @@ func (r *recalls) correctVoters(voters []string) {
 }
 
 func (r *recalls) hasOtherVoters(self string) bool {
-	for _, v := range r.voters() {
-		if v != self {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.voters(), func(v string) bool { return v != self })
 }
 
 // fromMetadata returns what the metadata knows about all nodes.

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 	"shardstream/internal/tracing"
@@ -306,22 +307,10 @@ func regionOf(h transport.Header, query string) string {
 		scope = values.Get("X-Amz-Credential")
 	}
 	parts := strings.SplitN(strings.TrimSpace(scope), "/", 4)
-	if len(parts) < 4 || !isRegion(parts[2]) {
+	if len(parts) < 4 || !sigv4.IsRegion([]byte(parts[2])) {
 		return defaultRegion
 	}
 	return parts[2]
-}
-
-func isRegion(s string) bool {
-	if s == "" || len(s) > 32 {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
-			return false
-		}
-	}
-	return true
 }
 
 // ParseID parses a UUID in the form 8-4-4-4-12, in upper or lower case.

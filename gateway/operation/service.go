@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,23 +133,23 @@ type Config struct {
 }
 
 func (c Config) WithDefaults() Config {
-	setDefault(&c.Logger, slog.New(slog.DiscardHandler))
-	setDefault(&c.RequestTimeout, 10*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 10*time.Second)
 	c.RequestTimeout = min(c.RequestTimeout, stream.RepeatWindow) // leaders recognise repeats only within this window (I22)
-	setDefault(&c.OfflineWait, 3*time.Second)
-	setDefault(&c.MaxBody, 16<<20)
-	setDefault(&c.MaxInFlight, 256<<20)
-	setDefault(&c.BodyGrace, 20*time.Second)
-	setDefault(&c.BodyRate, 64<<10)
-	setDefault(&c.SubscriptionLife, 5*time.Minute)
-	setDefault(&c.SubscriptionBeat, 4*time.Second)
-	setDefault(&c.MaxEventBytes, 128<<20)
-	setDefault(&c.HeaderTimeout, 10*time.Second)
-	setDefault(&c.IdleTimeout, 3*time.Minute)
+	c.OfflineWait = cmp.Or(c.OfflineWait, 3*time.Second)
+	c.MaxBody = cmp.Or(c.MaxBody, 16<<20)
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, 256<<20)
+	c.BodyGrace = cmp.Or(c.BodyGrace, 20*time.Second)
+	c.BodyRate = cmp.Or(c.BodyRate, 64<<10)
+	c.SubscriptionLife = cmp.Or(c.SubscriptionLife, 5*time.Minute)
+	c.SubscriptionBeat = cmp.Or(c.SubscriptionBeat, 4*time.Second)
+	c.MaxEventBytes = cmp.Or(c.MaxEventBytes, 128<<20)
+	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
 	files := openfiles.Limit()
-	setDefault(&c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
-	setDefault(&c.WatchSilence, 300*time.Millisecond)
-	setDefault(&c.QuotaInterval, 2*time.Second)
+	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
+	c.WatchSilence = cmp.Or(c.WatchSilence, 300*time.Millisecond)
+	c.QuotaInterval = cmp.Or(c.QuotaInterval, 2*time.Second)
 	if c.Node == nil {
 		c.Node = func(string, string) (pb.ClusterClient, error) { return c.Cluster, nil }
 	}
@@ -164,13 +165,6 @@ func (c Config) WithDefaults() Config {
 // brokerFiles is how many open files the connections leave to a broker in the same process. Its record
 // log keeps at most 1,024 segments open.
 const brokerFiles = 4096
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
 
 // Validate returns all mistakes in the configuration as one error of Kind
 // Invalid.

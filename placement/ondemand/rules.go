@@ -38,6 +38,7 @@
 package ondemand
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -72,19 +73,12 @@ type Rules struct {
 
 // WithDefaults returns the rules with defaults for the fields that are zero.
 func (r Rules) WithDefaults() Rules {
-	set(&r.SplitRate, 500_000)
-	set(&r.MaxShards, 200)
-	set(&r.PeakWindow, 30*24*time.Hour)
-	set(&r.Quiet, 24*time.Hour)
-	set(&r.Interval, time.Minute)
+	r.SplitRate = cmp.Or(r.SplitRate, 500_000)
+	r.MaxShards = cmp.Or(r.MaxShards, 200)
+	r.PeakWindow = cmp.Or(r.PeakWindow, 30*24*time.Hour)
+	r.Quiet = cmp.Or(r.Quiet, 24*time.Hour)
+	r.Interval = cmp.Or(r.Interval, time.Minute)
 	return r
-}
-
-func set[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 const MaxStreamShards = 10_000

@@ -156,7 +156,7 @@ func (s Scope) judgeCredential(w *work) *Refusal {
 	}
 	w.accessKey, w.day, w.region = parts[0], parts[1], parts[2]
 	var wrong ScopeFaults
-	if s.Region != "" && string(w.region) != s.Region || !isRegion(w.region) {
+	if s.Region != "" && string(w.region) != s.Region || !IsRegion(w.region) {
 		wrong.Region = string(w.region)
 	}
 	if string(parts[3]) != s.Service {
@@ -174,7 +174,8 @@ func (s Scope) judgeCredential(w *work) *Refusal {
 	return nil
 }
 
-func isRegion(b []byte) bool {
+// IsRegion reports whether b has the form of a region's name.
+func IsRegion(b []byte) bool {
 	for _, c := range b {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
 			return false

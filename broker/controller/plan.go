@@ -593,7 +593,7 @@ func isAdded(shard *pb.Shard, r *pb.Replica) bool {
 
 // healthy reports whether a replica is undamaged and in sync, and its broker is live.
 func (p *planner) healthy(shard *pb.Shard, r *pb.Replica) bool {
-	return r.State == pb.ReplicaState_REPLICA_STATE_CREATED && inSync(shard, r) &&
+	return metadata.IsSoundMember(shard, r) &&
 		p.brokers[r.NodeId].GetState() == pb.BrokerState_BROKER_STATE_LIVE
 }
 

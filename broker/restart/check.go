@@ -130,7 +130,7 @@ func (v *Verdict) checkShards(f Facts, others int) {
 				r.Examples = append(r.Examples, s.Name+"/"+stream.ShardName(shard.Number))
 			}
 			for _, other := range shard.Replicas {
-				if other.NodeId != f.Node && (!sound(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
+				if other.NodeId != f.Node && (!metadata.IsSoundMember(shard, other) || !staysUp(f.State.Broker(other.NodeId))) {
 					r.waitFor(other.NodeId)
 				}
 			}
@@ -151,7 +151,7 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 	mine, copies, running := false, 0, 0
 	for _, r := range shard.Replicas {
 		switch {
-		case !sound(shard, r):
+		case !metadata.IsSoundMember(shard, r):
 		case r.NodeId == f.Node:
 			mine = true
 		default:
@@ -172,11 +172,6 @@ func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 		return Writes, int(shard.MinInSync)
 	}
 	return "", 0
-}
-
-// sound reports whether a replica is an undamaged member of its shard's in-sync set.
-func sound(shard *pb.Shard, r *pb.Replica) bool {
-	return r.State == pb.ReplicaState_REPLICA_STATE_CREATED && slices.Contains(shard.InSync, r.Id)
 }
 
 // risk finds or adds the entry of a kind. The pointer is valid until the next call.

@@ -22,18 +22,14 @@ import (
 	"shardstream/raftfsm"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
+	"shardstream/test/harness/testkit"
 )
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // open opens a lone node.
 func open(t *testing.T, dir string, options ...func(*Config)) *Broker {

@@ -15,9 +15,7 @@ func TestNewNodeWithFoldersOnOtherDisks(t *testing.T) {
 	dir := t.TempDir()
 	for _, folder := range []string{"journal", "raft", "shards"} {
 		disk := t.TempDir()
-		if err := errors.Join(os.Mkdir(filepath.Join(disk, "lost+found"), 0o700), os.Symlink(disk, filepath.Join(dir, folder))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.Mkdir(filepath.Join(disk, "lost+found"), 0o700), os.Symlink(disk, filepath.Join(dir, folder))))
 	}
 	closeBroker(t, open(t, dir))
 }
@@ -27,9 +25,7 @@ func TestNodeStopsWithoutItsFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			b := open(t, dir)
-			if err := os.Rename(filepath.Join(dir, name), dir+".moved"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Rename(filepath.Join(dir, name), dir+".moved"))
 			if err := <-b.Failed(); !strings.Contains(err.Error(), dir) {
 				t.Errorf("the failure names no file: %v", err)
 			}
@@ -43,9 +39,7 @@ func TestNodeStopsWithoutItsFiles(t *testing.T) {
 func TestCopyWithLinkedFolderIsRefused(t *testing.T) {
 	for _, folder := range []string{"journal", "raft", "shards"} {
 		dir, copied, disk := t.TempDir(), t.TempDir(), t.TempDir()
-		if err := errors.Join(os.Symlink(disk, filepath.Join(dir, folder)), os.Symlink(disk, filepath.Join(copied, folder))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.Symlink(disk, filepath.Join(dir, folder)), os.Symlink(disk, filepath.Join(copied, folder))))
 		refused := func(lock func(string) (*datadir.Dir, error), want string) {
 			t.Helper()
 			if _, err := lock(copied); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir) {
@@ -57,12 +51,8 @@ func TestCopyWithLinkedFolderIsRefused(t *testing.T) {
 		refused(datadir.LockStopped, "is in use")
 		closeBroker(t, b)
 		refused(datadir.Lock, "remove the link")
-		if err := os.Rename(dir, dir+".moved"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Rename(dir, dir+".moved"))
 		closeBroker(t, open(t, dir+".moved"))
-		if err := errors.Join(os.Remove(filepath.Join(dir+".moved", folder)), datadir.CheckOwner(copied)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.Remove(filepath.Join(dir+".moved", folder)), datadir.CheckOwner(copied)))
 	}
 }

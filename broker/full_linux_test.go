@@ -47,14 +47,6 @@ func reportsFullDisk(t *testing.T, b *Broker) bool {
 	return findingWith(t, b, "is almost full").What != ""
 }
 
-func applyCommand(t *testing.T, b *Broker, c *pb.Command) {
-	t.Helper()
-	r, err := b.Cluster().Propose(t.Context(), &pb.ProposeRequest{Command: c})
-	if err != nil || r.Result.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		t.Fatalf("%v: %v, %v", c, r, err)
-	}
-}
-
 func setRetention(s *pb.Stream, hours uint32, increase bool) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetRetention{SetRetention: &pb.SetRetention{StreamId: s.Id, Hours: hours, Increase: increase}}}
 }
@@ -82,8 +74,8 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 					}
 				}()
 				keep, drop := streamNamed(t, b, "keep", shards), streamNamed(t, b, "drop", shards)
-				applyCommand(t, b, setRetention(keep, 48, true))
-				applyCommand(t, b, setRetention(drop, 48, true))
+				propose(t, b, setRetention(keep, 48, true))
+				propose(t, b, setRetention(drop, 48, true))
 				for i := range uint32(shards * rounds) {
 					put(t, b, keep, i%shards, record)
 					put(t, b, drop, i%shards, record)
@@ -102,17 +94,17 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 				restartAndRead(fill)
 				restartAndRead(fill)
 				for time.Duration(aheadMs.Add(10*60_000))*time.Millisecond < 25*time.Hour { // each command records the time
-					applyCommand(t, b, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: "keep", Protected: aheadMs.Load()%(20*60_000) == 0}}})
+					propose(t, b, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: "keep", Protected: aheadMs.Load()%(20*60_000) == 0}}})
 				}
 				if cure == "purge" {
-					applyCommand(t, b, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "drop"}}})
+					propose(t, b, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "drop"}}})
 				}
 				time.Sleep(70 * time.Second)
 				fill()
 				if r := put(t, b, keep, 0, record); stream.Kind(r.Error) != stream.DiskFull || !reportsFullDisk(t, b) {
 					t.Fatalf("before the cure, a put gets %v; finding: %v", r, reportsFullDisk(t, b))
 				}
-				applyCommand(t, b, map[string]*pb.Command{
+				propose(t, b, map[string]*pb.Command{
 					"deletion":  {Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "drop"}}},
 					"purge":     {Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: drop.Id}}},
 					"retention": setRetention(drop, 24, false),

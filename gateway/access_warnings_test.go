@@ -16,9 +16,7 @@ import (
 func (e *env) policyWarnings() string {
 	e.t.Helper()
 	var list struct{ Warnings []operation.PolicyWarning }
-	if err := json.Unmarshal(e.expectStatus(200, "GET policy-warnings", "").raw, &list); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, json.Unmarshal(e.expectStatus(200, "GET policy-warnings", "").raw, &list))
 	var causes []string
 	for _, w := range list.Warnings {
 		causes = append(causes, w.Causes...)
@@ -110,9 +108,7 @@ func TestPolicyWarningsFollowReloadsAndRestarts(t *testing.T) {
 	cfg, restarted := d.g.cfg, prometheus.NewRegistry()
 	cfg.Registerer = restarted
 	g, err := New(cfg, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer g.Shutdown(t.Context())
 	eventually(t, "a new gateway warns without a request", func() bool { return strings.Count(log.String(), "user/DAN") == 2 })
 	expectAccessWarnings(t, restarted, "policies", 1)
@@ -129,9 +125,7 @@ func TestCredentialsWarningsReachTheMetricAndTheConsole(t *testing.T) {
 keys: [{access-key: ADMIN, secret-key: s}, {access-key: DAN, secret-key: s, streams: [orders]}]
 issuers: [{url: i, audience: a, jwks-file: absent}]
 identities: [{role: r, issuer: i, subjects: ["` + subjects + `"]}]`))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		d.keys.Store(set)
 		expectAccessWarnings(t, registry, "credentials", float64(want))
 		for key, want := range map[string]int{"ADMIN": want, "DAN": 0} {

@@ -44,9 +44,7 @@ func TestAuditLog(t *testing.T) {
 		t.Errorf("seconds since the last use: %v", ages)
 	}
 
-	if err := e.g.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Shutdown(t.Context()))
 	var got []string
 	for text := range strings.Lines(out.String()) {
 		var l audit.Line

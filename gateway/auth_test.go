@@ -37,9 +37,7 @@ keys:
 func newSignedEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	t.Helper()
 	set, err := credentials.Parse([]byte(testKeys))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	e := newEnv(t, append(change, func(c *Config, _ *fakeBroker) {
 		c.Credentials = func() *credentials.Set { return set }
 	})...)
@@ -76,9 +74,7 @@ func (e *env) signWith(r *http.Request, s signing) {
 		if err == nil {
 			body, err = io.ReadAll(b)
 		}
-		if err != nil {
-			e.t.Fatal(err)
-		}
+		must(e.t, err)
 	}
 	if s.expires != "" {
 		r.URL.RawQuery = "X-Amz-Expires=" + s.expires
@@ -86,20 +82,14 @@ func (e *env) signWith(r *http.Request, s signing) {
 	sum := sha256.Sum256(body)
 	keys := aws.Credentials{AccessKeyID: s.access, SecretAccessKey: s.secret, SessionToken: s.token}
 	if !s.query {
-		if err := v4.NewSigner().SignHTTP(e.t.Context(), keys, r, hex.EncodeToString(sum[:]), s.service, s.region, s.at); err != nil {
-			e.t.Fatal(err)
-		}
+		must(e.t, v4.NewSigner().SignHTTP(e.t.Context(), keys, r, hex.EncodeToString(sum[:]), s.service, s.region, s.at))
 		return
 	}
 	signer := v4.NewSigner(func(o *v4.SignerOptions) { o.DisableHeaderHoisting = true })
 	uri, _, err := signer.PresignHTTP(e.t.Context(), keys, r, hex.EncodeToString(sum[:]), s.service, s.region, s.at)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	signed, err := http.NewRequest(r.Method, uri, nil)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	r.URL = signed.URL
 }
 
@@ -361,9 +351,7 @@ func TestCredentialsChange(t *testing.T) {
 	var now atomic.Pointer[credentials.Set]
 	set := func(text string) {
 		s, err := credentials.Parse([]byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		now.Store(s)
 	}
 	set("keys: [{access-key: A, secret-key: s}]")

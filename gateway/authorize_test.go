@@ -79,9 +79,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 
 			// WRITER and READER may use only their own actions, and only on "orders".
 			body, err := json.Marshal(in)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			elsewhere := strings.ReplaceAll(string(body), "orders", "other")
 			for user, allowed := range map[string]func() bool{
 				"WRITER": func() bool { return op == kinesis.ListStreams || strings.HasPrefix(string(op), "PutRecord") },

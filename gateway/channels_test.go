@@ -25,9 +25,7 @@ keys:
 
 func TestChannelRights(t *testing.T) {
 	set, err := credentials.Parse([]byte(channelKeys))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	log := &logText{}
 	e := newEnv(t, func(c *Config, _ *fakeBroker) {
 		c.Credentials, c.Audit = func() *credentials.Set { return set }, audit.Writer(log)

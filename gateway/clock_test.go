@@ -96,9 +96,7 @@ func TestTimeThatWasAhead(t *testing.T) {
 
 	later := e.clock.now().Add(2 * time.Hour).Unix()
 	n, err := stream.ParseSequence(last.(string))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, n := range []stream.SequenceNumber{
 		stream.RecordSequence(n.Shard, n.Created, 1, later),       // no record is that late
 		stream.RecordSequence(1, n.Created, 1, n.Arrival),         // shard 1 has no record that late
@@ -132,18 +130,14 @@ func TestOnlyTheClustersTime(t *testing.T) {
 	unix := []string{"Unix", "UnixMilli", "UnixMicro", "UnixNano"}
 	for _, pattern := range []string{"*.go", "consumers/*.go", "metrics/*.go", "metacache/*.go", "operation/*.go", "records/*.go", "resources/*.go", "streams/*.go", "transport/*.go"} {
 		files, err := filepath.Glob(pattern)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, name := range files {
 			if strings.HasSuffix(name, "_test.go") || name == "metacache/clock.go" {
 				continue
 			}
 			set := token.NewFileSet()
 			file, err := parser.ParseFile(set, name, nil, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			ast.Inspect(file, func(n ast.Node) bool {
 				if call, ok := n.(*ast.CallExpr); ok {
 					if s, ok := call.Fun.(*ast.SelectorExpr); ok && len(call.Args) == 0 && slices.Contains(unix, s.Sel.Name) {

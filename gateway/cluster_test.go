@@ -59,9 +59,7 @@ func (n *fakeNode) start(t *testing.T) {
 		address = "127.0.0.1:0"
 	}
 	l, err := net.Listen("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.address, n.stopped, n.served = l.Addr().String(), make(chan struct{}), make(chan struct{})
@@ -260,9 +258,7 @@ func (ce *clusterEnv) lead(id uint64, node string) {
 // watched returns the node at which the gateway opened its latest watch.
 func (ce *clusterEnv) watched() *fakeNode {
 	ce.t.Helper()
-	if err := ce.g.Ready(ce.t.Context()); err != nil {
-		ce.t.Fatal(err)
-	}
+	must(ce.t, ce.g.Ready(ce.t.Context()))
 	last, opened := ce.nodes[0], 0
 	for _, n := range ce.nodes {
 		n.set(func() {
@@ -544,9 +540,7 @@ func TestMetadataNeverGoesBack(t *testing.T) {
 	for opened := 0; opened < 2; {
 		ce.nodes[0].set(func() { opened = ce.nodes[0].opened })
 		runtime.Gosched()
-		if err := t.Context().Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, t.Context().Err())
 		if m := ce.g.service.Metacache.Load(); m.Index < seen || m.StreamByName("s") == nil {
 			t.Fatalf("the metadata went back to index %d", m.Index)
 		}
@@ -595,9 +589,7 @@ func TestAllBrokersDown(t *testing.T) {
 		n.start(t)
 	}
 	for a := (answer{}); a.status != 200; { // each failed put takes up to RequestTimeout
-		if err := t.Context().Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, t.Context().Err())
 		a = ce.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("z")})
 	}
 	ce.stored("x z")

@@ -3,8 +3,6 @@ package gateway
 import (
 	"crypto/tls"
 	"encoding/json"
-	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -34,9 +32,7 @@ func (e *env) overTLS() (http1, http2 *env) {
 	trust := donor.Client().Transport.(*http.Transport).TLSClientConfig
 	donor.Close()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	go func() { _ = e.g.Serve(l, &tls.Config{Certificates: donor.TLS.Certificates}) }() // ends with the gateway
 	client := func(h2 bool) *env {
 		tr := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{RootCAs: trust.RootCAs}}
@@ -129,15 +125,7 @@ func TestSubscriptionEndsWithItsTime(t *testing.T) {
 			s.delivers("before")
 			d.clock.advance(2 * time.Minute)
 			d.put("orders", "k", "after")
-			for {
-				f, err := s.d.Decode(s.resp.Body, nil)
-				if errors.Is(err, io.EOF) {
-					return
-				}
-				if err != nil || !strings.Contains(string(f.Payload), `"Records":[]`) {
-					t.Fatalf("the subscription continues: %s, %v", f.Payload, err)
-				}
-			}
+			s.endsWithoutRecords(t)
 		})
 	}
 }
@@ -197,9 +185,7 @@ func TestUnknownConditionIsReported(t *testing.T) {
 
 	shown := func(user string) (resources []string) {
 		var list struct{ Warnings []operation.PolicyWarning }
-		if err := json.Unmarshal(d.as(user).expectStatus(200, "GET policy-warnings", "").raw, &list); err != nil {
-			t.Fatal(err)
-		}
+		must(t, json.Unmarshal(d.as(user).expectStatus(200, "GET policy-warnings", "").raw, &list))
 		for _, w := range list.Warnings {
 			if w.Stream != "orders" || len(w.Causes) != 1 || !strings.Contains(w.Causes[0], "aws:SourceVpc") {
 				t.Errorf("wrong warning: %v", w)

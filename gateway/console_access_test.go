@@ -26,9 +26,7 @@ func (e *env) visit(call, body string, headers ...string) answer {
 		path = "/_shardstream/api/" + path
 	}
 	r, err := http.NewRequest(method, e.url+path, strings.NewReader(body))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
@@ -54,9 +52,7 @@ func signInHeaders(origin string) []string {
 func (e *env) signIn(origin string) *http.Cookie {
 	e.t.Helper()
 	cookie, err := http.ParseSetCookie(e.expectStatus(200, "POST session", signInBody, signInHeaders(origin)...).header.Get("Set-Cookie"))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	return cookie
 }
 
@@ -120,9 +116,7 @@ func TestConsoleSessionEndsWithItsKey(t *testing.T) {
 	var keys atomic.Pointer[credentials.Set]
 	use := func(key string) {
 		set, err := credentials.Parse([]byte("keys: [{access-key: " + key + "}]"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		keys.Store(set)
 	}
 	use("A, secret-key: s")
@@ -172,9 +166,7 @@ func TestConsolePollsAreNotAudited(t *testing.T) {
 	browser.expectStatus(404, "POST kinesis/ListShards", `{"StreamName":"orders"}`)
 	browser.expectStatus(200, "POST kinesis/CreateStream", `{"StreamName":"orders","ShardCount":1}`)
 	browser.expectStatus(403, "POST kinesis/DescribeStream", `{"StreamName":"other"}`)
-	if err := e.g.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Shutdown(t.Context()))
 	var got []string
 	for _, found := range regexp.MustCompile(`"operation":"(.*?)"`).FindAllStringSubmatch(out.String(), -1) {
 		got = append(got, found[1])

@@ -11,9 +11,7 @@ func TestConsoleStreamMap(t *testing.T) {
 	e.create("orders", 2)
 	e.create("secret", 1)
 	var first struct{ Revision string }
-	if err := json.Unmarshal(e.visit("GET streams/orders", "").raw, &first); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(e.visit("GET streams/orders", "").raw, &first))
 	for _, c := range []struct{ key, path, has, lacks string }{
 		{"ADMIN", "streams", `"secret"`, `"shards"`},
 		{"ORDERS", "streams", `"orders"`, `"secret"`},

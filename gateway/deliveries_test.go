@@ -356,14 +356,10 @@ func TestClientThatLeavesTakesNoRecords(t *testing.T) {
 func TestRequestThatArrivesDuringALongPoll(t *testing.T) {
 	q := newQueueEnv(t)
 	conn, err := net.Dial("tcp", strings.TrimPrefix(q.url, "http://"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	send := func(headers ...string) {
-		if err := q.request("Kinesis_20131202."+receiveOp, kinesis.JSON.ContentType(), []byte(receiveBody), headers...).Write(conn); err != nil {
-			t.Fatal(err)
-		}
+		must(t, q.request("Kinesis_20131202."+receiveOp, kinesis.JSON.ContentType(), []byte(receiveBody), headers...).Write(conn))
 	}
 	send()
 	<-q.asked
@@ -433,9 +429,7 @@ func TestRightsEndDuringALongPoll(t *testing.T) {
 			var keys atomic.Pointer[credentials.Set]
 			load := func(key string) {
 				set, err := credentials.Parse([]byte("keys: [{" + key + "}]"))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				keys.Store(set)
 			}
 			load(key)

@@ -37,9 +37,7 @@ func newDenyEnv(t *testing.T, change ...func(*Config, *fakeBroker)) *denyEnv {
 
 func (d *denyEnv) giveDan(lists string) {
 	set, err := credentials.Parse([]byte("keys: [{access-key: ADMIN, secret-key: s}, {access-key: DAN, secret-key: s, " + lists + "}]"))
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	must(d.t, err)
 	d.keys.Store(set)
 }
 
@@ -155,15 +153,7 @@ func TestSubscriptionEndsWithItsRight(t *testing.T) {
 			s.delivers("before")
 			revoke(d)
 			d.put("orders", "k", "after")
-			for {
-				f, err := s.d.Decode(s.resp.Body, nil)
-				if errors.Is(err, io.EOF) {
-					return
-				}
-				if err != nil || !strings.Contains(string(f.Payload), `"Records":[]`) {
-					t.Fatalf("the subscription continues: %s, %v", f.Payload, err)
-				}
-			}
+			s.endsWithoutRecords(t)
 		})
 	}
 }
@@ -261,6 +251,19 @@ func TestActionsOfAnotherStreamChangeNoPolicy(t *testing.T) {
 		d.giveDan("streams: " + streams)
 		if d.denies(kinesis.PutResourcePolicy, m{"ResourceARN": ordersARN, "Policy": "?"}) == want {
 			t.Errorf("%s: want allowed %v", streams, want)
+		}
+	}
+}
+
+func (s *events) endsWithoutRecords(t *testing.T) {
+	t.Helper()
+	for {
+		f, err := s.d.Decode(s.resp.Body, nil)
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil || !strings.Contains(string(f.Payload), `"Records":[]`) {
+			t.Fatalf("the subscription continues: %s, %v", f.Payload, err)
 		}
 	}
 }

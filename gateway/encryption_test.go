@@ -375,9 +375,7 @@ func TestPutsAskForAKeyOnce(t *testing.T) {
 	calls := func(want string) {
 		t.Helper()
 		families, err := registry.Gather()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		var got []string
 		for _, f := range families {
 			if f.GetName() != "shardstream_gateway_key_service_calls_total" {

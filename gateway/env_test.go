@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	_ "shardstream/test/harness/bubble"
+	"shardstream/test/harness/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -67,9 +68,7 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 		f(&cfg, e.broker)
 	}
 	g, err := New(cfg, e.broker.destinations)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	e.g = g
 	e.broker.mu.Lock()
 	e.broker.shown = func(index uint64) {
@@ -79,14 +78,10 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 	}
 	e.broker.mu.Unlock()
 	if ahead != 0 { // the gateway uses its own clock until it has the metadata
-		if err := g.Ready(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, g.Ready(t.Context()))
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	served := make(chan error, 1)
 	go func() { served <- g.Serve(l, nil) }()
 	e.url = "http://" + l.Addr().String()
@@ -133,14 +128,10 @@ func (e *env) do(r *http.Request) answer {
 		e.sign(r)
 	}
 	resp, err := e.http.Do(r)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(resp.Body)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	a := answer{status: resp.StatusCode, header: resp.Header, raw: raw}
 	if len(raw) > 0 {
 		switch resp.Header.Get("Content-Type") {
@@ -173,9 +164,7 @@ var cborDecoder = func() cbor.DecMode {
 func (e *env) request(target, contentType string, body []byte, headers ...string) *http.Request {
 	e.t.Helper()
 	r, err := http.NewRequest(http.MethodPost, e.url+"/", bytes.NewReader(body))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	if target != "" {
 		r.Header.Set("X-Amz-Target", target)
 	}
@@ -188,16 +177,7 @@ func (e *env) request(target, contentType string, body []byte, headers ...string
 	return r
 }
 
-// eventually polls until holds returns true. The timeout is long, so that only
-// a hang fails the test, even on a busy machine.
-func eventually(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+var must, eventually = testkit.Must, testkit.Eventually
 
 type m = map[string]any
 
@@ -205,18 +185,14 @@ type m = map[string]any
 func (e *env) call(op string, in m, headers ...string) answer {
 	e.t.Helper()
 	body, err := json.Marshal(in)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	return e.do(e.request("Kinesis_20131202."+op, "application/x-amz-json-1.1", body, headers...))
 }
 
 func (e *env) callCBOR(op string, in m) answer {
 	e.t.Helper()
 	body, err := cbor.Marshal(in)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	return e.do(e.request("Kinesis_20131202."+op, "application/x-amz-cbor-1.1", body))
 }
 
@@ -279,9 +255,7 @@ func dataOf(t testing.TB, out map[string]any) string {
 	var all []string
 	for _, r := range out["Records"].([]any) {
 		b, err := base64.StdEncoding.DecodeString(r.(m)["Data"].(string))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all = append(all, string(b))
 	}
 	return strings.Join(all, " ")
@@ -290,9 +264,7 @@ func dataOf(t testing.TB, out map[string]any) string {
 // allReleased waits until requests have released the whole memory budget.
 func (e *env) allReleased() {
 	e.t.Helper()
-	if err := e.g.memory.Acquire(e.t.Context(), e.g.memory.Size); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, e.g.memory.Acquire(e.t.Context(), e.g.memory.Size))
 	e.g.memory.Release(e.g.memory.Size)
 }
 

@@ -6,10 +6,11 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
+
+	"shardstream/test/harness/testkit"
 )
 
 // These tests check a gateway with authentication against callers without a secret key, and against
@@ -34,9 +35,7 @@ func (e *env) send(c net.Conn, r *http.Request, missing int) {
 	e.t.Helper()
 	e.sign(r)
 	var text bytes.Buffer
-	if err := r.Write(&text); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, r.Write(&text))
 	if _, err := c.Write(text.Bytes()[:text.Len()-missing]); err != nil {
 		e.t.Fatal(err)
 	}
@@ -47,9 +46,7 @@ func (e *env) expect(c net.Conn, r *http.Request, status int) net.Conn {
 	e.t.Helper()
 	e.send(c, r, 0)
 	a, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	if text, _ := io.ReadAll(a.Body); a.StatusCode != status {
 		e.t.Fatalf("%d %s, want %d", a.StatusCode, text, status)
 	}
@@ -76,9 +73,7 @@ func TestUnprovenMemoryFollowsBytesReceived(t *testing.T) {
 func TestLargeBodiesGetSignatureErrors(t *testing.T) {
 	e := newSignedEnv(t, patient)
 	for _, taken := range []int64{0, e.g.memory.Size} {
-		if err := e.g.memory.Acquire(t.Context(), taken); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.g.memory.Acquire(t.Context(), taken))
 		for _, e := range []*env{e, e.overH2C()} {
 			unsigned := *e
 			unsigned.sign = nil
@@ -160,11 +155,8 @@ func TestRepeatedSignedHeadersCostLittle(t *testing.T) {
 	e.sign(r)
 	r.Header.Set("Authorization", strings.Replace(r.Header.Get("Authorization"), ";x;", strings.Repeat(";x", 2000)+";", 1))
 	e.sign = nil
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	a := e.do(r)
-	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - before.TotalAlloc; n > 30<<20 || a.body["__type"] != "InvalidSignatureException" {
+	var a answer
+	if n := testkit.Allocated(func() { a = e.do(r) }); n > 30<<20 || a.body["__type"] != "InvalidSignatureException" {
 		t.Errorf("allocated %d bytes for %s", n, a.raw)
 	}
 }

@@ -35,9 +35,7 @@ const firstRead = 3 << 19
 func (e *env) dial() net.Conn {
 	e.t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(e.url, "http://"))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	e.t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -45,9 +43,7 @@ func (e *env) dial() net.Conn {
 func closedByServer(t *testing.T, c net.Conn) {
 	t.Helper()
 	// The long deadline only turns a hang into a failure.
-	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
 	if _, err := io.Copy(io.Discard, c); os.IsTimeout(err) {
 		t.Fatal("the connection is still open")
 	}
@@ -132,9 +128,7 @@ func TestClientThatNeverReads(t *testing.T) {
 	e.broker.fill(t, e.create("s", 1), 10)
 	body := fmt.Sprintf(`{"ShardIterator":%q}`, e.iterator("s", "shardId-000000000000", "TRIM_HORIZON", nil))
 	c := e.dial()
-	if err := c.(*net.TCPConn).SetReadBuffer(4096); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.(*net.TCPConn).SetReadBuffer(4096))
 	fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: Kinesis_20131202.GetRecords\r\nContent-Type: application/x-amz-json-1.1\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 	// Wait until the answer starts, or the gateway resets the connection.
 	if _, err := bufio.NewReader(c).Peek(1); err != nil && !errors.Is(err, syscall.ECONNRESET) {
@@ -153,9 +147,7 @@ func TestDeclaredLengthHoldsLittleMemory(t *testing.T) {
 		fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n{", 16<<20)
 	}
 	for e.g.memory.InUse() < clients*firstRead {
-		if err := t.Context().Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, t.Context().Err())
 		runtime.Gosched()
 	}
 	if n := e.g.memory.InUse(); n != clients*firstRead {
@@ -211,9 +203,7 @@ func TestBodiesOfOneConnectionDoNotDeadlock(t *testing.T) {
 		c.MaxBody, c.MaxInFlight, c.RequestTimeout, c.BodyGrace = firstRead, firstRead, 5*time.Minute, time.Hour
 	}).overH2C()
 	e.ok("ListStreams", m{}) // opens the connection
-	if err := e.g.memory.Acquire(t.Context(), e.g.memory.Size); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.memory.Acquire(t.Context(), e.g.memory.Size))
 	body := make([]byte, 1<<20+2) // malformed, so that the gateway reads it but spends no time parsing
 	var sending sync.WaitGroup
 	var served, refused atomic.Int32
@@ -265,9 +255,7 @@ func TestSlowClientsLeaveRoom(t *testing.T) {
 			for range clients {
 				c := e.dial()
 				defer c.Close()
-				if err := c.(*net.TCPConn).SetReadBuffer(4096); err != nil {
-					t.Fatal(err)
-				}
+				must(t, c.(*net.TCPConn).SetReadBuffer(4096))
 				slow.Go(func() { _, _ = io.WriteString(c, text) }) // the gateway may block or refuse the write
 			}
 			eventually(t, "large bodies hold their whole share", func() bool { return e.g.memory.InUse() >= 48<<20 })
@@ -429,9 +417,7 @@ func TestDistinctNamesCostNothing(t *testing.T) {
 	}
 	series := func() (n int) {
 		families, err := registry.Gather()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, f := range families {
 			n += len(f.Metric)
 		}

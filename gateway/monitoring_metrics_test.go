@@ -22,9 +22,7 @@ import (
 func shown(t *testing.T, r *prometheus.Registry, prefix string) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all := make(map[string]float64)
 	for _, f := range families {
 		name, ok := strings.CutPrefix(f.GetName(), prefix)

@@ -65,17 +65,13 @@ keys:
   - {access-key: ADMIN, secret-key: s}
   - {access-key: GLOBAL, secret-key: s, roles: [both, one]}
   - {access-key: CHINA, secret-key: s, roles: ["` + china + `*"]}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	text := "roles:"
 	for _, arn := range []string{global + "both", china + "both", global + "one"} {
 		text += "\n  - {arn: '" + arn + "', endpoint: 'file:///none', buckets: [other]}"
 	}
 	file, err := destination.Parse(t.Context(), []byte(text), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	type use struct{ key, role string }
 	for set, uses := range map[*destination.Set]map[use]bool{
 		file: {

@@ -44,14 +44,10 @@ func TestBodyTooLarge(t *testing.T) {
 					r.Body = io.NopCloser(bytes.NewReader(body))
 				}
 				resp, err := e.http.Do(r)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				defer resp.Body.Close()
 				got, err := io.ReadAll(resp.Body)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if size <= 100_000 {
 					if resp.StatusCode != 200 {
 						t.Fatalf("%d %s", resp.StatusCode, got)
@@ -122,9 +118,7 @@ func TestOwnPaths(t *testing.T) {
 		r.Method, r.URL.Path = http.MethodGet, path
 		return e.do(r).status
 	}
-	if err := e.g.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Ready(t.Context()))
 	for path, want := range map[string]int{
 		"/_shardstream/healthz": 200, "/_shardstream/readyz": 200, "/_shardstream/other": 404,
 		"/healthz": 403, "/_shardstream": 403,

@@ -272,9 +272,7 @@ func TestPutWaitsForALeader(t *testing.T) {
 	patient := newEnv(t, func(c *Config, _ *fakeBroker) { c.OfflineWait, c.RequestTimeout = time.Hour, time.Hour })
 	id = patient.create("s", 1)
 	patient.broker.editShard(id, 0, func(s *pb.Shard) { s.Leader = 0 })
-	if err := patient.g.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, patient.g.Ready(t.Context()))
 	stored := make(chan answer)
 	go func() {
 		stored <- patient.call("PutRecord", m{"StreamName": "s", "PartitionKey": "a", "Data": []byte("x")})
@@ -291,9 +289,7 @@ func putInBubble(t *testing.T, f *fakeBroker, cfg Config) *httptest.ResponseReco
 	t.Helper()
 	cfg.Cluster, cfg.Data, cfg.WatchSilence = f, f.data, time.Hour
 	g, err := New(cfg, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"StreamName":"s","PartitionKey":"k","Data":""}`))
 	r.Header.Set("X-Amz-Target", "Kinesis_20131202.PutRecord")
 	r.Header.Set("Content-Type", typeJSON)
@@ -550,9 +546,7 @@ func TestConcurrentPuts(t *testing.T) {
 func TestRouteMatchesLinearSearch(t *testing.T) {
 	e := newEnv(t)
 	id := e.create("s", 7)
-	if err := e.g.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Ready(t.Context()))
 	v := e.g.service.Metacache.Load().Stream(id)
 	keys := []stream.HashKey{{}, stream.MaxHashKey}
 	for _, r := range stream.UniformRanges(7) {

@@ -72,9 +72,7 @@ func TestParametersInTheQuery(t *testing.T) {
 			t.Errorf("case %d: %d %.200q, want %s", i, a.status, a.raw, c.want)
 		}
 	}
-	if err := r.g.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.g.Shutdown(t.Context()))
 	text := log.String()
 	if strings.Contains(text, token[:100]) || !strings.Contains(text, "canonical") || !strings.Contains(text, shopApp) {
 		t.Errorf("the logs have the token, or lack the calls: %.2000s", text)

@@ -24,9 +24,7 @@ keys:
   - {access-key: ADMIN, secret-key: s}
   - {access-key: A, secret-key: s, tenant: a, actions: ["*"]}
   - {access-key: WIDE, secret-key: s, tenant: a, streams: ["*"]}`, quotas))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		current.Store(set)
 	}
 	reload(quotas)

@@ -296,9 +296,7 @@ func runReadModel(t *testing.T, seed uint64) {
 		Cluster: f, Data: f.data, WatchSilence: time.Hour, KeyProvider: &testProvider{}, NoConsole: true,
 		SubscriptionLife: 10 * time.Second, SubscriptionBeat: time.Second,
 	}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w.handler = g.Handler()
 	w.call("CreateStream", m{"StreamName": "s", "ShardCount": 2})
 	w.stream = f.streamID("s")

@@ -67,9 +67,7 @@ func (r *roleEnv) edit(pairs ...string) {
 	r.t.Helper()
 	text := strings.NewReplacer("ISSUER", r.issuer.URL, "OTHER", r.other.URL).Replace(strings.NewReplacer(pairs...).Replace(roleFile))
 	set, err := r.file.Load().Next([]byte(text), false)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	r.file.Store(set)
 }
 
@@ -152,9 +150,7 @@ var flink = signing{access: "FLINK", secret: "s"}
 
 // auditLines stops the gateway, and returns the lines that name an operation.
 func (r *roleEnv) auditLines(operation string) (lines []audit.Line) {
-	if err := r.g.Shutdown(r.t.Context()); err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, r.g.Shutdown(r.t.Context()))
 	for text := range strings.Lines(r.audit.String()) {
 		var l audit.Line
 		if json.Unmarshal([]byte(text), &l) == nil && l.Operation == operation && l.Event != audit.KeyUsed {
@@ -475,9 +471,7 @@ func TestConsoleSessionOfARole(t *testing.T) {
 func TestTokensDoNotProveAConnection(t *testing.T) {
 	r := newRoleEnv(t)
 	e := newEnv(t, patient, func(c *Config, _ *fakeBroker) { c.Credentials, c.Cluster, c.MaxConnections = r.file.Load, r.broker, 12 })
-	if err := e.g.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Ready(t.Context()))
 	form := "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=pod&RoleArn=" + roleARNs + "writer&WebIdentityToken=" + r.issuer.Token(shopApp, r.fresh())
 	e.sign = func(*http.Request) {}
 	caller := e.expect(e.dial(), e.request("", "application/x-www-form-urlencoded", []byte(form)), 200)

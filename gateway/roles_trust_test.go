@@ -124,9 +124,7 @@ func TestGatewayExportsItsIssuers(t *testing.T) {
 	registry, issuer := prometheus.NewRegistry(), idp.Start(t)
 	issuer.Down.Store(true)
 	set, err := credentials.Parse(fmt.Appendf(nil, "issuers: [{url: %q, audience: a}]", issuer.URL))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	newEnv(t, func(c *Config, _ *fakeBroker) {
 		c.Registerer, c.Credentials = registry, func() *credentials.Set { return set }
 	})

@@ -26,9 +26,7 @@ func TestEachSearchHasAnAuditLine(t *testing.T) {
 	}
 	e.giveDan("streams: [other]")
 	e.as("DAN").searchStep("s", in)
-	if err := e.g.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.Shutdown(t.Context()))
 	var got []string
 	for text := range strings.Lines(out.String()) {
 		var l audit.Line

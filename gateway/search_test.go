@@ -34,9 +34,7 @@ func (e *env) searchStep(name string, in search.Request) (out searchAnswer) {
 	r := e.request("", "application/json", body)
 	r.URL.Path = "/_shardstream/api/streams/" + name + "/search"
 	a := e.do(r)
-	if err := json.Unmarshal(a.raw, &out); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, json.Unmarshal(a.raw, &out))
 	out.status = a.status
 	return out
 }

@@ -54,9 +54,7 @@ type events struct {
 func (e *env) subscribe(arn, shard, kind string, more m) *events {
 	e.t.Helper()
 	body, err := json.Marshal(subscribeBody(arn, shard, kind, more))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	s := e.stream(e.request("Kinesis_20131202.SubscribeToShard", "application/x-amz-json-1.1", body))
 	if first := s.frame(); first.Headers.Get(":event-type").String() != "initial-response" || string(first.Payload) != "{}" {
 		e.t.Fatalf("the first frame: %v %s", first.Headers, first.Payload)
@@ -72,9 +70,7 @@ func (e *env) stream(r *http.Request) *events {
 	ctx, cancel := context.WithCancel(e.t.Context())
 	e.t.Cleanup(cancel)
 	resp, err := e.http.Do(r.WithContext(ctx))
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, err)
 	e.t.Cleanup(func() { resp.Body.Close() })
 	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "application/vnd.amazon.eventstream" {
 		raw, _ := io.ReadAll(resp.Body)
@@ -106,9 +102,7 @@ func (s *events) event() map[string]any {
 	var out map[string]any
 	d := json.NewDecoder(bytes.NewReader(f.Payload))
 	d.UseNumber()
-	if err := d.Decode(&out); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, d.Decode(&out))
 	continues, children := out["ContinuationSequenceNumber"] != nil, out["ChildShards"] != nil
 	if continues == children || out["Records"] == nil || out["MillisBehindLatest"] == nil {
 		s.t.Fatalf("an event that KCL refuses: %s", f.Payload)
@@ -125,9 +119,7 @@ func (s *events) records(n int) (string, map[string]any) {
 		e := s.event()
 		for _, r := range e["Records"].([]any) {
 			b, err := base64.StdEncoding.DecodeString(r.(m)["Data"].(string))
-			if err != nil {
-				s.t.Fatal(err)
-			}
+			must(s.t, err)
 			all = append(all, string(b))
 		}
 		if len(all) >= n {
@@ -153,9 +145,7 @@ func (s *events) exception() (code, message string) {
 			continue
 		}
 		var body struct{ Message string }
-		if err := json.Unmarshal(f.Payload, &body); err != nil {
-			s.t.Fatal(err)
-		}
+		must(s.t, json.Unmarshal(f.Payload, &body))
 		s.over()
 		return f.Headers.Get(":exception-type").String(), body.Message
 	}
@@ -541,9 +531,7 @@ func TestSubscriptionEndsCleanly(t *testing.T) {
 			id := e.create("s", 1)
 			s := e.subscribe(e.consumer("c", id), shard0, "LATEST", nil)
 			s.event()
-			if err := e.g.Shutdown(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, e.g.Shutdown(t.Context()))
 			s.over()
 		})
 	})
@@ -600,9 +588,7 @@ func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 			size := 0
 			for _, r := range event["Records"].([]any) {
 				b, err := base64.StdEncoding.DecodeString(r.(m)["Data"].(string))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				want := fmt.Sprint(i)
 				if i == 300 {
 					want = "last"
@@ -629,9 +615,7 @@ func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 func TestSubscribersWaitForRoom(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
-	if err := e.g.service.SmallEvents.Acquire(t.Context(), e.g.service.SmallEvents.Size); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.service.SmallEvents.Acquire(t.Context(), e.g.service.SmallEvents.Size))
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": bytes.Repeat([]byte("x"), 100<<10)})
 	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 	for range 3 {
@@ -649,9 +633,7 @@ func TestSubscribersWaitForRoom(t *testing.T) {
 func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
-	if err := e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size))
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": bytes.Repeat([]byte("x"), 256<<10)})
 	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 	if got, _ := s.records(1); len(got) != 256<<10 {

@@ -19,9 +19,7 @@ func (e *env) pollTail(name string, in tail.Request) (out tail.Answer, status in
 	r := e.request("", "application/json", body)
 	r.URL.Path = "/_shardstream/api/streams/" + name + "/tail"
 	a := e.do(r)
-	if err := json.Unmarshal(a.raw, &out); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, json.Unmarshal(a.raw, &out))
 	return out, a.status
 }
 
@@ -136,9 +134,7 @@ func (e *env) sampleKeys(name, shard string) (out tail.Sample, status int) {
 	r := e.request("", "application/json", nil)
 	r.Method, r.URL.Path, r.URL.RawQuery = http.MethodGet, "/_shardstream/api/streams/"+name+"/keys", "shard="+shard
 	a := e.do(r)
-	if err := json.Unmarshal(a.raw, &out); err != nil {
-		e.t.Fatal(err)
-	}
+	must(e.t, json.Unmarshal(a.raw, &out))
 	return out, a.status
 }
 

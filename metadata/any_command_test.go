@@ -97,9 +97,7 @@ func TestNoCommandPanics(t *testing.T) {
 					}
 				}()
 				c, err := DecodeCommand(marshal(t, c))
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				s, _ = s.Apply(s.Index()+1, c)
 				encode(t, s)
 			}()

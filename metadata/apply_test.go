@@ -9,7 +9,10 @@ import (
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
+
+var must = testkit.Must
 
 // world applies commands to a state, and supplies their times and raft indexes.
 type world struct {
@@ -526,9 +529,7 @@ func scalar(k protoreflect.Kind) protoreflect.Value {
 
 func marshal(tb testing.TB, c *pb.Command) []byte {
 	data, err := proto.Marshal(c)
-	if err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, err)
 	return data
 }
 

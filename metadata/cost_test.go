@@ -3,10 +3,10 @@ package metadata
 import (
 	"fmt"
 	"io"
-	"runtime"
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/testkit"
 )
 
 // costs are commands, each with the size of the cluster that should not matter to it.
@@ -51,13 +51,11 @@ func change(tb testing.TB, prepare func(*world, int) *pb.Command, size int) func
 func TestChangesAllocateWhatTheyChange(t *testing.T) {
 	allocated := func(f func()) uint64 {
 		const runs = 100
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		for range runs {
-			f()
-		}
-		runtime.ReadMemStats(&after)
-		return (after.TotalAlloc - before.TotalAlloc) / runs
+		return testkit.Allocated(func() {
+			for range runs {
+				f()
+			}
+		}) / runs
 	}
 	for _, c := range costs {
 		small, large := allocated(change(t, c.prepare, c.small)), allocated(change(t, c.prepare, min(c.large, 5000)))

@@ -187,9 +187,7 @@ func TestOlderBrokersSeeNoGap_I26(t *testing.T) {
 	}
 	format := func() uint32 {
 		var first pb.SnapshotChunk
-		if err := protodelim.UnmarshalFrom(bytes.NewReader(encode(t, w.s)), &first); err != nil {
-			t.Fatal(err)
-		}
+		must(t, protodelim.UnmarshalFrom(bytes.NewReader(encode(t, w.s)), &first))
 		return first.GetHeader().GetFormatVersion()
 	}
 	join("a", FeatureCopies)

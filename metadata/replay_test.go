@@ -35,9 +35,7 @@ func TestReleasedLogsReplay(t *testing.T) {
 	}
 	for _, name := range logs {
 		file, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		var runs []recordedRun
 		if unzipped, err := gzip.NewReader(bytes.NewReader(file)); err != nil || json.NewDecoder(unzipped).Decode(&runs) != nil {
 			t.Fatalf("can't read %s", name)
@@ -79,9 +77,7 @@ func record(tb *testing.T, name string) {
 		for range 80 {
 			c := drawCommand(t, s)
 			data, err := proto.Marshal(c)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			run.Commands = append(run.Commands, data)
 			s, _ = s.Apply(s.Index()+1, c)
 		}
@@ -94,7 +90,5 @@ func record(tb *testing.T, name string) {
 	}
 	var file bytes.Buffer
 	zipped := gzip.NewWriter(&file)
-	if err := errors.Join(json.NewEncoder(zipped).Encode(runs), zipped.Close(), os.WriteFile(name, file.Bytes(), 0o644)); err != nil {
-		tb.Fatal(err)
-	}
+	must(tb, errors.Join(json.NewEncoder(zipped).Encode(runs), zipped.Close(), os.WriteFile(name, file.Bytes(), 0o644)))
 }

@@ -44,9 +44,7 @@ func TestSnapshotRestores(t *testing.T) {
 func TestSnapshotNewerFormat(t *testing.T) {
 	var buf bytes.Buffer
 	_, err := protodelim.MarshalTo(&buf, &pb.SnapshotChunk{Part: &pb.SnapshotChunk_Header{Header: &pb.SnapshotHeader{FormatVersion: formatForgotten + 1}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	buf.WriteString("whatever the future writes")
 	_, err = ReadSnapshot(&buf)
 	if stream.KindOf(err) != stream.Invalid || !strings.Contains(err.Error(), "format 3") || strings.Contains(err.Error(), "\n") {
@@ -146,9 +144,7 @@ func FuzzCommand(f *testing.F) {
 // TestSnapshotOfSingleNodeRestores reads a snapshot that the single-node release wrote.
 func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/single-node.snapshot")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := decode(t, data)
 	if len(s.Brokers()) != 2 || len(s.Streams()) != 2 {
 		t.Errorf("brokers %v, streams %v", s.Brokers(), s.Streams())
@@ -168,9 +164,7 @@ func TestSnapshotOfSingleNodeRestores(t *testing.T) {
 // TestSnapshotOfClusterRestores reads a snapshot from the release before resharding.
 func TestSnapshotOfClusterRestores(t *testing.T) {
 	data, err := os.ReadFile("testdata/cluster.snapshot")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := decode(t, data)
 	if len(s.Brokers()) != 3 || len(s.Streams()) != 2 || s.OpenShards() != 3 {
 		t.Errorf("brokers %v, streams %v", s.Brokers(), s.Streams())

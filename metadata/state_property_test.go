@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/testkit"
 )
 
 // drawCommand returns a random command that is often, but not always, valid for
@@ -90,11 +91,9 @@ func drawCommand(t *rapid.T, s *State) *pb.Command {
 	return c
 }
 
-func encode(t interface{ Fatal(...any) }, s *State) []byte {
+func encode(t testkit.T, s *State) []byte {
 	var buf bytes.Buffer
-	if err := s.WriteSnapshot(&buf); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.WriteSnapshot(&buf))
 	return buf.Bytes()
 }
 

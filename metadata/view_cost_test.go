@@ -1,10 +1,10 @@
 package metadata
 
 import (
-	"runtime"
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/testkit"
 )
 
 func TestViewChangeCostsTheSameInALargeCluster(t *testing.T) {
@@ -15,13 +15,11 @@ func TestViewChangeCostsTheSameInALargeCluster(t *testing.T) {
 		"a removal":    {Index: 2, RemovedStreams: []uint64{55}},
 	} {
 		allocated := func(m *View) uint64 {
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			for range 100 {
-				m.Apply([]*pb.MetadataEvent{e})
-			}
-			runtime.ReadMemStats(&after)
-			return (after.TotalAlloc - before.TotalAlloc) / 100
+			return testkit.Allocated(func() {
+				for range 100 {
+					m.Apply([]*pb.MetadataEvent{e})
+				}
+			}) / 100
 		}
 		if few, many := allocated(small), allocated(large); many > 2*few {
 			t.Errorf("%s allocates %d bytes in a small view, and %d in a large view", name, few, many)

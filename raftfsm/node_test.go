@@ -20,6 +20,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
+	"shardstream/test/harness/testkit"
 )
 
 // openNode starts a sole voter in dir and waits until it leads. If fatal is nil,
@@ -42,13 +43,7 @@ func testConfig(dir string, fatal func(error)) Config {
 	}
 }
 
-// must stops the test if any of the errors is not nil.
-func must(tb testing.TB, errs ...error) {
-	tb.Helper()
-	if err := errors.Join(errs...); err != nil {
-		tb.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func mustPropose(tb testing.TB, n *Node, c *pb.Command) *pb.CommandResult {
 	tb.Helper()

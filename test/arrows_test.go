@@ -188,6 +188,7 @@ var arrows = map[string][]string{
 	"test/harness/plainbody":           {},
 	"test/harness/proctest":            {"test/harness/plainbody"},
 	"test/harness/slips":               {},
+	"test/harness/testkit":             {},
 	"test/harness/verdict":             {"internal/wait"},
 	"test/kubernetes":                  {},
 	"test/model":                       {},

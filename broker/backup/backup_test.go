@@ -22,14 +22,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func fails(t *testing.T, err error, want string) {
 	t.Helper()

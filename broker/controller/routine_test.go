@@ -2,7 +2,6 @@ package controller
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/testkit"
 )
 
 func tagCommand(id uint64) *pb.Command {
@@ -154,10 +154,4 @@ func TestPlacementCostsTheSameBesideManyStreams(t *testing.T) {
 	}
 }
 
-func allocatedBytes(f func()) int64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return int64(after.TotalAlloc - before.TotalAlloc)
-}
+func allocatedBytes(f func()) int64 { return int64(testkit.Allocated(f)) }

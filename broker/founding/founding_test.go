@@ -19,6 +19,7 @@ import (
 	"shardstream/internal/durable"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
 
 // formWorld simulates nodes that form a cluster, with fake gossip, calls, disks and time.
@@ -489,12 +490,7 @@ func foundingList(cluster string, ids ...string) *promise {
 	return p
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func TestNextStep(t *testing.T) {
 	m := func(id string, change ...func(*member.Member)) member.Member {

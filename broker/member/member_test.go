@@ -17,6 +17,7 @@ import (
 	"shardstream/broker/member/memnet"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
+	"shardstream/test/harness/testkit"
 )
 
 // bubble runs a test with fake time and its own network. The test fails if a goroutine
@@ -32,12 +33,7 @@ func bubble(t *testing.T, test func(*testing.T, *memnet.Network)) {
 
 func address(i int) string { return fmt.Sprintf("10.0.0.%d:7072", i) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func start(t *testing.T, n *memnet.Network, at string, facts Facts, options ...func(*Config)) *Group {
 	t.Helper()

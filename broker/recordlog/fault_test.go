@@ -380,9 +380,7 @@ func TestJournalDoesNotGrowIntoTheReserve(t *testing.T) {
 	r := create(t, l, key(1))
 	r.UseReserve()
 	for range 20 {
-		if err := appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 20_000)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, appendWait(r, batch(r.key.Shard, 1, r.End(), 1, 1, 20_000)))
 		waitFor(t, func() bool { return len(l.journal.filesNow()) <= 3 })
 	}
 }

@@ -1,7 +1,6 @@
 package recordlog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -10,20 +9,15 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
-	"pgregory.net/rapid"
 
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func must(t rapid.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // small returns a configuration in which little data causes rolls, spills and
 // checkpoints.
@@ -223,15 +217,7 @@ func waitIdle(t *testing.T, l *Log) {
 // machine does not fail the test.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			t.Fatal("timed out waiting for the condition")
-		case <-time.After(time.Millisecond):
-		}
-	}
+	testkit.Eventually(t, "the condition holds", ok)
 }
 
 // crashed reopens the log after a power loss that discards all unsynced writes.

@@ -1,7 +1,6 @@
 package shards
 
 import (
-	"runtime"
 	"testing"
 	"time"
 
@@ -10,16 +9,8 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
-
-// allocated returns the bytes that the process allocates while f runs.
-func allocated(f func()) uint64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
-}
 
 func TestPlanOfANewShardIgnoresOtherReplicas(t *testing.T) {
 	h := loneHost(t)
@@ -41,7 +32,7 @@ func TestPlanOfANewShardIgnoresOtherReplicas(t *testing.T) {
 		for range 5 {
 			create(1)
 			other.pending[id] = struct{}{}
-			least = min(least, allocated(func() { must(t, other.reconcileShards(t.Context(), h.meta.State())) }))
+			least = min(least, testkit.Allocated(func() { must(t, other.reconcileShards(t.Context(), h.meta.State())) }))
 		}
 		return least
 	}

@@ -24,6 +24,7 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
 
 // loneHost hosts the shards of a lone node on an empty disk.
@@ -235,12 +236,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")) // Node.await in raftfsm explains this leak
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func TestReplicasOfMissingStreamsAreKeptForADay_I16(t *testing.T) {
 	key := stream.ReplicaKey{Shard: stream.ShardID{Stream: 3}, Replica: 7}

@@ -14,15 +14,10 @@ import (
 	"time"
 
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
 
-// must ends the test if err is not nil.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 var quiet = slog.New(slog.DiscardHandler)
 

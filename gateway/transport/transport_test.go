@@ -18,15 +18,10 @@ import (
 	"time"
 
 	"shardstream/gateway/metrics"
+	"shardstream/test/harness/testkit"
 )
 
-// must ends the test if err is not nil.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // The quick path must accept plainHeads and leave foreignHeads to net/http.
 var plainHeads = []string{

@@ -122,17 +122,11 @@ func kubernetesSchemas(t *testing.T) schemas {
 	t.Helper()
 	const path = "schemas/kubernetes-1.30.json"
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	compiler := jsonschema.NewCompiler()
-	if err := compiler.AddResource(path, doc); err != nil {
-		t.Fatal(err)
-	}
+	must(t, compiler.AddResource(path, doc))
 	s := schemas{}
 	for kind := range doc.(map[string]any)["kinds"].(map[string]any) {
 		pointer := path + "#/kinds/" + strings.ReplaceAll(kind, "/", "~1")
@@ -483,13 +477,9 @@ func manifests(t *testing.T) string {
 			NewTag  string `yaml:"newTag"`
 		}
 	}
-	if err := strictly(read(t, dir+"/kustomization.yaml"), &k); err != nil {
-		t.Fatal(err)
-	}
+	must(t, strictly(read(t, dir+"/kustomization.yaml"), &k))
 	files, err := filepath.Glob(filepath.Join(root, dir, "*.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range files {
 		if name := filepath.Base(f); name != "kustomization.yaml" && !slices.Contains(k.Resources, name) {
 			t.Errorf("kustomization.yaml does not list %s", name)

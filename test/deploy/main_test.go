@@ -24,7 +24,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
+
+var must = testkit.Must
 
 const root = "../.."
 
@@ -36,9 +39,7 @@ func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
 func read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, path))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(text)
 }
 
@@ -154,9 +155,7 @@ func defaultsOf(t *testing.T, name string) map[string]string {
 		path = filepath.Join(root, "cmd/internal/serve", name+".go")
 	}
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defaults := map[string]string{}
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.TypeSpec)

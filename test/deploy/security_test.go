@@ -92,9 +92,7 @@ func filesIn(t *testing.T, dir string, forbidden fs.FileMode) map[string]string 
 		files[name] = string(text)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return files
 }
 

@@ -157,9 +157,7 @@ func TestSystemdVerify(t *testing.T) {
 	for _, name := range []string{"shardstream-broker.service", "shardstream-broker@.service", "shardstream-gateway.service"} {
 		// systemd-analyze requires that the program exists.
 		text := strings.ReplaceAll(read(t, "deploy/systemd/"+name), "/usr/local/bin/shardstream", program)
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 		out, err := exec.CommandContext(t.Context(), analyze, "verify", "--man=no", "--recursive-errors=no", filepath.Join(dir, name)).CombinedOutput()
 		// The output also has warnings about other units of this machine.
 		for line := range strings.Lines(string(out)) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 const secret = "the-secret-key-of-the-test"
@@ -70,12 +71,7 @@ func row(t *testing.T, name string, test func(*testing.T)) {
 	})
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // file returns the path of a file in dist. The %s in the pattern stands for the version.
 func file(t *testing.T, pattern string) string {

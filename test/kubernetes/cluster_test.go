@@ -19,16 +19,12 @@ import (
 	"time"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 const chart = "../../deploy/helm/shardstream"
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // try runs a command and returns its standard output.
 func try(args ...string) (string, error) {

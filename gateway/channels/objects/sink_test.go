@@ -21,14 +21,10 @@ import (
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/testkit"
 )
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // newSink returns a sink whose buckets are the directories data and errors below dir.
 func newSink(dir, format, compression string) (Sink, Letters) {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgregory.net/rapid"
+	"shardstream/test/harness/testkit"
 )
 
 // roleVar makes the test binary act as a helper program. The tests serve a mount and map its files
@@ -47,12 +47,7 @@ func startOn(t testing.TB, mountPoint, backing string) *Process {
 	return p
 }
 
-func must(t rapid.TB, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func syncDir(t testing.TB, dir string) {
 	t.Helper()

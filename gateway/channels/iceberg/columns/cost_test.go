@@ -2,9 +2,10 @@ package columns
 
 import (
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/testkit"
 )
 
 // listOf joins n texts. format gets the number of each.
@@ -18,14 +19,10 @@ func listOf(n int, format string) string {
 
 func allocatedBy(t *testing.T, schema string) uint64 {
 	t.Helper()
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	_, err := Compile(schema, "at")
-	runtime.ReadMemStats(&after)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return after.TotalAlloc - before.TotalAlloc
+	return testkit.Allocated(func() {
+		_, err := Compile(schema, "at")
+		testkit.Must(t, err)
+	})
 }
 
 // TestSharedDefinitionIsCompiledOnce uses a large definition for 10 and for 100 fields.

@@ -76,7 +76,8 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 			assignments, err := store.Assignments(ctx)
 			must(c.t, err)
 			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (assignments[name].Epoch != "") != (want != nil) {
-				c.t.Errorf("%s, the mapping %s has the assignment %v and checkpoints in the shards %v, want %v", when, name, assignments[name], got, want)
+				c.t.Errorf("%s, the mapping %s has the assignment %v and checkpoints in the shards %v, want %v",
+					when, name, assignments[name], got, want)
 			}
 		}
 		must(c.t, b.sweepOnce(ctx))

@@ -11,7 +11,7 @@ import (
 	"shardstream/stream"
 )
 
-// runFlusher does the background work of all replicas. It spills tails, evicts
+// runFlusher does the background work of all replicas. It spills remainders, evicts
 // cached batches, and deletes the files of trimmed, cut and dropped records.
 func (l *Log) runFlusher(stop <-chan struct{}) {
 	tick := time.NewTicker(l.cfg.flushTick)
@@ -60,8 +60,8 @@ func (l *Log) wakeFlusher() {
 // crowded reports whether makeRoom has work.
 func (l *Log) crowded() bool { return l.unspilled.Load() > l.cfg.TailCache/2 }
 
-// makeRoom writes tails to the disk if they take more than half of the tail cache: all small tails
-// together if they are a large part of that, and then the largest tails.
+// makeRoom writes remainders to the disk if they take more than half of TailCache: all small remainders
+// together if they are a large part of that, and then the largest remainders.
 func (l *Log) makeRoom() error {
 	if !l.crowded() {
 		return nil
@@ -259,7 +259,7 @@ func (l *Log) addCached(r *Replica, upto stream.Offset) {
 	l.cached = append(l.cached, cachedRun{r, upto})
 }
 
-// evict drops spilled batches from memory, oldest first, until the tails fit in TailCache. It also
+// evict drops spilled batches from memory, oldest first, until the recent batches fit in TailCache. It also
 // forgets the oldest runs if a trim, cut or drop has removed their batches. The caller holds flushMu.
 func (l *Log) evict() {
 	l.queueMu.Lock()

@@ -1,6 +1,6 @@
 // Package recordlog stores the record batches of all replicas on one node. One
 // journal makes all waiting batches durable with a single fdatasync. Each
-// replica has segment files that serve reads; small tails wait in shared files
+// replica has segment files that serve reads; small remainders wait in shared files
 // until they are worth a write of their own. Checkpoints free old journal
 // files, and recovery replays the rest after a crash.
 //
@@ -44,7 +44,7 @@ type Config struct {
 	// JournalFileSize is the size of one journal file in bytes. The default is an
 	// eighth of the budget, at most 128 MiB.
 	JournalFileSize int64
-	// Lazy makes a new log take little disk space: its first journal file is small, and it prepares standby file
+	// Lazy makes a new log take little disk space: its first journal file is small, and it prepares standby
 	// files only when it has filled two files. Until then, it has no standby file for a full disk.
 	Lazy bool
 	// SegmentSize is the size in bytes at which the log seals a segment. The
@@ -91,7 +91,7 @@ type Config struct {
 	patience     time.Duration // how long reads must fail before the records count as damaged
 	giveUp       bool          // what is unreadable counts as damaged at once, also in Open
 	spillAt      int64         // unspilled bytes at which a replica joins the spill queue
-	shareBelow   int64         // unspilled bytes below which a tail is small
+	shareBelow   int64         // unspilled bytes below which a remainder is small
 	sharedBudget int64         // size of the shared files at which the mover empties them
 	mutantNoSync bool          // skips fdatasync, to check that the tests notice
 }

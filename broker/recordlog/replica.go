@@ -56,11 +56,11 @@ type Replica struct {
 	doubts       []doubt
 
 	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
-	// shared files. The tail holds the newest batches in memory, including all from spilled to end.
+	// shared files. recent holds the newest batches in memory, including all from spilled to end.
 	segs      []segment
 	spilled   stream.Offset
 	recent    []recentBatch
-	unspilled int64   // bytes in the tail that are not yet in a segment
+	unspilled int64   // size of the remainder: the recent batches that are not yet in a segment
 	dirty     bool    // the last segment has unsynced bytes; the replica then has no pieces
 	dirtyFile uint64  // oldest journal file that may hold the unsynced bytes
 	synced    segment // state of the last segment at its latest sync
@@ -273,7 +273,7 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	r.log.unspilled.Add(int64(len(b)))
 }
 
-// appendDurable advances the durable end, and queues a spill if the tail is
+// appendDurable advances the durable end, and queues a spill if the remainder is
 // large enough.
 func (r *Replica) appendDurable(o *op) {
 	r.mu.Lock()
@@ -290,7 +290,7 @@ func (r *Replica) appendDurable(o *op) {
 	}
 }
 
-// recentAt returns the index of the first batch in the tail that ends after o.
+// recentAt returns the index of the first recent batch that ends after o.
 func (r *Replica) recentAt(o stream.Offset) int {
 	return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].end > o })
 }

@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// A shared file, shards/shared/NUMBER.tails, holds the small tails of many replicas, so that they cost
+// A shared file, shards/shared/NUMBER.tails, holds the small remainders of many replicas, so that they cost
 // one write and one sync together. It has only batches, back to back and sorted by replica within each
 // write. A write is zero-padded to a whole page. What one write holds of one replica is a piece. Only the
 // manifest lists the pieces, and a piece is durable before a replica lists it.
@@ -38,7 +38,7 @@ type sharedFile struct {
 	created int64 // Unix ms; for a file of an earlier process, the arrival time of its oldest batch
 }
 
-// AllowSharedFiles lets the log keep small tails in shared files. From the next checkpoint on, this is
+// AllowSharedFiles lets the log keep small remainders in shared files. From the next checkpoint on, this is
 // permanent, and releases without shared files refuse the directory.
 func (l *Log) AllowSharedFiles() { l.shared.allowed.Store(true) }
 
@@ -115,7 +115,7 @@ func (m *manifest) sharedFiles() map[uint32]int64 {
 	return oldest
 }
 
-// smallLocked reports whether the replica's tail belongs in a shared file. It does not if the replica's
+// smallLocked reports whether the replica's remainder belongs in a shared file. It does not if the replica's
 // segment needs a sync anyway, or if the mover is far behind: then slower spills hold the puts back.
 func (r *Replica) smallLocked() bool {
 	l := r.log
@@ -131,8 +131,8 @@ type newPiece struct {
 	segment
 }
 
-// share writes the small tails among the replicas to the current shared file. It skips a replica whose
-// files or tail change meanwhile.
+// share writes the small remainders among the replicas to the current shared file. It skips a replica whose
+// files or remainder change meanwhile.
 func (l *Log) share(replicas []*Replica) error {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()

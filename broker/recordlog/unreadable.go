@@ -224,7 +224,7 @@ func (r *Replica) mayReturn(lost Damage) bool {
 	return (lost.unread || lost.Reason == fileMissing) && !r.leaving && len(subtract(lost.Range, r.holes, nil)) > 0
 }
 
-// shareIfHeld handles the result of a spill. After errHeld, the replica's tail can't go to a segment,
+// shareIfHeld handles the result of a spill. After errHeld, the replica's remainder can't go to a segment,
 // so it becomes more pieces. Otherwise one bad sector would stop all checkpoints.
 func (l *Log) shareIfHeld(r *Replica, err error) error {
 	if !errors.Is(err, errHeld) {

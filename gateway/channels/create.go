@@ -270,7 +270,8 @@ func propose(c *operation.Call, ch operation.Channel) (createdMs int64, _ *kines
 		StreamId: ch.Source.Id, Channel: ch.Channel, Limit: c.ChannelLimit(), LikeAws: c.Config.AccountLimits,
 	}}})
 	switch {
-	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) && metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
+	case (err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE) &&
+		metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureChannels) != nil:
 		return 0, kinesis.ChannelsNeedUpdate()
 	case err != nil:
 		return 0, c.Fail(err, s)

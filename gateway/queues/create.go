@@ -122,7 +122,8 @@ func proposeLedger(c *operation.Call, s operation.Subject, command *pb.CreateStr
 		}
 	}
 	switch {
-	case failure != nil && failure.Code != kinesis.CodeAccessDenied && metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureQueues) != nil:
+	case failure != nil && failure.Code != kinesis.CodeAccessDenied &&
+		metadata.Lacking(c.Metacache.Load().Brokers, metadata.FeatureQueues) != nil:
 		return nil, kinesis.QueuesNeedUpdate()
 	case failure != nil:
 		return nil, failure

@@ -47,7 +47,8 @@ type worker struct {
 func Run(ctx context.Context, s *operation.Service, destinations func() *destination.Set) {
 	w := &worker{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
-		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Broker, Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
+		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Broker,
+		Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
 		Decrypt: s.Decrypt,
 	}
 	w.run(ctx)

@@ -15,7 +15,7 @@ import (
 	"shardstream/test/harness/verdict"
 )
 
-// slowestCall is longer than the takeover of an assignment that its gateway no longer renews.
+// slowestCall is longer than the move of an assignment that its gateway no longer renews.
 const slowestCall = 16 * time.Second
 
 func mappingNemeses() []Nemesis {

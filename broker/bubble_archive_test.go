@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -934,20 +931,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"outage taken for a loss", "GiveUp", mutants.Edit{check, "err = a.noMarker(cluster)", "err = nil"}},
 		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},
 	} {
-		t.Run(m.name, func(t *testing.T) {
-			root, err := filepath.Abs("..")
-			must(t, err)
-			overlay, err := mutants.Mutant{Name: m.name, Edits: []mutants.Edit{m.edit}}.Overlay(root, t.TempDir())
-			must(t, err)
-			if os.Getenv("SHARDSTREAM_LONG") == "" {
-				return
-			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-run", "BubbleArchive"+m.test+"|Test"+m.test+"_T3", ".", "./archive").CombinedOutput()
-			found := regexp.MustCompile(`--- FAIL(?s:.*)\.go:\d+: (.*)`).FindSubmatch(out)
-			if found == nil {
-				t.Fatalf("no test has failed:\n%s", out)
-			}
-			t.Logf("%s", found[1])
-		})
+		mutant := mutants.Mutant{Name: m.name, Rule: m.name, Edits: []mutants.Edit{m.edit}}
+		mutant.Catch(t, false, `--- FAIL(?s:.*)\.go:\d+: (.*)`, "-run", "BubbleArchive"+m.test+"|Test"+m.test+"_T3", ".", "./archive")
 	}
 }

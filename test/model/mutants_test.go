@@ -55,22 +55,14 @@ var defects = []struct {
 // TestMutants checks that the model finds each defect. Unless SHARDSTREAM_LONG is set, it only checks
 // that the edits still apply to the code.
 func TestMutants(t *testing.T) {
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, d := range defects {
 		t.Run(d.Name, func(t *testing.T) {
-			dir := t.TempDir()
-			overlay, err := d.Overlay(root, dir)
-			if err != nil {
-				t.Fatal(err)
-			}
+			overlay := d.Apply(t)
 			if os.Getenv("SHARDSTREAM_LONG") == "" {
 				return
 			}
 			t.Parallel()
-			mutant := filepath.Join(dir, "shardstream")
+			mutant := filepath.Join(t.TempDir(), "shardstream")
 			if out, err := exec.Command("go", "build", "-overlay", overlay, "-o", mutant, "shardstream/cmd/shardstream").CombinedOutput(); err != nil {
 				t.Fatalf("the mutant does not compile: %v\n%s", err, out)
 			}

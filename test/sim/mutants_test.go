@@ -2,11 +2,7 @@ package sim
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"shardstream/test/harness/mutants"
@@ -149,41 +145,8 @@ func killMutants(t *testing.T, all []mutant, flags []string, always ...int) {
 	if os.Getenv("SHARDSTREAM_MUTANT") != "" {
 		t.Skip("the code is a mutant already")
 	}
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	flags = append([]string{"-timeout", "9m", "."}, flags...)
 	for i, m := range all {
-		t.Run(m.name, func(t *testing.T) {
-			file, err := mutants.Mutant{Name: m.name, Rule: m.rule, Edits: m.edits}.Overlay(root, t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if os.Getenv("SHARDSTREAM_LONG") == "" && !slices.Contains(always, i) {
-				return
-			}
-			out, failed := m.run(t, file, flags)
-			if !failed {
-				t.Fatalf("the simulation passes without this rule: %s", m.rule)
-			}
-			found := regexp.MustCompile(`\w+_test\.go:\d+: (.*)`).FindStringSubmatch(out)
-			if found == nil {
-				t.Fatalf("the simulation failed without a message:\n%s", out)
-			}
-			t.Logf("without this rule, the simulation fails: %s: %s", m.rule, found[1])
-		})
+		mutants.Mutant{Name: m.name, Rule: m.rule, Edits: m.edits}.Catch(t, slices.Contains(always, i), `\w+_test\.go:\d+: (.*)`, flags...)
 	}
-}
-
-// run runs the simulation with an overlay of the code, and reports whether it failed.
-func (m mutant) run(t *testing.T, overlay string, flags []string) (out string, failed bool) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-timeout", "9m", ".")
-	cmd.Args = append(cmd.Args, flags...)
-	cmd.Env = append(os.Environ(), "SHARDSTREAM_MUTANT="+m.name)
-	raw, err := cmd.CombinedOutput()
-	if strings.Contains(string(raw), "[build failed]") {
-		t.Fatalf("the mutant does not compile:\n%s", raw)
-	}
-	return string(raw), err != nil
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -305,18 +303,6 @@ func TestMutants(t *testing.T) {
 			{growth, "delete(manifests, m.Path())", "_ = m"},
 		}},
 	} {
-		t.Run(m.Name, func(t *testing.T) {
-			overlay, err := m.Overlay(must(filepath.Abs("../../..")), t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if i >= 2 && os.Getenv("SHARDSTREAM_LONG") == "" {
-				return
-			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run", "^TestCommit|^TestGrowth", ".").CombinedOutput()
-			if !strings.Contains(string(out), "--- FAIL") {
-				t.Errorf("no test fails without this rule: %s\n%s", m.Rule, out)
-			}
-		})
+		m.Catch(t, i < 2, "--- FAIL.*", "-run", "^TestCommit|^TestGrowth", ".")
 	}
 }

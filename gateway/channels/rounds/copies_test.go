@@ -19,10 +19,10 @@ type disks struct {
 }
 
 func (w *world) copyDisks() (d disks) {
-	w.do(func() {
-		d = disks{w.state, w.view, make(map[uint32]*shardLog)}
-		for n, l := range w.logs {
-			d.logs[n] = &shardLog{slices.Clone(l.records), l.start}
+	w.Do(func() {
+		d = disks{w.State, w.View, make(map[uint32]*shardLog)}
+		for n, l := range w.Logs {
+			d.logs[n] = &shardLog{Records: slices.Clone(l.Records), Start: l.Start}
 		}
 	})
 	return d
@@ -31,10 +31,10 @@ func (w *world) copyDisks() (d disks) {
 // runFrom starts the cluster from disks, puts records into one shard, and stops when they are due.
 func (w *world) runFrom(d disks, valid ...bool) disks {
 	var p *process
-	w.do(func() {
-		w.state, w.view, w.logs = d.state, d.view, d.logs
+	w.Do(func() {
+		w.State, w.View, w.Logs = d.state, d.view, d.logs
 		for _, v := range valid {
-			w.put(w.state.Shard(w.id, 0), v)
+			w.put(w.State.Shard(w.ID, 0), v)
 		}
 		p = w.start()
 	})
@@ -44,19 +44,19 @@ func (w *world) runFrom(d disks, valid ...bool) disks {
 }
 
 func (w *world) expectAllStored() {
-	w.t.Helper()
+	w.T.Helper()
 	stored := w.stored("lake")
 	for _, r := range w.all {
 		if stored[r.data] == 0 {
-			w.t.Errorf("D10: the store lacks the record %s", r.data)
+			w.T.Errorf("D10: the store lacks the record %s", r.data)
 		}
 	}
 }
 
 func (w *world) expectWarning(want string) {
-	w.t.Helper()
+	w.T.Helper()
 	if c := w.channel("lake"); !strings.Contains(c.Reason, want) || want == "" && c.Reason != "" || c.Error.GetFailures() > 0 {
-		w.t.Errorf("D11: want the warning %q and no failure, got %v", want, c)
+		w.T.Errorf("D11: want the warning %q and no failure, got %v", want, c)
 	}
 }
 
@@ -64,12 +64,12 @@ func (w *world) expectWarning(want string) {
 func TestCopiesWithTheSameKeys(t *testing.T) {
 	scenario(t, 1, func(w *world, p *process) {
 		p.stop()
-		w.do(func() { w.put(w.state.Shard(w.id, 0), true) })
+		w.Do(func() { w.put(w.State.Shard(w.ID, 0), true) })
 		first, second := w.copyDisks(), w.copyDisks()
 		w.runFrom(first, true, false)
-		w.do(func() { clear(w.marks) }) // as if the role could not write them
+		w.Do(func() { clear(w.marks) }) // as if the role could not write them
 		w.runFrom(second, false, true)
-		w.do(func() {
+		w.Do(func() {
 			w.expectAllStored()
 			w.expectWarning("has other records")
 		})
@@ -84,18 +84,18 @@ func TestCopiesNoticeEachOtherAndGoOn(t *testing.T) {
 		for range 2 * 4 { // more rounds than the bucket keeps marks
 			production = w.runFrom(production, true)
 		}
-		w.do(func() { w.expectWarning("") })
+		w.Do(func() { w.expectWarning("") })
 		w.runFrom(twin, true)
-		w.do(func() { w.expectWarning("a round that this cluster does not know") })
+		w.Do(func() { w.expectWarning("a round that this cluster does not know") })
 		w.runFrom(production, true)
-		w.do(func() {
+		w.Do(func() {
 			w.expectWarning("a round that this cluster does not know")
-			w.must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{
-				StreamId: w.id, ChannelId: "lake", Change: &pb.ChangeChannel_Update{Update: &pb.ChannelUpdate{}},
+			w.Must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{
+				StreamId: w.ID, ChannelId: "lake", Change: &pb.ChangeChannel_Update{Update: &pb.ChannelUpdate{}},
 			}}})
 		})
 		w.runFrom(w.copyDisks(), true)
-		w.do(func() {
+		w.Do(func() {
 			w.expectAllStored()
 			if w.expectWarning(""); len(w.marks) > 5 {
 				t.Errorf("the bucket has %d marks", len(w.marks))
@@ -108,7 +108,7 @@ func TestCopiesOfTheBucket(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
 		var objects map[string][]byte
 		var marks map[string]bool
-		w.do(func() { w.put(w.openShard(), true) })
+		w.Do(func() { w.put(w.openShard(), true) })
 		w.after(3*time.Second, func() {
 			objects, marks = maps.Clone(w.objects), maps.Clone(w.marks)
 			w.put(w.openShard(), true)

@@ -16,14 +16,14 @@ func TestRoundWithDeadLettersLeavesTheReason(t *testing.T) {
 				t.Errorf("got %v, want the note %v and no failure", c, want)
 			}
 		}
-		w.do(func() {
+		w.Do(func() {
 			sh := w.openShard()
 			w.put(sh, false)
 			w.put(sh, true)
 		})
 		w.after(10*time.Second, expect)
-		w.do(func() { w.put(w.openShard(), true) })
+		w.Do(func() { w.put(w.openShard(), true) })
 		w.after(10*time.Second, expect)
-		w.do(func() { w.checkDelivered("lake") })
+		w.Do(func() { w.checkDelivered("lake") })
 	})
 }

@@ -1,10 +1,6 @@
 package rounds
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"shardstream/test/harness/mutants"
@@ -39,23 +35,7 @@ var allMutants = []mutants.Mutant{
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
-	root, err := filepath.Abs("../../..")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, m := range allMutants {
-		t.Run(m.Name, func(t *testing.T) {
-			overlay, err := m.Overlay(root, t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if os.Getenv("SHARDSTREAM_LONG") == "" {
-				return
-			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000").CombinedOutput()
-			if !strings.Contains(string(out), m.Rule+": ") {
-				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
-			}
-		})
+		m.Catch(t, false, m.Rule+": .*", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000")
 	}
 }

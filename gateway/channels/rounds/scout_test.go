@@ -54,12 +54,12 @@ func (b *observedBroker) as(node string) func(*worker) {
 
 // addIdleStream adds a stream with channels and one shard on a node. It shares the records of the world's shard 0.
 func (w *world) addIdleStream(name, node string, channels int, freshness uint32) {
-	defer func(id uint64) { w.id = id }(w.id)
-	w.id = w.must(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: 1, Placement: []*pb.ReplicaNodes{{NodeIds: []string{node}}}}}}).StreamId
-	w.must(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
-		NodeId: node, Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: w.id, ReplicaId: w.state.Shard(w.id, 0).Replicas[0].Id}},
+	defer func(id uint64) { w.ID = id }(w.ID)
+	w.ID = w.Must(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{Name: name, ShardCount: 1, Placement: []*pb.ReplicaNodes{{NodeIds: []string{node}}}}}}).StreamId
+	w.Must(&pb.Command{Op: &pb.Command_ReplicasCreated{ReplicasCreated: &pb.ReplicasCreated{
+		NodeId: node, Incarnation: 1, Replicas: []*pb.ReplicaRef{{StreamId: w.ID, ReplicaId: w.State.Shard(w.ID, 0).Replicas[0].Id}},
 	}}})
-	w.must(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: w.id}}})
+	w.Must(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: w.ID}}})
 	for i := range channels {
 		w.create(fmt.Sprint(name, "-", i), freshness)
 	}
@@ -76,7 +76,7 @@ func TestIdleChannelsShareTheirLooks(t *testing.T) {
 			for i := range c.streams {
 				w.addIdleStream(fmt.Sprint("s", i), "n", 5, c.freshness)
 			}
-			w.do(func() { w.start(broker.as("n")) })
+			w.Do(func() { w.start(broker.as("n")) })
 			time.Sleep(10*time.Second + time.Second/2)
 			calls, shards := broker.calls.Load(), broker.shards.Load()
 			time.Sleep(time.Minute)
@@ -92,10 +92,10 @@ func TestRestingChannelKeepsItsFreshness(t *testing.T) {
 	for _, freshness := range []uint32{1, 2, 4, 5, 7, 60} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 1)
-			w.must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "silent", DiskId: "e"}}}})
+			w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "silent", DiskId: "e"}}}})
 			w.addIdleStream("other", "silent", 1, 1)
 			w.create("lake", freshness)
-			w.do(func() { w.start((&observedBroker{silent: true}).as("silent")) })
+			w.Do(func() { w.start((&observedBroker{silent: true}).as("silent")) })
 			for i := range 20 {
 				w.after(10*time.Second+time.Duration(i)*137*time.Millisecond, func() { w.put(w.openShard(), true) })
 				w.after(time.Duration(freshness)*time.Second+time.Second/2, func() { w.checkDelivered("lake") })
@@ -113,7 +113,7 @@ func TestChannelLooksForItselfIfTheScoutGetsNoAnswer(t *testing.T) {
 			w.addIdleStream(fmt.Sprint("s", i), "n", 1, 900)
 		}
 		w.create("lake", 5)
-		w.do(func() { w.start((&observedBroker{perShard: lookTimeout / others}).as("n")) })
+		w.Do(func() { w.start((&observedBroker{perShard: lookTimeout / others}).as("n")) })
 		w.after(time.Minute, func() { w.put(w.openShard(), true) })
 		w.after(3*maxLook, func() { w.checkDelivered("lake") })
 	})
@@ -125,25 +125,25 @@ func TestRestingChannelFollowsTheMetadata(t *testing.T) {
 		w.after(time.Minute, func() {
 			sh := w.openShard()
 			w.put(sh, true)
-			w.split(sh)
+			w.Split(sh)
 		})
 		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
 		w.after(time.Minute, func() {
 			for range 16 {
-				w.put(w.state.Shard(w.id, 3), true)
+				w.put(w.State.Shard(w.ID, 3), true)
 			}
 		})
 		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
 
 		// Another gateway has planned a round that is not due, and has died.
 		w.after(time.Minute, func() {
-			w.put(w.state.Shard(w.id, 2), true)
+			w.put(w.State.Shard(w.ID, 2), true)
 			round := &pb.ChannelRound{Worker: "dead", KeyVersion: 1, Ranges: []*pb.ChannelRange{{Shard: 2, End: 1, FirstMs: time.Now().UnixMilli()}}}
 			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Plan{Plan: &pb.ChannelPlan{Number: w.channel("lake").Rounds + 1, Round: round}}})
 		})
 		w.after(maxLook+time.Second, func() { w.checkDelivered("lake") })
 
-		w.do(func() {
+		w.Do(func() {
 			w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Update{Update: &pb.ChannelUpdate{FreshnessS: 1}}})
 		})
 		time.Sleep(maxLook)
@@ -155,8 +155,8 @@ func TestRestingChannelFollowsTheMetadata(t *testing.T) {
 }
 
 func (w *world) change(c *pb.ChangeChannel) {
-	c.StreamId, c.ChannelId = w.id, "lake"
-	w.must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: c}})
+	c.StreamId, c.ChannelId = w.ID, "lake"
+	w.Must(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: c}})
 }
 
 func TestUnrelatedChangeVisitsNoChannel(t *testing.T) {
@@ -166,13 +166,13 @@ func TestUnrelatedChangeVisitsNoChannel(t *testing.T) {
 			for i := range streams {
 				w.addIdleStream(fmt.Sprint("s", i), "n", 10, 300)
 			}
-			w.do(func() { w.start() })
+			w.Do(func() { w.start() })
 			time.Sleep(10*time.Second + time.Second/2) // the scout's next look is 4.5 s away
 			var before, after runtime.MemStats
 			for i := range 20 {
 				// The worker runs once the world's lock is free.
 				w.after(200*time.Millisecond, func() {
-					w.must(&pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{StreamId: w.id, Limit: 1, Tags: map[string]string{"n": fmt.Sprint(i)}}}})
+					w.Must(&pb.Command{Op: &pb.Command_AddTags{AddTags: &pb.AddTags{StreamId: w.ID, Limit: 1, Tags: map[string]string{"n": fmt.Sprint(i)}}}})
 					runtime.ReadMemStats(&before)
 				})
 				synctest.Wait()
@@ -193,7 +193,7 @@ func TestDeletedChannelLosesItsRunner(t *testing.T) {
 		w.create("lake", 1)
 		w.create("kept", 1)
 		var gateway *worker
-		w.do(func() { w.start(func(started *worker) { gateway = started }) })
+		w.Do(func() { w.start(func(started *worker) { gateway = started }) })
 		w.after(time.Minute, func() { w.change(&pb.ChangeChannel{Change: &pb.ChangeChannel_Delete{Delete: &pb.ChannelDelete{}}}) })
 		synctest.Wait()
 		if followed, resting := gateway.channels.Load(), len(gateway.scout.due(0)); followed != 1 || resting != 1 {

@@ -32,13 +32,13 @@ func TestEachRecordOnce(t *testing.T) {
 func runSchedule(t *testing.T, seed uint64) {
 	w := newWorld(t, seed)
 	w.create("lake", 1)
-	w.faults = 1 + w.rng.IntN(6)
+	w.Faults = 1 + w.Rand.IntN(6)
 	gateways := make([]*process, 3)
 	for range 300 {
 		for i, p := range gateways {
 			var dead bool
-			w.do(func() {
-				if dead = p == nil || p.dead; dead {
+			w.Do(func() {
+				if dead = p == nil || p.Dead; dead {
 					gateways[i] = w.start()
 				}
 			})
@@ -46,25 +46,25 @@ func runSchedule(t *testing.T, seed uint64) {
 				go p.stop() // the world's cleanup waits for it
 			}
 		}
-		w.do(func() {
+		w.Do(func() {
 			sh := w.openShard()
-			for range w.rng.IntN(4) {
-				w.put(sh, w.chance(95))
+			for range w.Rand.IntN(4) {
+				w.put(sh, w.Chance(95))
 			}
-			l, cursor := w.logs[sh.Number], w.channel("lake").Cursors[sh.Number].GetOffset()
-			switch end := uint64(len(l.records)); {
-			case w.chance(1):
-				w.split(sh)
-			case seed%3 > 0 && w.chance(5):
-				w.expire(sh.Number, min(end, cursor+w.rng.Uint64N(4)))
-			case seed%3 > 1 && w.chance(4):
-				w.recover(sh, end-min(end, w.rng.Uint64N(8)))
+			l, cursor := w.Logs[sh.Number], w.channel("lake").Cursors[sh.Number].GetOffset()
+			switch end := uint64(len(l.Records)); {
+			case w.Chance(1):
+				w.Split(sh)
+			case seed%3 > 0 && w.Chance(5):
+				w.Expire(sh.Number, min(end, cursor+w.Rand.Uint64N(4)))
+			case seed%3 > 1 && w.Chance(4):
+				w.Recover(sh, end-min(end, w.Rand.Uint64N(8)))
 			}
 		})
 		time.Sleep(time.Second / 2)
 	}
-	w.do(func() {
-		w.faults = 0
+	w.Do(func() {
+		w.Faults = 0
 		w.start()
 	})
 	w.after(3*time.Minute, func() { w.checkDelivered("lake") })
@@ -73,7 +73,7 @@ func runSchedule(t *testing.T, seed uint64) {
 // after lets simulated time pass, and then runs f under the world's lock.
 func (w *world) after(d time.Duration, f func()) {
 	time.Sleep(d)
-	w.do(f)
+	w.Do(f)
 }
 
 // scenario runs f in a world with one gateway, an ACTIVE channel "lake", and no random faults.
@@ -82,35 +82,35 @@ func scenario(t *testing.T, freshness uint32, f func(*world, *process)) {
 		w := newWorld(t, 1)
 		w.create("lake", freshness)
 		var p *process
-		w.do(func() { p = w.start() })
+		w.Do(func() { p = w.start() })
 		w.after(time.Second, func() { w.expectStatus("lake", pb.ChannelStatus_CHANNEL_STATUS_ACTIVE) })
 		f(w, p)
 	})
 }
 
 func (w *world) expectStatus(name string, want pb.ChannelStatus) {
-	w.t.Helper()
+	w.T.Helper()
 	if c := w.channel(name); c.Status != want {
-		w.t.Errorf("want %v, got %v", want, c)
+		w.T.Errorf("want %v, got %v", want, c)
 	}
 }
 
 func TestFreshnessAndIdleChannel(t *testing.T) {
 	scenario(t, 300, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.commands = 0
 			w.start()
 			w.put(w.openShard(), true)
 		})
 		w.after(299*time.Second, func() {
 			if len(w.objects) > 0 {
-				w.t.Error("a record was delivered before its freshness")
+				w.T.Error("a record was delivered before its freshness")
 			}
 		})
 		w.after(2*time.Second, func() { w.checkDelivered("lake") })
 		w.after(time.Hour, func() {
 			if w.commands > 3 { // the second gateway may propose a plan too
-				w.t.Errorf("one round and an idle hour took %d commands", w.commands)
+				w.T.Errorf("one round and an idle hour took %d commands", w.commands)
 			}
 		})
 	})
@@ -118,7 +118,7 @@ func TestFreshnessAndIdleChannel(t *testing.T) {
 
 func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
 	scenario(t, 900, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			sh := w.openShard()
 			for range 10 * 16 {
 				w.put(sh, true)
@@ -131,7 +131,7 @@ func TestBackfillDoesNotWaitForFreshness(t *testing.T) {
 func TestRefusingStoreGetsOneAttemptPerMinute(t *testing.T) {
 	const callsPerAttempt = 3
 	scenario(t, 1, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.refusal = fs.ErrPermission
 			w.start()
 			w.put(w.openShard(), true)
@@ -139,7 +139,7 @@ func TestRefusingStoreGetsOneAttemptPerMinute(t *testing.T) {
 		w.after(2*time.Minute, func() { w.calls = 0 })
 		w.after(10*time.Minute, func() {
 			if e := w.channel("lake").Error; w.calls < 9*callsPerAttempt || w.calls > 10*callsPerAttempt || e.GetText() != "permission denied" {
-				w.t.Errorf("got %d calls in 10 minutes, and the error %v", w.calls, e)
+				w.T.Errorf("got %d calls in 10 minutes, and the error %v", w.calls, e)
 			}
 			w.refusal = nil
 		})
@@ -149,21 +149,21 @@ func TestRefusingStoreGetsOneAttemptPerMinute(t *testing.T) {
 
 func TestOnlyDefiniteRefusalFailsNewChannel(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.refusal = errors.New("connection refused")
 			w.create("new", 1)
 		})
 		w.after(time.Hour, func() {
 			w.expectStatus("new", pb.ChannelStatus_CHANNEL_STATUS_CREATING)
 			if e := w.channel("new").Error; e.GetText() != "connection refused" || e.Failures > 70 {
-				w.t.Errorf("got the error %v", e)
+				w.T.Errorf("got the error %v", e)
 			}
 			w.refusal = fs.ErrNotExist
 		})
 		w.after(maxBackoff+time.Second, func() {
 			w.expectStatus("new", pb.ChannelStatus_CHANNEL_STATUS_FAILED)
 			late := &pb.ChannelFail{From: pb.ChannelStatus_CHANNEL_STATUS_CREATING}
-			w.apply(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{StreamId: w.id, ChannelId: "lake", Change: &pb.ChangeChannel_Fail{Fail: late}}}})
+			w.Apply(&pb.Command{Op: &pb.Command_ChangeChannel{ChangeChannel: &pb.ChangeChannel{StreamId: w.ID, ChannelId: "lake", Change: &pb.ChangeChannel_Fail{Fail: late}}}})
 			w.expectStatus("lake", pb.ChannelStatus_CHANNEL_STATUS_ACTIVE)
 		})
 	})
@@ -171,22 +171,22 @@ func TestOnlyDefiniteRefusalFailsNewChannel(t *testing.T) {
 
 func TestGatewayWithoutRoleIsLastResort(t *testing.T) {
 	scenario(t, 1, func(w *world, good *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.start(func(w *worker) { w.Destinations = func() *destination.Set { return &destination.Set{} } })
 		})
 		for range 100 {
 			w.after(time.Second, func() { w.put(w.openShard(), true) })
 		}
 		good.stop()
-		w.do(func() {
+		w.Do(func() {
 			if e := w.channel("lake").Error; e != nil {
-				w.t.Errorf("the gateway without the role has disturbed the other one: %v", e)
+				w.T.Errorf("the gateway without the role has disturbed the other one: %v", e)
 			}
 			w.put(w.openShard(), true)
 		})
 		w.after(time.Minute, func() {
 			if e := w.channel("lake").Error; !strings.Contains(e.GetText(), "does not know the role") {
-				w.t.Errorf("got the error %v", e)
+				w.T.Errorf("got the error %v", e)
 			}
 			w.start()
 		})
@@ -196,7 +196,7 @@ func TestGatewayWithoutRoleIsLastResort(t *testing.T) {
 
 func TestHangingStoresDoNotStarveOtherChannels(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			for i := range 4 {
 				w.create(fmt.Sprint("hung", i), 1)
 			}
@@ -210,9 +210,9 @@ func TestHangingStoresDoNotStarveOtherChannels(t *testing.T) {
 			w.after(time.Minute, func() { w.put(w.openShard(), true) })
 			w.after(3*time.Second, func() { w.checkDelivered("lake") })
 		}
-		w.do(func() {
+		w.Do(func() {
 			if e := w.channel("hung0").Error; e.GetText() != errStalled.Error() {
-				w.t.Errorf("got the error %v", e)
+				w.T.Errorf("got the error %v", e)
 			}
 		})
 	})
@@ -220,14 +220,14 @@ func TestHangingStoresDoNotStarveOtherChannels(t *testing.T) {
 
 func TestSlowAttemptKeepsItsAssignmentUntilShutdown(t *testing.T) {
 	scenario(t, 1, func(w *world, first *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.hanging = "lake"
 			w.put(w.openShard(), true)
 		})
 		w.after(2*time.Second, func() { w.start() })
 		w.after(time.Minute, func() {
 			if r := w.channel("lake").Round; r.GetAttempt() != 1 {
-				w.t.Errorf("got the round %v", r)
+				w.T.Errorf("got the round %v", r)
 			}
 			w.hanging = ""
 		})
@@ -241,13 +241,13 @@ func TestRecordsFromTheFutureKeepTheFreshness(t *testing.T) {
 	scenario(t, 60, func(w *world, _ *process) {
 		for range 5 * 6 {
 			w.after(10*time.Second, func() {
-				w.put(w.state.Shard(w.id, 0), true)
+				w.put(w.State.Shard(w.ID, 0), true)
 				w.all[len(w.all)-1].arrival = time.Now().AddDate(1, 0, 0).UnixMilli()
 			})
 		}
 		w.after(61*time.Second, func() {
 			if w.checkDelivered("lake"); len(w.objects) > 7 {
-				w.t.Errorf("6 minutes made %d objects", len(w.objects))
+				w.T.Errorf("6 minutes made %d objects", len(w.objects))
 			}
 		})
 	})
@@ -256,11 +256,11 @@ func TestRecordsFromTheFutureKeepTheFreshness(t *testing.T) {
 // A round must finish even if a pass over all its ranges almost never succeeds.
 func TestManyRangesAndUnreliableStore(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			for range 150 {
-				w.split(slices.MaxFunc(w.state.Shards(w.id), func(a, b *pb.Shard) int { return cmp.Compare(width(a), width(b)) }))
+				w.Split(slices.MaxFunc(w.State.Shards(w.ID), func(a, b *pb.Shard) int { return cmp.Compare(width(a), width(b)) }))
 			}
-			for _, sh := range w.state.Shards(w.id) {
+			for _, sh := range w.State.Shards(w.ID) {
 				if width(sh) > 0 {
 					w.put(sh, true)
 				}
@@ -282,13 +282,13 @@ func width(sh *pb.Shard) uint64 {
 // An error can quote what a table's other writers have chosen, such as a file's name.
 func TestHugeErrorIsShortenedBeforeRaft(t *testing.T) {
 	scenario(t, 1, func(w *world, _ *process) {
-		w.do(func() {
+		w.Do(func() {
 			w.refusal = errors.New(strings.Repeat("€", 1<<20))
 			w.put(w.openShard(), true)
 		})
 		w.after(3*time.Second, func() {
 			if w.channel("lake").Error == nil || len(describe(w.refusal)) > 4<<10 {
-				w.t.Error("the error is missing or too long")
+				w.T.Error("the error is missing or too long")
 			}
 		})
 	})

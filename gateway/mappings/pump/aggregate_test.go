@@ -64,9 +64,9 @@ func TestSuccessorContinuesWithinAnAggregate(t *testing.T) {
 			w.handler = counts
 			w.putAggregate("a", "bad", "c")
 			w.run(time.Second, func() { w.expectTotals(&pb.MappingTotals{}) }).stop()
-			w.do(func() {
+			w.Do(func() {
 				w.events, w.handler = nil, func(event) function.Result { return answer("") }
-				w.expire(0, totals.Expired)
+				w.Expire(0, totals.Expired)
 			})
 			w.run(time.Minute, func() { w.expectCalls(calls); w.expectTotals(totals) })
 		})

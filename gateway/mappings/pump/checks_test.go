@@ -53,25 +53,25 @@ func (e event) reporting(i int) function.Result {
 func (w *world) recordAt(sequence string) (l *shardLog, offset int) {
 	n, err := stream.ParseSequence(sequence)
 	if err != nil {
-		w.t.Error(err)
+		w.T.Error(err)
 	}
-	return w.logs[n.Shard], int(n.Counter - 1)
+	return w.Logs[n.Shard], int(n.Counter - 1)
 }
 
 func (p *process) invoke(ctx context.Context, c function.Call) (result function.Result) {
 	w, e := p.w, event{raw: c.Event, at: time.Now()}
 	if err := json.Unmarshal(c.Event, &e); err != nil || len(c.Event) > maxEvent {
-		w.t.Errorf("an event of %d bytes: %v", len(c.Event), err)
+		w.T.Errorf("an event of %d bytes: %v", len(c.Event), err)
 	}
-	if p.call(ctx, func() error {
+	if p.Call(ctx, func() error {
 		for _, r := range e.Records {
 			l, o := w.recordAt(r.Kinesis.SequenceNumber)
-			if o >= len(l.records) || l.records[o].data != string(r.Kinesis.Data) { // a recovery has overtaken the call
+			if o >= len(l.Records) || l.Records[o].data != string(r.Kinesis.Data) { // a recovery has overtaken the call
 				e.records = append(e.records, &record{data: string(r.Kinesis.Data)})
 				continue
 			}
-			w.checkOrder(l.records[o])
-			e.records = append(e.records, l.records[o])
+			w.checkOrder(l.Records[o])
+			e.records = append(e.records, l.Records[o])
 		}
 		w.events, result = append(w.events, e), w.handler(e)
 		done := 0
@@ -103,7 +103,7 @@ func (w *world) checkOrder(r *record) {
 	if !r.delivered {
 		for _, earlier := range w.all[:slices.Index(w.all, r)] {
 			if earlier.key == r.key && !earlier.delivered && !earlier.gone && !earlier.filtered && !earlier.noticed {
-				w.t.Errorf("E4: record %.20s comes before record %.20s of its key", r.data, earlier.data)
+				w.T.Errorf("E4: record %.20s comes before record %.20s of its key", r.data, earlier.data)
 			}
 		}
 	}
@@ -118,25 +118,25 @@ func (p *process) putFailure(ctx context.Context, key string, data []byte) error
 		KinesisBatchInfo struct{ StartSequenceNumber, EndSequenceNumber string }
 	}
 	if json.Unmarshal(data, &f) != nil || json.Unmarshal(data, &all) != nil {
-		w.t.Errorf("a failure record is %s", data)
+		w.T.Errorf("a failure record is %s", data)
 	}
 	var covered []*record
-	w.do(func() {
+	w.Do(func() {
 		l, first := w.recordAt(f.KinesisBatchInfo.StartSequenceNumber)
 		_, last := w.recordAt(f.KinesisBatchInfo.EndSequenceNumber)
 		exhausted := f.RequestContext.Condition == "RetryAttemptsExhausted"
 		recovered := slices.ContainsFunc(w.all, func(r *record) bool { return r.gone })
-		for o := first; o <= last && o < len(l.records); o++ {
-			r := l.records[o]
+		for o := first; o <= last && o < len(l.Records); o++ {
+			r := l.Records[o]
 			if exhausted && (o == first || o == last) && !recovered && w.settings().TumblingWindowS == 0 && r.failures <= int(w.settings().MaxRetries) {
-				w.t.Errorf("E5: record %.20s is discarded after %d attempts", r.data, r.failures)
+				w.T.Errorf("E5: record %.20s is discarded after %d attempts", r.data, r.failures)
 			}
 			if !exhausted || r.failures > 0 { // the others are in other lanes
 				r.doomed, covered = true, append(covered, r)
 			}
 		}
 	})
-	return p.call(ctx, func() error {
+	return p.Call(ctx, func() error {
 		if w.refusal != nil {
 			return w.refusal
 		}
@@ -161,24 +161,24 @@ func (w *world) checkWrites(p *process, writes []*pb.WriteItem) {
 		}
 		old := w.cursors[c.Shard]
 		if p != w.holder || c.Cursor.GetRecoveries() == old.GetRecoveries() && c.Cursor.GetOffset() < old.GetOffset() {
-			w.t.Errorf("E3: the checkpoint of shard %d goes from %v to %v; by the holder: %t", c.Shard, old, c.Cursor, p == w.holder)
+			w.T.Errorf("E3: the checkpoint of shard %d goes from %v to %v; by the holder: %t", c.Shard, old, c.Cursor, p == w.holder)
 		}
 		w.cursors[c.Shard] = c.Cursor
-		position := metadata.MappingPosition(nil, &c, w.state.Shard(w.id, c.Shard))
-		w.checkSettled(w.logs[c.Shard].records[:min(int(position), len(w.logs[c.Shard].records))])
+		position := metadata.MappingPosition(nil, &c, w.State.Shard(w.ID, c.Shard))
+		w.checkSettled(w.Logs[c.Shard].Records[:min(int(position), len(w.Logs[c.Shard].Records))])
 	}
 }
 
 func (w *world) checkSettled(records []*record) {
-	w.t.Helper()
+	w.T.Helper()
 	for _, r := range records {
 		switch {
 		case r.handled || r.gone || r.filtered || r.noticed:
 		case r.doomed:
-			w.t.Errorf("E2: record %.20s is given up without a failure record", r.data)
+			w.T.Errorf("E2: record %.20s is given up without a failure record", r.data)
 			return
 		default:
-			w.t.Errorf("E1: record %.20s is neither handled nor discarded", r.data)
+			w.T.Errorf("E1: record %.20s is neither handled nor discarded", r.data)
 			return
 		}
 	}

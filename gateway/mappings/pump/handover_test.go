@@ -16,6 +16,7 @@ import (
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/simworld"
 )
 
 const slowTimeout = 2 * time.Minute
@@ -55,9 +56,9 @@ func (f *fleet) join() *member {
 		g.name = cfg.Name
 		store, find := cfg.Store, cfg.Function
 		cfg.Store = func(ctx context.Context, r *pb.LeaseRequest) (_ *pb.LeaseResponse, err error) {
-			f.do(func() {
+			f.Do(func() {
 				if f.fails(r) {
-					err = errFault
+					err = simworld.ErrFault
 				} else if owner, _ := assignmentIn(r); owner != "" && owner != g.name {
 					f.moves++
 				}
@@ -69,11 +70,11 @@ func (f *fleet) join() *member {
 		}
 		cfg.Function = func(name string) *function.Function {
 			quick, knows := find(name), false
-			if f.do(func() { knows = g.only == "" || g.only == name }); quick == nil || !knows {
+			if f.Do(func() { knows = g.only == "" || g.only == name }); quick == nil || !knows {
 				return nil
 			}
 			slow := *quick
-			f.do(func() { slow.Timeout, slow.Concurrency = f.timeout, f.slots })
+			f.Do(func() { slow.Timeout, slow.Concurrency = f.timeout, f.slots })
 			slow.Invoke = func(ctx context.Context, c function.Call) function.Result { return f.invoke(ctx, g, quick, c) }
 			return &slow
 		}
@@ -92,14 +93,14 @@ func assignmentIn(r *pb.LeaseRequest) (owner string, ok bool) {
 func (f *fleet) invoke(ctx context.Context, g *member, quick *function.Function, c function.Call) function.Result {
 	var e event
 	if err := json.Unmarshal(c.Event, &e); err != nil {
-		f.t.Error(err)
+		f.T.Error(err)
 	}
 	first, until := e.Records[0].Kinesis, time.Time{}
 	n, _ := stream.ParseSequence(first.SequenceNumber)
-	f.do(func() {
+	f.Do(func() {
 		if key := fmt.Sprint(quick.Name, "/", n.Shard); !g.cutOff {
 			if left := time.Until(f.busyUntil[key]); left > 0 {
-				f.t.Errorf("E9: a call of %s begins %s before the previous one ends", key, left)
+				f.T.Errorf("E9: a call of %s begins %s before the previous one ends", key, left)
 			}
 			until = time.Now().Add(f.takes(string(first.Data)))
 			f.busyUntil[key] = until
@@ -123,16 +124,16 @@ func (f *fleet) timedStore() mappingstate.Store {
 }
 
 func (f *fleet) assignments() map[string]mappingstate.Assignment {
-	assignments, err := f.timedStore().Assignments(f.t.Context())
+	assignments, err := f.timedStore().Assignments(f.T.Context())
 	if err != nil {
-		f.t.Error(err)
+		f.T.Error(err)
 	}
 	return assignments
 }
 
 func (f *fleet) expectOwner(name string) {
-	if f.t.Helper(); f.assignments()[mappingID].Owner != name {
-		f.t.Errorf("the assignment is %+v, want the owner %q", f.assignments()[mappingID], name)
+	if f.T.Helper(); f.assignments()[mappingID].Owner != name {
+		f.T.Errorf("the assignment is %+v, want the owner %q", f.assignments()[mappingID], name)
 	}
 }
 
@@ -150,10 +151,10 @@ func (f *fleet) replace(old, next string) {
 // runPlannedSchedule makes only planned changes, during slow calls and with a lease store that fails now and then.
 func runPlannedSchedule(t *testing.T, seed uint64) {
 	f := newFleet(newWorld(t, seed, defaults))
-	f.takes = func(string) time.Duration { return time.Duration(f.rng.IntN(2)*f.rng.IntN(30)) * time.Second }
+	f.takes = func(string) time.Duration { return time.Duration(f.Rand.IntN(2)*f.Rand.IntN(30)) * time.Second }
 	failedAt := time.Now()
 	f.fails = func(*pb.LeaseRequest) bool {
-		if time.Since(failedAt) < mappingstate.BeatLife || !f.chance(20) { // a lapsed beat is no planned change
+		if time.Since(failedAt) < mappingstate.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
 			return false
 		}
 		failedAt = time.Now()
@@ -162,15 +163,15 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 	other := "other"
 	f.putMapping(other, func(*pb.Mapping) {})
 	var gateways []*member
-	f.do(func() { gateways = []*member{f.join(), f.join()} })
+	f.Do(func() { gateways = []*member{f.join(), f.join()} })
 	for step := range 60 {
 		f.after(4*time.Second, func() {
-			f.put(f.rng.IntN(16), fmt.Sprint(step))
-			switch i := f.rng.IntN(2); f.rng.IntN(20) {
+			f.put(f.Rand.IntN(16), fmt.Sprint(step))
+			switch i := f.Rand.IntN(2); f.Rand.IntN(20) {
 			case 0, 1:
 				f.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize++ })
 			case 2, 3, 4:
-				f.enable(f.chance(60))
+				f.enable(f.Chance(60))
 			case 5:
 				gateways[i].cancel()
 				gateways[i] = f.join()
@@ -182,11 +183,11 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 				f.replace(other, other+"+")
 				other += "+"
 			case 9:
-				f.split(f.shardOf(f.rng.IntN(16)))
+				f.Split(f.shardOf(f.Rand.IntN(16)))
 			}
 		})
 	}
-	f.do(func() { f.enable(true); f.join() })
+	f.Do(func() { f.enable(true); f.join() })
 	f.after(8*time.Minute, func() {
 		if got := f.summary().Totals.Handled; got != uint64(len(f.all)) {
 			t.Errorf("E1: %d of %d records count as handled", got, len(f.all))
@@ -201,30 +202,30 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 		rest   string
 	}{
 		"update": {func(f *fleet, _ *member) {
-			f.do(func() { f.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize++ }) })
+			f.Do(func() { f.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize++ }) })
 		}, time.Minute, "next"},
 		"pause": {func(f *fleet, g *member) {
-			f.do(func() { f.enable(false) })
+			f.Do(func() { f.enable(false) })
 			f.after(20*time.Second, func() { f.expectOwner(g.name); f.enable(true) })
 		}, time.Minute, "next"},
-		"delete":          {func(f *fleet, _ *member) { f.do(func() { f.replace(mappingID, "new") }) }, time.Minute, "slow next"},
-		"function leaves": {func(f *fleet, g *member) { f.do(func() { g.lacks = true }) }, time.Minute, "slow next"},
+		"delete":          {func(f *fleet, _ *member) { f.Do(func() { f.replace(mappingID, "new") }) }, time.Minute, "slow next"},
+		"function leaves": {func(f *fleet, g *member) { f.Do(func() { g.lacks = true }) }, time.Minute, "slow next"},
 		"exit": {func(f *fleet, g *member) {
 			g.stop()
 			f.after(20*time.Second, func() {
 				if s := f.summary(); s.FailingShards != 1 || !strings.Contains(s.Error.GetCause(), "previous gateway") {
-					f.t.Errorf("the wait shows as %v", s)
+					f.T.Errorf("the wait shows as %v", s)
 				}
 			})
 		}, slowTimeout, "slow next"},
 		"exit and a lower timeout": {func(f *fleet, g *member) {
 			g.stop()
-			f.do(func() { f.timeout = time.Minute })
+			f.Do(func() { f.timeout = time.Minute })
 		}, time.Minute + grace, "slow next"},
 		"exit and rewind": {func(f *fleet, g *member) {
-			f.do(func() { f.enable(false) })
+			f.Do(func() { f.enable(false) })
 			g.stop()
-			f.do(func() { f.rewind(&pb.MappingCheckpoint{Version: 9}); f.enable(true) })
+			f.Do(func() { f.rewind(&pb.MappingCheckpoint{Version: 9}); f.enable(true) })
 		}, slowTimeout, "slow next"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -311,7 +312,7 @@ func TestMappingsLeaveAGatewayThatIsCutOff(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		f := newFleet(w)
 		f.putMapping("other", func(*pb.Mapping) {})
-		f.do(func() { f.join().cutOff = true })
+		f.Do(func() { f.join().cutOff = true })
 		f.after(time.Second, func() { f.join() })
 		f.after(time.Minute, func() { f.expectCalls("1|1"); f.moves = 0 })
 		for range 60 {
@@ -330,7 +331,7 @@ func TestGatewaysTakeSlowTurnsWhileNoneReachesTheFunction(t *testing.T) {
 		f := newFleet(w)
 		var all []*member
 		for i := range 3 {
-			f.do(func() { all = append(all, f.join()); all[i].cutOff = true })
+			f.Do(func() { all = append(all, f.join()); all[i].cutOff = true })
 		}
 		f.after(10*time.Minute, func() {
 			if f.moves > 7 {
@@ -351,12 +352,12 @@ func (f *fleet) besideOlder(d time.Duration) {
 	})
 	for range d / beatEvery {
 		f.after(beatEvery, func() {
-			err := s.Beat(f.t.Context(), "older")
+			err := s.Beat(f.T.Context(), "older")
 			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
-				_, err = s.Take(f.t.Context(), mappingID, c.Epoch, "older")
+				_, err = s.Take(f.T.Context(), mappingID, c.Epoch, "older")
 			}
 			if err != nil {
-				f.t.Error(err)
+				f.T.Error(err)
 			}
 		})
 	}
@@ -368,18 +369,18 @@ func TestOlderGatewayGetsAnAssignmentOnlyAfterItsCalls_E9(t *testing.T) {
 		g := f.join()
 		f.after(time.Second, func() { g.lacks = true })
 		f.besideOlder(55 * time.Second)
-		f.do(func() { f.expectOwner(g.name) })
+		f.Do(func() { f.expectOwner(g.name) })
 		f.besideOlder(10 * time.Second)
-		f.do(func() { f.expectOwner("older") })
+		f.Do(func() { f.expectOwner("older") })
 	})
 }
 
 func TestGatewayThatIsCutOffYieldsToAnOlderOne(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		f := newFleet(w)
-		f.do(func() { f.join().cutOff = true })
+		f.Do(func() { f.join().cutOff = true })
 		f.besideOlder(40 * time.Second)
-		f.do(func() { f.expectOwner("older") })
+		f.Do(func() { f.expectOwner("older") })
 	})
 }
 
@@ -411,7 +412,7 @@ func TestRefusalOfTheStoreShowsWithTheAssignment(t *testing.T) {
 
 func TestSweepKeepsANoticeUntilItsTimeout_E9(t *testing.T) {
 	scenario(t, defaults, nil, func(w *world) {
-		ctx, s := w.t.Context(), newFleet(w).timedStore()
+		ctx, s := w.T.Context(), newFleet(w).timedStore()
 		errCreate := s.Create(ctx)
 		errPost := s.Post(ctx, "epoch", mappingstate.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
 		w.after(15*time.Minute, func() {

@@ -17,13 +17,13 @@ func (w *world) startWithRate(rate int) (charged *int) {
 	}
 	var limiter quota.Limiter
 	began, charged := time.Now(), new(int)
-	w.do(func() {
+	w.Do(func() {
 		w.start(func(c *Config) {
 			c.ChargeRead = func(_ string, bytes int) (int, time.Duration) {
 				if delay := limiter.Take(int64(rate), time.Since(began), int64(min(bytes, rate))); delay > 0 {
 					return 0, delay
 				}
-				w.do(func() { *charged += min(bytes, rate) })
+				w.Do(func() { *charged += min(bytes, rate) })
 				return min(bytes, rate), 0
 			}
 		})
@@ -32,10 +32,10 @@ func (w *world) startWithRate(rate int) (charged *int) {
 }
 
 func (w *world) expectThrottled() {
-	w.t.Helper()
-	stored, err := w.store().Load(w.t.Context(), mappingID)
+	w.T.Helper()
+	stored, err := w.store().Load(w.T.Context(), mappingID)
 	if c := stored[mappingID][0]; err != nil || time.Since(time.UnixMilli(c.GetThrottledMs())) > 15*time.Second {
-		w.t.Errorf("the checkpoint shows no recent wait: %v, %v", c, err)
+		w.T.Errorf("the checkpoint shows no recent wait: %v, %v", c, err)
 	}
 }
 

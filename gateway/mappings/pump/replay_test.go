@@ -26,7 +26,7 @@ func strictWindow(s *pb.MappingSettings) {
 }
 
 func (w *world) expectSums(want ...int) {
-	w.t.Helper()
+	w.T.Helper()
 	var got []int
 	for _, e := range w.events {
 		if e.IsFinalInvokeForWindow {
@@ -34,40 +34,40 @@ func (w *world) expectSums(want ...int) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		w.t.Errorf("the windows end with %v, want %v", got, want)
+		w.T.Errorf("the windows end with %v, want %v", got, want)
 	}
 }
 
 func (w *world) storedCheckpoints() map[uint32]*pb.MappingCheckpoint {
-	stored, err := w.store().Load(w.t.Context(), mappingID)
+	stored, err := w.store().Load(w.T.Context(), mappingID)
 	if err != nil {
-		w.t.Error(err)
+		w.T.Error(err)
 	}
 	return stored[mappingID]
 }
 
 // expectTotals checks shard 0.
 func (w *world) expectTotals(want *pb.MappingTotals) {
-	w.t.Helper()
+	w.T.Helper()
 	if got := w.storedCheckpoints()[0].GetTotals(); !proto.Equal(got, want) {
-		w.t.Errorf("got the totals {%v}, want {%v}", got, want)
+		w.T.Errorf("got the totals {%v}, want {%v}", got, want)
 	}
 }
 
 func TestReplayGivesTheSameSum_E10(t *testing.T) {
 	for name, interrupt := range map[string]func(*world, *process){
 		"restart":  func(w *world, p *process) { p.cancel(); w.start() },
-		"failover": func(w *world, p *process) { p.dead = true; w.start() },
+		"failover": func(w *world, p *process) { p.Dead = true; w.start() },
 		"update": func(w *world, _ *process) {
 			w.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize = 100 })
 		},
-		"recovery": func(w *world, _ *process) { w.recover(w.shardOf(0), 5) },
+		"recovery": func(w *world, _ *process) { w.Recover(w.shardOf(0), 5) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			scenario(t, strictWindow, []string{"1", "bad", "2", "3", "bad"}, func(w *world) {
 				w.handler = counts
 				p := w.run(2*time.Minute, func() {})
-				w.do(func() {
+				w.Do(func() {
 					w.expectTotals(&pb.MappingTotals{})
 					w.handler = func(event) function.Result { return raises }
 					interrupt(w, p)
@@ -95,9 +95,9 @@ func TestReplayOutlastsTheWaitForAPreviousCall(t *testing.T) {
 	scenario(t, strictWindow, numbers(2), func(w *world) {
 		w.handler = counts
 		w.run(2*time.Minute, func() {}).stop()
-		w.do(func() {
+		w.Do(func() {
 			n := mappingstate.Notice{Gateway: "gone", Mapping: mappingID, Left: map[uint32]time.Duration{0: 5 * time.Minute}}
-			if err := w.store().Post(w.t.Context(), "epoch", n); err != nil {
+			if err := w.store().Post(w.T.Context(), "epoch", n); err != nil {
 				t.Error(err)
 			}
 		})
@@ -124,7 +124,7 @@ func TestReplayWithOtherFiltersHasRetriesButNoAgeLimit(t *testing.T) {
 
 func TestReplayIsVoidForOtherRecordsAndAfterAnotherWriter(t *testing.T) {
 	for name, change := range map[string]func(*world){
-		"recovery": func(w *world) { w.recover(w.shardOf(0), 1); w.put(0, "new") },
+		"recovery": func(w *world) { w.Recover(w.shardOf(0), 1); w.put(0, "new") },
 		"rewind":   func(w *world) { c := w.storedCheckpoints()[0]; c.Version++; w.rewind(c) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,7 +37,7 @@ func numbers(n int) (all []string) {
 }
 
 func (w *world) run(d time.Duration, then func()) (p *process) {
-	w.do(func() { p = w.start() })
+	w.Do(func() { p = w.start() })
 	w.after(d, then)
 	return p
 }
@@ -48,7 +48,7 @@ func (e event) has(data string) int {
 
 // expectCalls compares the data of all calls so far with a text such as "1 2|3".
 func (w *world) expectCalls(want string) {
-	w.t.Helper()
+	w.T.Helper()
 	var calls []string
 	for _, e := range w.events {
 		var data []string
@@ -58,17 +58,17 @@ func (w *world) expectCalls(want string) {
 		calls = append(calls, strings.Join(data, " "))
 	}
 	if got := strings.Join(calls, "|"); got != want {
-		w.t.Errorf("got the calls %q, want %q", got, want)
+		w.T.Errorf("got the calls %q, want %q", got, want)
 	}
 }
 
 // expectFailure requires these parts in the JSON of the only failure record.
 func (w *world) expectFailure(parts ...string) {
-	w.t.Helper()
+	w.T.Helper()
 	got, _ := json.Marshal(w.failures)
 	for _, part := range parts {
 		if len(w.failures) != 1 || strings.Contains(string(got), strings.TrimPrefix(part, "!")) == (part[0] == '!') {
-			w.t.Errorf("want one failure record with %s, got %.2000s", part, got)
+			w.T.Errorf("want one failure record with %s, got %.2000s", part, got)
 		}
 	}
 }
@@ -207,14 +207,14 @@ func TestLargeStateEndsItsWindowWithinAStep(t *testing.T) {
 
 func TestExpiredRecordsAreCounted_E1(t *testing.T) {
 	scenario(t, func(s *pb.MappingSettings) { s.BatchSize = 2 }, numbers(6), func(w *world) {
-		w.expire(0, 1)
+		w.Expire(0, 1)
 		w.handler = func(e event) function.Result {
 			if e.has("2") >= 0 {
 				return raises
 			}
 			return answer("")
 		}
-		w.run(2*shelfLife, func() { w.events = w.events[:1]; w.expire(0, 4) })
+		w.run(2*shelfLife, func() { w.events = w.events[:1]; w.Expire(0, 4) })
 		w.after(time.Minute, func() {
 			if w.expectCalls("2 3|5 6"); w.summary().Totals.Expired != 4 {
 				t.Errorf("got %v", w.summary())
@@ -226,13 +226,13 @@ func TestExpiredRecordsAreCounted_E1(t *testing.T) {
 func TestAssignmentMovesAtOnceAfterAStopAndSoonAfterADeath(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		first := w.run(time.Second, func() {})
-		w.do(func() { w.start().lacks = true })
+		w.Do(func() { w.start().lacks = true })
 		second := w.run(time.Minute, func() {})
 		first.stop()
-		w.do(func() { w.put(0, "2") })
+		w.Do(func() { w.put(0, "2") })
 		w.after(beatEvery+time.Second, func() { w.expectCalls("1|2") })
 		w.run(time.Minute, func() {
-			second.dead = true
+			second.Dead = true
 			w.put(0, "3")
 		})
 		w.after(14*time.Second, func() { w.expectCalls("1|2|3") })
@@ -324,9 +324,9 @@ func TestRecoveryAndReshardDuringACall_E1(t *testing.T) {
 	scenario(t, defaults, numbers(5), func(w *world) {
 		w.handler = func(e event) function.Result {
 			if e.has("1") >= 0 {
-				w.recover(w.shardOf(0), 2)
+				w.Recover(w.shardOf(0), 2)
 				w.put(0, "new")
-				w.split(w.shardOf(0))
+				w.Split(w.shardOf(0))
 				w.put(0, "child")
 			}
 			return answer("")
@@ -360,7 +360,7 @@ func TestForwarderGivesUpOnlyTheRecordThatFails(t *testing.T) {
 
 func TestFailureEndsWithItsRecords(t *testing.T) {
 	for name, end := range map[string]func(*world){
-		"expired": func(w *world) { w.expire(0, 1) },
+		"expired": func(w *world) { w.Expire(0, 1) },
 		"filtered": func(w *world) {
 			w.all[0].filtered = true
 			w.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.Filters = []string{`{"partitionKey":["other"]}`} })
@@ -371,13 +371,13 @@ func TestFailureEndsWithItsRecords(t *testing.T) {
 				w.handler = func(event) function.Result { return raises }
 				w.run(time.Minute, func() {
 					if s := w.summary(); s.FailingShards != 1 {
-						w.t.Errorf("at first got %v", s)
+						w.T.Errorf("at first got %v", s)
 					}
 					end(w)
 				})
 				w.after(time.Minute, func() {
 					if s := w.summary(); s.FailingShards != 0 || s.Error.Text != "ValueError" {
-						w.t.Errorf("got %v", s)
+						w.T.Errorf("got %v", s)
 					}
 				})
 			})
@@ -400,7 +400,7 @@ func TestRemovedFunctionStopsItsRetries(t *testing.T) {
 	scenario(t, defaults, numbers(1), func(w *world) {
 		w.handler = func(event) function.Result { return raises }
 		p := w.run(time.Minute, func() {})
-		w.do(func() { p.lacks, w.uses = true, 0 })
+		w.Do(func() { p.lacks, w.uses = true, 0 })
 		w.after(time.Minute, func() {
 			if w.uses > 20 {
 				t.Errorf("the gateway has called the lease store %d times", w.uses)

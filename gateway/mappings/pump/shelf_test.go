@@ -25,7 +25,7 @@ func TestBacklogIsReadAtMostFourTimes(t *testing.T) {
 				scenario(t, func(s *pb.MappingSettings) { s.BatchSize = 1; change(s) }, nil, func(w *world) {
 					w.perPut = perPut
 					w.handler = func(e event) function.Result {
-						if len(e.records) > 1 || w.chance(5) {
+						if len(e.records) > 1 || w.Chance(5) {
 							return raises
 						}
 						return answer("")

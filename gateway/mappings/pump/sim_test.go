@@ -3,9 +3,6 @@ package pump
 import (
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,12 +44,12 @@ func runSchedule(t *testing.T, seed uint64) {
 			s.Lanes, s.MaxRetries = uint32(1+seed%7%3), 1
 		}
 	})
-	w.faults = 1 + w.rng.IntN(6)
+	w.Faults = 1 + w.Rand.IntN(6)
 	sums := map[string]int{}
 	w.handler = func(e event) function.Result {
 		poison := slices.IndexFunc(e.records, func(r *record) bool { return strings.Contains(r.data, "true}") })
 		switch {
-		case w.chance(3 * w.faults):
+		case w.Chance(3 * w.Faults):
 			return function.Result{Problem: "busy"}
 		case discards && e.IsFinalInvokeForWindow:
 			window := e.ShardID + e.Window.Start.String()
@@ -60,7 +57,7 @@ func runSchedule(t *testing.T, seed uint64) {
 				t.Errorf("E10: a window has ended with %d records, and its replay with %d", sum, e.State.Count)
 			}
 			sums[window] = e.State.Count
-		case discards && w.chance(25), w.chance(w.faults), poison >= 0 && !w.settings().ReportsFailures:
+		case discards && w.Chance(25), w.Chance(w.Faults), poison >= 0 && !w.settings().ReportsFailures:
 			return raises
 		case poison >= 0:
 			return e.reporting(poison)
@@ -74,7 +71,7 @@ func runSchedule(t *testing.T, seed uint64) {
 	for range 200 {
 		w.after(time.Second/2, func() {
 			for i, p := range gateways {
-				if p != nil && (p.dead || w.chance(1)) {
+				if p != nil && (p.Dead || w.Chance(1)) {
 					p.cancel()
 					p = nil
 				}
@@ -83,25 +80,25 @@ func runSchedule(t *testing.T, seed uint64) {
 				}
 			}
 			w.checkTotals()
-			for range w.rng.IntN(5) {
-				skip := w.chance(10)
-				w.put(w.rng.IntN(16), fmt.Sprintf(`{"n":%d,"skip":%t,"poison":%t}`, len(w.all), skip, !windows && w.chance(3))).filtered = skip
+			for range w.Rand.IntN(5) {
+				skip := w.Chance(10)
+				w.put(w.Rand.IntN(16), fmt.Sprintf(`{"n":%d,"skip":%t,"poison":%t}`, len(w.all), skip, !windows && w.Chance(3))).filtered = skip
 			}
-			sh := w.shardOf(w.rng.IntN(16))
-			switch end := uint64(len(w.logs[sh.Number].records)); {
-			case w.chance(2):
-				w.split(sh)
-			case w.chance(1):
+			sh := w.shardOf(w.Rand.IntN(16))
+			switch end := uint64(len(w.Logs[sh.Number].Records)); {
+			case w.Chance(2):
+				w.Split(sh)
+			case w.Chance(1):
 				w.putMapping(mappingID, func(m *pb.Mapping) { m.Settings.BatchSize++ })
-			case seed%4 == 1 && w.chance(5):
-				w.expire(sh.Number, min(end, w.cursors[sh.Number].GetOffset()+w.rng.Uint64N(4)))
-			case seed%8 == 2 && w.chance(4):
-				w.recover(sh, end-min(end, w.rng.Uint64N(8)))
+			case seed%4 == 1 && w.Chance(5):
+				w.Expire(sh.Number, min(end, w.cursors[sh.Number].GetOffset()+w.Rand.Uint64N(4)))
+			case seed%8 == 2 && w.Chance(4):
+				w.Recover(sh, end-min(end, w.Rand.Uint64N(8)))
 			}
 		})
 	}
-	w.do(func() {
-		w.faults = 0
+	w.Do(func() {
+		w.Faults = 0
 		w.start()
 	})
 	w.after(3*time.Minute, func() {
@@ -123,7 +120,7 @@ func runSchedule(t *testing.T, seed uint64) {
 func (w *world) checkTotals() {
 	for _, c := range w.storedCheckpoints() {
 		if n := c.Totals; c.Cursor.Recoveries == 0 && n.Handled+n.Filtered+n.Discarded+n.Expired != c.Cursor.Offset {
-			w.t.Errorf("E1: the totals at offset %d are %v", c.Cursor.Offset, n)
+			w.T.Errorf("E1: the totals at offset %d are %v", c.Cursor.Offset, n)
 		}
 	}
 }
@@ -132,13 +129,13 @@ func (w *world) checkTotals() {
 func (w *world) checkSum(e event) {
 	shard, _ := stream.ParseShardName(e.ShardID)
 	want := 0
-	for _, r := range w.logs[shard].records {
+	for _, r := range w.Logs[shard].Records {
 		if !r.filtered && r.arrival >= e.Window.Start.UnixMilli() && r.arrival < e.Window.End.UnixMilli() {
 			want++
 		}
 	}
 	if e.State.Count != want {
-		w.t.Errorf("E1: a window ends with %d of its %d records", e.State.Count, want)
+		w.T.Errorf("E1: a window ends with %d of its %d records", e.State.Count, want)
 	}
 }
 
@@ -169,23 +166,7 @@ var allMutants = []mutants.Mutant{
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
-	root, err := filepath.Abs("../../..")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, m := range allMutants {
-		t.Run(m.Name, func(t *testing.T) {
-			overlay, err := m.Overlay(root, t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if os.Getenv("SHARDSTREAM_LONG") == "" {
-				return
-			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-overlay", overlay, "-vet=off", "-failfast", "-run=^TestSchedules$", ".", "-runs=1000").CombinedOutput()
-			if !strings.Contains(string(out), m.Rule+": ") {
-				t.Errorf("the simulation reports no violation of %s:\n%s", m.Rule, out)
-			}
-		})
+		m.Catch(t, false, m.Rule+": .*", "-run=^TestSchedules$", ".", "-runs=1000")
 	}
 }

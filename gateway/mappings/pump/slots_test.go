@@ -21,7 +21,7 @@ func backlogs(t *testing.T, shards, records int, f func(*world)) {
 	scenario(t, func(s *pb.MappingSettings) { s.BatchSize = 1 }, nil, func(w *world) {
 		for n := 2; n < shards; n *= 2 {
 			for i := range n {
-				w.split(w.shardOf(i * 16 / n))
+				w.Split(w.shardOf(i * 16 / n))
 			}
 		}
 		for i := range shards {
@@ -36,8 +36,8 @@ func backlogs(t *testing.T, shards, records int, f func(*world)) {
 
 // lasts lets simulated time pass within a handler.
 func (w *world) lasts(d time.Duration) {
-	w.mu.Unlock()
-	defer w.mu.Lock()
+	w.Unlock()
+	defer w.Lock()
 	time.Sleep(d)
 }
 
@@ -112,7 +112,7 @@ func TestBatchThatIsAlwaysThrottledBlocksNoOtherShard(t *testing.T) {
 func TestRandomThrottlesCauseNoLongPauses(t *testing.T) {
 	backlogs(t, 2, 200, func(w *world) {
 		w.handler = func(event) function.Result {
-			if w.chance(33) {
+			if w.Chance(33) {
 				return throttles
 			}
 			return answer("")

@@ -25,7 +25,7 @@ func TestFinishedShardDoesNotKeepTheProblemOfAWait(t *testing.T) {
 	scenario(t, defaults, []string{"slow"}, func(w *world) {
 		f := newFleet(w)
 		f.slots = 1
-		f.split(f.shardOf(8))
+		f.Split(f.shardOf(8))
 		g := f.join()
 		f.after(time.Second, func() { f.join(); g.cancel() })
 		f.after(time.Minute, func() { f.enable(false) })

@@ -187,6 +187,7 @@ var arrows = map[string][]string{
 	"test/harness/pack":                {},
 	"test/harness/plainbody":           {},
 	"test/harness/proctest":            {"test/harness/plainbody"},
+	"test/harness/simworld":            {"metadata", "proto/shardstream/v1", "stream"},
 	"test/harness/slips":               {},
 	"test/harness/testkit":             {},
 	"test/harness/verdict":             {"internal/wait"},

@@ -8,6 +8,7 @@ import (
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/form"
 )
 
 // wrongBy is the clock offset in these tests. It exceeds the retention period.
@@ -200,7 +201,7 @@ const refreshEvery = metadata.MaxStep * 2 / 3
 
 // TestBubbleIdleTimeIsLived_I17 checks that the metadata does not record idle time as a gap.
 func TestBubbleIdleTimeIsLived_I17(t *testing.T) {
-	for nodes, d := range map[int]time.Duration{1: 24 * time.Hour, 3: refreshEvery + time.Minute} {
+	for nodes, d := range map[int]time.Duration{1: form.Size(3*refreshEvery, 24*time.Hour), 3: refreshEvery + time.Minute} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			inBubbleCluster(t, nodes, func(c *bubbleCluster) {
 				index := c.state().Index()

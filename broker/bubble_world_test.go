@@ -77,7 +77,7 @@ var underRaceDetector = []string{"TestBubbleKill/of_the_raft_leader,_3_nodes", "
 
 func inBubbleCluster(t *testing.T, nodes int, f func(c *bubbleCluster), options ...func(*bubbleCluster)) {
 	if !strings.Contains(t.Name(), "Bubble") {
-		t.Fatal("the name must contain Bubble, by which `make test` finds these tests")
+		t.Fatal("the name must contain Bubble, by which `make test-quick` leaves these tests out")
 	}
 	dir := t.TempDir()
 	if raceDetector && os.Getenv("SHARDSTREAM_LONG") == "" && !slices.Contains(underRaceDetector, t.Name()) {

@@ -21,6 +21,7 @@ import (
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // freezable refuses all commands while it is frozen, so that an allowed call changes nothing.
@@ -157,10 +158,10 @@ func (g rightsMaker) policy(turn time.Time) (all []string) {
 // TestExplainAgreesWithCalls makes each call at two times, and with two sessions and two roles where those count.
 // The answer must be "depends" exactly if the results differ.
 func TestExplainAgreesWithCalls(t *testing.T) {
-	const seed, cases = 1, 1000
+	const seed = 1
 	d, g, seen := newExplainEnv(t), rightsMaker{rand.New(rand.NewPCG(seed, 0))}, make(map[string]int)
 	several := regexp.MustCompile("Create|Delete|Split|UpdateEvent")
-	for i := range cases {
+	for i := range form.Size(300, 1000) {
 		file, policies := g.file(), make(map[string][]string)
 		d.useFile(file)
 		for _, name := range []string{"orders", "one", d.ledger} {
@@ -200,7 +201,7 @@ func TestExplainAgreesWithCalls(t *testing.T) {
 			}
 		}
 	}
-	if t.Log(seen); min(seen[operation.Allowed], seen[operation.Denied], seen[operation.Depends]) < 20 {
+	if t.Log(seen); min(seen[operation.Allowed], seen[operation.Denied], seen[operation.Depends]) < form.Size(5, 20) {
 		t.Error("the cases are one-sided")
 	}
 }

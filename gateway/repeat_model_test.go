@@ -29,6 +29,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // This model checks that retries are stored once (I22). Clients send each
@@ -635,7 +636,7 @@ func TestSpreadPutsAreStoredOnce_I22(t *testing.T) {
 // runSeeds runs a model once per seed. SHARDSTREAM_SEEDS overrides the number
 // of seeds, and SHARDSTREAM_SEED selects a single seed.
 func runSeeds(t *testing.T, seeds uint64, run func(*testing.T, uint64)) {
-	first := uint64(1)
+	first, seeds := uint64(1), form.Size(3, seeds)
 	if s := os.Getenv("SHARDSTREAM_SEEDS"); s != "" {
 		seeds, _ = strconv.ParseUint(s, 10, 64)
 	}

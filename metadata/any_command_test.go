@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/form"
 )
 
 // fillAny sets random fields of m. It prefers small numbers and short names,
@@ -74,7 +75,7 @@ func fillAny(r *rand.Rand, m protoreflect.Message, depth int) {
 // would do so again at each restart.
 func TestNoCommandPanics(t *testing.T) {
 	op := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op")
-	for seed := range uint64(3000) {
+	for seed := range form.Size[uint64](300, 3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		w := newWorld(t, "a", "b", "c")
 		w.active("s", 1, "a", "b", "c")

@@ -27,8 +27,8 @@ var short = []string{"clock-restart-all", "isolate-from-brokers", "power-slow", 
 // withLedgers lists those that also have a queue, leases and mappings, and aim at their leaders. A drain takes up to 20 s.
 var withLedgers = []string{"isolate-from-brokers", "everything"}
 
-// TestShort runs one episode for each nemesis in short. With -short, it runs only the last one and
-// another that the seed selects. It prints its random seed. SHARDSTREAM_SEED repeats a run, and
+// TestShort runs one episode for each nemesis in short. With -short, it runs only the last one.
+// It prints its random seed. SHARDSTREAM_SEED repeats a run, and
 // SHARDSTREAM_KEEP names a directory for the logs and data of failed episodes. The seed chooses the
 // brokers' --acknowledge, unless SHARDSTREAM_ACKNOWLEDGE is set.
 func TestShort(t *testing.T) {
@@ -64,7 +64,7 @@ func TestShort(t *testing.T) {
 	}
 	t.Logf("SHARDSTREAM_SEED=%d", seed)
 	for i, name := range short {
-		if last := len(short) - 1; testing.Short() && i != last && i != int(seed%uint64(last)) {
+		if testing.Short() && i < len(short)-1 {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 // A copy of a node's directory runs beside the node. Both have the same cluster id, and plan the same keys.
 func TestChannelBesideCopyOfItsNode(t *testing.T) {
+	t.Parallel()
 	store, copied := t.TempDir(), t.TempDir()
 	flags := []string{"--transition-delay", "0", "--delivery-endpoint", "file://" + store}
 	run := func(n *node, stdin string, args ...string) string {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestChannelCommands(t *testing.T) {
+	t.Parallel()
 	n := startIn(t, t.TempDir(), "--transition-delay", "0", "--stream", "s:1")
 	run := func(stdin string, wantStatus int, want string, args ...string) {
 		t.Helper()

@@ -12,6 +12,7 @@ import (
 // TestClientScripts runs scripts that use boto3 and the JS SDK. The JS SDK covers HTTP/2 without TLS
 // or an upgrade (h2c with prior knowledge).
 func TestClientScripts(t *testing.T) {
+	t.Parallel()
 	for script, flags := range map[string][]string{
 		"python/check.py":     {"--transition-delay", "100ms"},
 		"python/throttle.py":  {"--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2"},
@@ -31,10 +32,8 @@ func interpreter(t *testing.T, script string) string {
 		return pythonTool(t, "python")
 	}
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("SKIPPED: node is not installed")
-	}
-	if found, _ := filepath.Glob(proctest.Repository("test", "clients", "js", "node_modules", "@aws-sdk", "client-kinesis", "package.json")); len(found) == 0 {
+	found, _ := filepath.Glob(proctest.Repository("test", "clients", "js", "node_modules", "@aws-sdk", "client-kinesis", "package.json"))
+	if err != nil || len(found) == 0 {
 		missing(t, "the AWS SDK for JavaScript")
 	}
 	return node

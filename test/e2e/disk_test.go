@@ -27,6 +27,7 @@ import (
 // TestDiskFull fills a small file system. Puts must then fail with an error that clients retry, and
 // reads must continue. When there is room again, puts must succeed.
 func TestDiskFull(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: only root can mount a small file system")
 	}
@@ -178,6 +179,7 @@ func recoverJSON(t *testing.T, n *node, args ...string) (found, accepted []damag
 // start, report the damaged range, and never serve the damaged records. After the operator has
 // given up the range, the node must serve the other records.
 func TestFlippedBitInSegment(t *testing.T) {
+	t.Parallel()
 	// The records do not fit the journal, so some are in a segment.
 	n, h := filled(t, 60, 50, 10_000, "--journal-budget", strconv.Itoa(8<<20), "--tail-cache", strconv.Itoa(1<<20))
 	n.Stop(t, syscall.SIGTERM)

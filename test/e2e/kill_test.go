@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -105,6 +106,6 @@ func TestBenchVerifiesUnderLoad(t *testing.T) {
 		{"get", "--records", "20000"},
 		{"queue"},
 	} {
-		t.Log(succeeds(t, slices.Concat([]string{"bench"}, args, []string{"--duration", "2s", "--endpoint", n.endpoint})...))
+		t.Log(succeeds(t, slices.Concat([]string{"bench"}, args, []string{"--duration", form.Size("1s", "2s"), "--endpoint", n.endpoint})...))
 	}
 }

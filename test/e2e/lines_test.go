@@ -13,6 +13,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -75,7 +76,7 @@ func keyOf(line string) string {
 // TestLinesKeepTheirOrder puts hundreds of thousands of lines into 8 shards and reads them. Each
 // partition key must have the same lines in the same order.
 func TestLinesKeepTheirOrder(t *testing.T) {
-	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", 300_000))
+	lines := realLines(t, proctest.Count(t, "SHARDSTREAM_LOG_LINES", form.Size(50_000, 300_000)))
 	n := startIn(t, t.TempDir())
 	_, stderr, status := proctest.Command(program, strings.NewReader(strings.Join(lines, "\n")+"\n"),
 		"put", "lines", "--create", "8", "--key-field", "1", "--endpoint", n.endpoint)
@@ -129,6 +130,7 @@ func TestLinesWithoutKeys(t *testing.T) {
 }
 
 func TestPutLoadsFiles(t *testing.T) {
+	t.Parallel()
 	n, dir := startIn(t, t.TempDir(), "--transition-delay", "0s"), t.TempDir()
 	table := filepath.Join(dir, "a, b.csv")
 	if err := os.WriteFile(table, []byte("\ufeffuser;n\r\nada;1\r\n;2\r\n"), 0o600); err != nil {

@@ -2,8 +2,7 @@
 // `shardstream put` and `tail`. It also kills the node, fills its disk and flips bits on it.
 //
 // The tests control the server only through the command line, the network and files. If a tool is
-// missing, its tests are skipped. With CI=true they fail instead, for the tools that `make clients`
-// installs.
+// missing, its tests are skipped. With CI set, they fail instead.
 package e2e
 
 import (
@@ -82,22 +81,19 @@ func succeeds(t *testing.T, args ...string) string {
 	return out
 }
 
-// missing skips a test because a tool is missing. With CI=true it fails the test, because CI must
+// missing skips a test because a tool is missing. With CI set, it fails the test, because CI must
 // have installed the tool.
 func missing(t *testing.T, what string) {
 	t.Helper()
-	if os.Getenv("CI") == "true" {
+	if os.Getenv("CI") != "" {
 		t.Fatalf("%s is missing, but CI must install it", what)
 	}
-	t.Skipf("SKIPPED: %s is missing (make clients installs it)", what)
+	t.Skipf("SKIPPED: %s is missing (make test installs it, and needs python3 and node for that)", what)
 }
 
 // pythonTool returns the path of a program in the virtual environment.
 func pythonTool(t *testing.T, name string) string {
 	t.Helper()
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("SKIPPED: python3 is not installed")
-	}
 	path := proctest.Repository(".cache", "venv", "bin", name)
 	if _, err := os.Stat(path); err != nil {
 		missing(t, name)

@@ -20,6 +20,7 @@ var scaledInSeconds = []string{
 // TestOnDemandStreamFollowsItsLoad puts to an on-demand stream. The node must split the shards
 // under load, and merge them afterwards. Each record must exist once, in the order of its key.
 func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
+	t.Parallel()
 	const most = 10
 	n := startIn(t, t.TempDir(), append(scaledInSeconds, "--on-demand-max-shards", fmt.Sprint(most))...)
 	const name = "clicks"
@@ -40,6 +41,7 @@ func TestOnDemandStreamFollowsItsLoad(t *testing.T) {
 // TestModesOfAStream changes a stream under load to on-demand mode, in which the node splits
 // shards, and back to provisioned mode, in which only clients reshard.
 func TestModesOfAStream(t *testing.T) {
+	t.Parallel()
 	n := start(t, append(scaledInSeconds, "--ephemeral", "--on-demand-max-shards", "6")...)
 	const name = "modes"
 	c := client(n.endpoint, patient)

@@ -14,6 +14,7 @@ import (
 )
 
 func TestTailAndSearch(t *testing.T) {
+	t.Parallel()
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	k := proctest.Client(n.endpoint, http.DefaultClient)
 	put := func(data string) string {

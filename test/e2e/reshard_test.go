@@ -109,6 +109,7 @@ func TestReshardUnderLoad(t *testing.T) {
 
 // TestReshardCLI reshards with the AWS CLI, and checks the CLI's output.
 func TestReshardCLI(t *testing.T) {
+	t.Parallel()
 	program := pythonTool(t, "aws")
 	n := start(t, "--ephemeral", "--transition-delay", "0s", "--stream", "s:1")
 	c := client(n.endpoint)

@@ -14,6 +14,7 @@ import (
 // TestScalingAfterAnyReshards splits, merges and scales a stream at random while writers put. Each
 // scaling must leave equal ranges, and a consumer must get each key's records in order.
 func TestScalingAfterAnyReshards(t *testing.T) {
+	t.Parallel()
 	random := rand.New(rand.NewPCG(proctest.Seed(t), 0))
 	n := start(t, "--ephemeral", "--transition-delay", "0s")
 	const name = "scaled"

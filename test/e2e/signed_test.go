@@ -49,6 +49,7 @@ func startSigned(t *testing.T, args ...string) (n *node, write func(text string)
 
 // TestSignedBoto3 runs boto3 against a node that requires signatures, with good and bad credentials.
 func TestSignedBoto3(t *testing.T) {
+	t.Parallel()
 	n, _ := startSigned(t, "--transition-delay", "100ms")
 	runClient(t, n, "python/check.py", adminEnv...)
 	runClient(t, n, "python/refused.py")
@@ -56,12 +57,14 @@ func TestSignedBoto3(t *testing.T) {
 
 // TestSignedJSSDK checks the signatures of the JS SDK, which signs :authority over HTTP/2.
 func TestSignedJSSDK(t *testing.T) {
+	t.Parallel()
 	n, _ := startSigned(t, "--transition-delay", "100ms")
 	runClient(t, n, "js/check.mjs", adminEnv...)
 	runClient(t, n, "js/refused.mjs")
 }
 
 func TestSignedAWSCLI(t *testing.T) {
+	t.Parallel()
 	cli := pythonTool(t, "aws")
 	n, _ := startSigned(t, "--stream", "orders")
 	list := func(env ...string) (string, error) {

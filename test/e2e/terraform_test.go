@@ -217,6 +217,7 @@ func (tf *terraform) destroy() {
 // TestTerraform imitates the calls of Terraform's AWS provider during the life of a stream and a
 // consumer. After each apply, the state must equal the configuration.
 func TestTerraform(t *testing.T) {
+	t.Parallel()
 	n := start(t, "--ephemeral", "--transition-delay", "50ms")
 	tf := &terraform{t: t, c: client(n.endpoint), name: "terraform"}
 	const key = "alias/aws/kinesis"

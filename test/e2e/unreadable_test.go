@@ -16,6 +16,7 @@ import (
 // TestMissingShardsFolder_I27 follows the advice of a node that does not start. The status must show the
 // damage, and the shard must return without a command when its files do.
 func TestMissingShardsFolder_I27(t *testing.T) {
+	t.Parallel()
 	n, h := filled(t, 60, 50, 10_000, "--journal-budget", "8MiB", "--tail-cache", "1MiB")
 	n.Stop(t, syscall.SIGTERM)
 	segment, away := largest(t, n, "shards", ""), filepath.Join(t.TempDir(), "away")

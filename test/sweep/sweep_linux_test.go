@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"shardstream/test/harness/fileerrors"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/mutants"
 	"shardstream/test/harness/proctest"
 )
@@ -129,10 +130,12 @@ func diskID(t *testing.T, n *node) string {
 
 const eachPoint = math.MaxInt
 
-// sweep tries faults at those points of a run that are wanted. The long form tries more, up to one for each point.
+// sweep tries faults at those points of a run that are wanted: a quarter with -short.
+// The long form tries more, up to one for each point.
 func sweep(t *testing.T, name string, run fileerrors.Run, wanted func(fileerrors.Point) bool, faults, more int) {
 	t.Run(name, func(t *testing.T) {
 		points := slices.DeleteFunc(run.Points(t), func(p fileerrors.Point) bool { return !wanted(p) })
+		faults = form.Size((faults+3)/4, faults)
 		if long {
 			faults = min(more, len(points))
 		}

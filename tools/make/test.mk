@@ -13,7 +13,7 @@ $(GOTESTSUM): tools/go.mod
 
 # With -short, a test runs fewer seeds and rounds. `make test-long` runs the same suites without it.
 SHORT := -short
-JOBS  := 3
+JOBS  := 4
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
@@ -25,9 +25,12 @@ GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout 20m
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
   | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
 
+# SIMULATIONS matches the tests that run whole clusters in virtual time, build mutants, or try thousands of cases.
+SIMULATIONS := Bubble|Mutants|Sweep|Slips|Schedules|EachRecordOnce|PutsAreStoredOnce|ExplainAgreesWithCalls|ShardListsCoverOnce
+
 ## For the edit loop: the fast tests of the product's packages. It repeats only what a change affects.
 test-quick: $(GOTESTSUM)
-	@GOGC=400 $(GOTEST) -short $$($(UNITS) | grep -v /test/)
+	@GOGC=400 $(GOTEST) -short -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) -skip '$(SIMULATIONS)' $$($(UNITS) | grep -vE '/test(/|$$)')
 
 # The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
 ## * Run all tests in their short form, and list what was skipped.
@@ -43,6 +46,7 @@ test.unit: build $(GOTESTSUM)
 	@GOGC=400 $(GOTEST) $(SHORT) $$($(UNITS))
 
 # The suites below copy bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
+# Their tests mostly wait, so -parallel does not follow the number of cores.
 
 ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.
 test.conformance: build $(GOTESTSUM)
@@ -52,11 +56,11 @@ test.conformance: build $(GOTESTSUM)
 ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
 test.e2e: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients
-	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/e2e
+	@$(GOTEST_EACH) $(SHORT) -count=1 -parallel 4 ./test/e2e
 
 ## Kill, pause and break clusters of real processes under load.
 test.cluster: build $(GOTESTSUM)
-	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
 
 ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 test.model: build $(GOTESTSUM)
@@ -84,7 +88,8 @@ RACE     = $(if $(shell CGO_ENABLED=1 $(GO) env CC | cut -d' ' -f1 | xargs -r wh
 RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
 # The race detector makes a test up to ten times slower. These packages mostly compute in one goroutine or
 # start processes, so only `make test-long ONLY=soak` runs them with it.
-PLAIN := /(cmd/shardstream|admin/lag|metadata|placement.*|stream|internal/leasestore|gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
+PLAIN := /(cmd/shardstream|cmd/internal/(cli|connect|serve|use|operate)|admin/lag|metadata|placement.*|stream|internal/leasestore)$$
+PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
 # It slows these tests of the gateway down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 # The gateway's models run only three seeds, and property tests a fifth of their cases.

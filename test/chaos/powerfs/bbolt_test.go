@@ -14,13 +14,15 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"shardstream/test/harness/form"
 )
 
 // TestBbolt cuts the power under a process that commits to a memory-mapped bbolt database. After
 // each restart, the database must be intact and have all reported commits. On a disk that ignores
 // syncs, commits must be missing, otherwise this test detects nothing.
 func TestBbolt(t *testing.T) {
-	const rounds = 15
+	rounds := form.Size(4, 15)
 	p := mounted(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -195,7 +196,7 @@ func TestStartOnFailingDisk(t *testing.T) {
 // streams must fit the answers. On a disk that ignores syncs, records must be missing,
 // otherwise this test detects nothing.
 func TestDev(t *testing.T) {
-	rounds := 4
+	rounds := form.Size(2, 4)
 	if os.Getenv("SHARDSTREAM_LONG") != "" {
 		rounds = 40
 	}

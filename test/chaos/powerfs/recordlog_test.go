@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/recordlog"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 func replicaKey(n int) stream.ReplicaKey {
@@ -110,7 +111,7 @@ func missing(l *recordlog.Log, ends [replicas]stream.Offset) error {
 // exist. On a disk that ignores syncs, some batches must be missing, otherwise this test detects
 // nothing.
 func TestRecordLog(t *testing.T) {
-	const rounds = 12
+	rounds := form.Size(4, 12)
 	p := mounted(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -137,7 +138,7 @@ func TestRecordLog(t *testing.T) {
 		}
 	}
 	must(t, p.Lie(true))
-	ends := record(t, p, l, rounds+1, 100, Loss{})
+	ends := record(t, p, l, stream.Epoch(rounds+1), 100, Loss{})
 	must(t, p.Heal())
 	l = openLog(t, p.Path())
 	if err := missing(l, ends); err == nil {

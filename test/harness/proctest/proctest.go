@@ -41,12 +41,14 @@ func Build(t *testing.T) string {
 	return program
 }
 
-// build starts from a copy of bin/shardstream, if there is one. The go command keeps the copy if it
-// is current, which saves seconds of linking.
+// build starts from a hard link to bin/shardstream, or a copy. The go command keeps a current file, which
+// saves seconds of linking. It replaces any other file, and does not write into it.
 func build(dir string, env ...string) (program string, err error) {
 	program = filepath.Join(dir, "shardstream")
 	if mod, err := exec.Command("go", "env", "GOMOD").Output(); err == nil {
-		_ = exec.Command("cp", filepath.Join(filepath.Dir(string(mod)), "bin", "shardstream"), program).Run()
+		if built := filepath.Join(filepath.Dir(string(mod)), "bin", "shardstream"); os.Link(built, program) != nil {
+			_ = exec.Command("cp", built, program).Run()
+		}
 	}
 	cmd := exec.Command("go", "build", "-o", program, "shardstream/cmd/shardstream")
 	cmd.Env = append(os.Environ(), env...)

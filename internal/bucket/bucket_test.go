@@ -14,7 +14,7 @@ import (
 )
 
 // TestBuckets checks a directory. It also checks an S3 server if SHARDSTREAM_S3 is s3://BUCKET and
-// AWS's variables name the server and its keys. `make test-disasters` starts such a server.
+// AWS's variables name the server and its keys. `make test-long ONLY=disasters` starts such a server.
 func TestBuckets(t *testing.T) {
 	for name, location := range map[string]string{"directory": t.TempDir(), "s3": os.Getenv("SHARDSTREAM_S3")} {
 		t.Run(name, func(t *testing.T) {

@@ -31,7 +31,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// The measurements in this file run with `make bench-lake`. Their records have 1 KiB of JSON.
+// The measurements in this file run with `make bench ONLY=lake`. Their records have 1 KiB of JSON.
 
 const (
 	recordSize     = 1024
@@ -49,7 +49,7 @@ type lakeNode struct {
 
 func startMeasuredS3(t *testing.T) *lake.Server {
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
-		t.Skip("a measurement: make bench-lake")
+		t.Skip("a measurement: make bench ONLY=lake")
 	}
 	useLakeKeys(t)
 	return lake.StartS3(t, "lake")

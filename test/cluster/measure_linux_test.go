@@ -22,12 +22,12 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// startMeasured starts three brokers and a gateway for a measurement of `make bench-failover`.
+// startMeasured starts three brokers and a gateway for a measurement of `make bench ONLY=failover`.
 // SHARDSTREAM_PROGRAM names another binary to measure.
 func startMeasured(t *testing.T) *cluster {
 	t.Helper()
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
-		t.Skip("run make bench-failover")
+		t.Skip("run make bench ONLY=failover")
 	}
 	return startClusterFrom(t, cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program), 3, nil, patientGateway...)
 }
@@ -211,7 +211,7 @@ func TestMeasureIdle(t *testing.T) {
 // Both have the same rights.
 func TestMeasureTemporaryCredentials(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" {
-		t.Skip("run make bench-failover RUN=Temporary")
+		t.Skip("run make bench ONLY=failover RUN=Temporary")
 	}
 	issuer, file := idp.Start(t), filepath.Join(t.TempDir(), "keys.yaml")
 	identities(t, file, issuer, "writer")
@@ -227,7 +227,7 @@ func TestMeasureTemporaryCredentials(t *testing.T) {
 func TestMeasureSignedPut(t *testing.T) {
 	other := os.Getenv("SHARDSTREAM_PROGRAM")
 	if os.Getenv("SHARDSTREAM_MEASURE") == "" || other == "" {
-		t.Skip("run make bench-failover RUN=SignedPut PROGRAM=FILE")
+		t.Skip("run make bench ONLY=failover RUN=SignedPut PROGRAM=FILE")
 	}
 	file := filepath.Join(t.TempDir(), "keys.yaml")
 	identities(t, file, idp.Start(t), "writer")

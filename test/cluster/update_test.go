@@ -22,7 +22,7 @@ func previousRelease(t *testing.T) string {
 	t.Helper()
 	binary := os.Getenv("SHARDSTREAM_BEFORE")
 	if binary == "" {
-		t.Skip("run `make test-upgrade`, or set SHARDSTREAM_BEFORE to the full path of a binary of the previous release")
+		t.Skip("run `make test ONLY=upgrade`, or set SHARDSTREAM_BEFORE to the full path of a binary of the previous release")
 	}
 	return binary
 }

@@ -21,7 +21,7 @@ var three = []string{"a", "b", "c"}
 func TestDataOfReleases(t *testing.T) {
 	binaries := strings.Fields(os.Getenv("SHARDSTREAM_RELEASES"))
 	if len(binaries) == 0 {
-		t.Skip("run `make test-releases`, or set SHARDSTREAM_RELEASES to the full paths of the releases' binaries")
+		t.Skip("run `make test ONLY=releases`, or set SHARDSTREAM_RELEASES to the full paths of the releases' binaries")
 	}
 	for _, binary := range binaries {
 		release := program(binary)

@@ -492,7 +492,7 @@ func manifests(t *testing.T) string {
 	return strings.Join(texts, "---\n")
 }
 
-// TestRenderedFilesAreFresh compares the sums that `make manifests` has written with the chart and
+// TestRenderedFilesAreFresh compares the sums that `make generate ONLY=manifests` has written with the chart and
 // with the rendered files. It needs no Helm.
 func TestRenderedFilesAreFresh(t *testing.T) {
 	sums := read(t, "deploy/helm/rendered.sum")
@@ -504,7 +504,7 @@ func TestRenderedFilesAreFresh(t *testing.T) {
 		for _, name := range names {
 			line := fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(read(t, "deploy/"+name))), name)
 			if !strings.Contains(sums, line) && name != "kubernetes/kustomization.yaml" {
-				t.Errorf("deploy/%s has changed: edit only the chart, and run make manifests", name)
+				t.Errorf("deploy/%s has changed: edit only the chart, and run make generate ONLY=manifests", name)
 			}
 		}
 	}

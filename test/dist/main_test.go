@@ -1,4 +1,4 @@
-// Package dist tries the files of `make dist` as users do, outside the checkout. `make test-dist` runs it.
+// Package dist tries the files of `make dist` as users do, outside the checkout. `make test-outside ONLY=dist` runs it.
 package dist
 
 import (
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 
 func prepare() error {
 	if os.Getpid() != 1 {
-		return fmt.Errorf("this test mounts file systems, and needs its own namespaces: run make test-dist")
+		return fmt.Errorf("this test mounts file systems, and needs its own namespaces: run make test-outside ONLY=dist")
 	}
 	for _, tool := range []string{"bsdtar", "containerd", "runc", "rpm", "ip", "systemd-sysusers", "python3", "npm"} {
 		if _, err := exec.LookPath(tool); err != nil {

@@ -4,7 +4,7 @@
 // the installation while clients put records. The control plane and three nodes with containerd run
 // in namespaces that have no connection to other networks, and end with the test.
 //
-// The tests run only if SHARDSTREAM_KUBERNETES is set, as `make test-kubernetes` does.
+// The tests run only if SHARDSTREAM_KUBERNETES is set, as `make test-outside ONLY=kubernetes` does.
 // docs/contributing.md lists what they need.
 package kubernetes
 
@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 func needsKubernetes(t *testing.T) {
 	t.Helper()
 	if dir == "" {
-		t.Skip("run make test-kubernetes; it needs root, Helm and the programs of Kubernetes")
+		t.Skip("run make test-outside ONLY=kubernetes; it needs root, Helm and the programs of Kubernetes")
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package oracles sends generated requests to the lease store and to two imitations of DynamoDB,
-// dynalite and moto. A difference fails the test unless a rule explains it. Run `make test-oracles`.
+// dynalite and moto. A difference fails the test unless a rule explains it. Run `make test-outside ONLY=oracles`.
 package oracles
 
 import (
@@ -222,7 +222,7 @@ s.listen(0, "127.0.0.1", () => console.log("http://127.0.0.1:" + s.address().por
 
 func TestOraclesAgree(t *testing.T) {
 	if installed == "" {
-		t.Skip("run make test-oracles")
+		t.Skip("run make test-outside ONLY=oracles")
 	}
 	store := start(t, "shardstream", program, "dev", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0")
 	oracles := []server{start(t, "dynalite", "node", "-e", dynalite), start(t, "moto", filepath.Join(installed, "venv/bin/python"), "-c", moto)}

@@ -4,7 +4,7 @@
 // test/e2e always runs, with boto3 and the JavaScript SDK, run here too, with
 // signatures and with TLS.
 //
-// The tests are skipped unless SHARDSTREAM_CLIENTS is set. `make test-clients` installs the
+// The tests are skipped unless SHARDSTREAM_CLIENTS is set. `make test-outside ONLY=clients` installs the
 // libraries and sets the variable. A test whose library couldn't be installed is skipped and prints
 // the reason. At the end the run prints a table with one row for each client: its version, what was
 // tested, the records put and processed, and the result. A row says "works" only if the client

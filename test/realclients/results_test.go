@@ -36,7 +36,7 @@ var results table
 func trial(t *testing.T, client, wire, exercised string) *row {
 	t.Helper()
 	if os.Getenv("SHARDSTREAM_CLIENTS") == "" {
-		t.Skip("SKIPPED: run this with make test-clients")
+		t.Skip("SKIPPED: run this with make test-outside ONLY=clients")
 	}
 	r := &row{client: client, version: "?", wire: wire, exercised: exercised}
 	t.Cleanup(func() {
@@ -68,7 +68,7 @@ func (r *row) needs(t *testing.T, component string) {
 	}
 	why, err := os.ReadFile(filepath.Join(state, component+".missing"))
 	if err != nil {
-		r.unavailable(t, component+" is not installed; make test-clients installs it")
+		r.unavailable(t, component+" is not installed; make test-outside ONLY=clients installs it")
 	}
 	r.unavailable(t, strings.TrimSpace(string(why)))
 }

@@ -89,7 +89,7 @@ func TestGo(t *testing.T) {
 // TestJava runs the JUnit recipe, and only compiles the Testcontainers recipe, which needs Docker.
 func TestJava(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_CLIENTS") == "" {
-		t.Skip("make test-junit runs this test")
+		t.Skip("make test-outside ONLY=junit runs this test")
 	}
 	if out := run(t, project(t, "java", "RecipeTest.java"), "mvn", "-B", "test"); !strings.Contains(out, "Tests run: 2, Failures: 0") {
 		t.Errorf("the tests did not run:\n%s", out)

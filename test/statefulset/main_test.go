@@ -5,7 +5,7 @@
 // A replaced pod has another address and the same disk. Writers without retries put meanwhile,
 // through a gateway in another namespace. The pods read the secrets of deploy/setup.sh.
 //
-// The tests need root and ip(8), and run only if SHARDSTREAM_NETNS is set, as `make test-statefulset`
+// The tests need root and ip(8), and run only if SHARDSTREAM_NETNS is set, as `make test-outside ONLY=statefulset`
 // does. The namespaces have no connection to other networks.
 package statefulset
 
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 func needsNamespaces(t *testing.T) {
 	t.Helper()
 	if os.Getenv("SHARDSTREAM_NETNS") == "" {
-		t.Skip("set SHARDSTREAM_NETNS=1 or run make test-statefulset; it needs root for network namespaces")
+		t.Skip("set SHARDSTREAM_NETNS=1 or run make test-outside ONLY=statefulset; it needs root for network namespaces")
 	}
 	if os.Geteuid() != 0 {
 		t.Fatal("needs root for network namespaces")

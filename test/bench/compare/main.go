@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command compare measures Shardstream beside NATS JetStream, kinesalite and ferrokinesis, and prints
-// Markdown tables. The last table compares the figures with the project's aims. `make bench-compare`
+// Markdown tables. The last table compares the figures with the project's aims. `make bench ONLY=compare`
 // runs this command. It needs Linux.
 //
 // Each round starts every system with empty data directories, one system at a time. The systems take

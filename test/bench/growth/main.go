@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, mappings,
-// stored bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench-growth`
+// stored bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench ONLY=growth`
 // runs this command. It needs Linux.
 //
 // The sizes of a dimension take turns in rounds, so that a busy minute of the machine does not hit one

@@ -1,6 +1,6 @@
 // Command queuebench measures a queue on one node, on three nodes and on NATS JetStream, first with
-// busy and then with idle workers. It prints Markdown tables. `make bench-queues` runs this command.
-// With -leases it measures the lease store instead, for `make bench-leases`. It needs Linux.
+// busy and then with idle workers. It prints Markdown tables. `make bench ONLY=queues` runs this command.
+// With -leases it measures the lease store instead, for `make bench ONLY=leases`. It needs Linux.
 package main
 
 import (

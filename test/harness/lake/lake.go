@@ -1,6 +1,6 @@
 // Package lake gives tests a real S3 server, real Iceberg catalogs, Spark, and a proxy that makes the servers fail.
 //
-// `make test-lake` installs the servers, and names their folder in SHARDSTREAM_LAKE. Without that
+// `make test-outside ONLY=lake` installs the servers, and names their folder in SHARDSTREAM_LAKE. Without that
 // variable, a test that needs one of them is skipped.
 package lake
 
@@ -32,7 +32,7 @@ func tool(t *testing.T, name string) string {
 	t.Helper()
 	dir := os.Getenv("SHARDSTREAM_LAKE")
 	if dir == "" {
-		t.Skip("needs the servers of `make test-lake`")
+		t.Skip("needs the servers of `make test-outside ONLY=lake`")
 	}
 	return filepath.Join(dir, name)
 }
@@ -75,7 +75,7 @@ func StartS3(t *testing.T, buckets ...string) *Server {
 }
 
 // StartCatalog starts Apache's REST catalog, which keeps its tables in the bucket Warehouse of s3.
-// It listens on all interfaces, so `make test-lake` uses a network namespace if it can.
+// It listens on all interfaces, so `make test-outside ONLY=lake` uses a network namespace if it can.
 func StartCatalog(t *testing.T, s3 *Server) *Server {
 	t.Helper()
 	jar, address, dir := tool(t, "iceberg-open-api-1.10.1.jar"), proctest.Addresses(t, 1)[0], t.TempDir()

@@ -118,7 +118,7 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	if d.Receipt.Offset < stored.LogStart {
 		return record{}, stream.Offset(stored.LogStart), nil
 	}
-	page, err := stored.Open(d.Receipt.Offset, shardread.Limits{Epoch: key.shard.Epoch}, func(b stream.Batch) (stream.Batch, error) {
+	page, err := stored.Open(d.Receipt.Offset, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
 		return r.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b)
 	})
 	if page.Records == 0 && err != nil { // the failure of a later batch does not concern this record

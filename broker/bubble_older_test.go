@@ -104,14 +104,14 @@ func TestBubbleLastCopyAfterARecovery_I29(t *testing.T) {
 
 // TestBubbleLastCopyBehindATrim_I29 lets the shard trim the offsets of the lost records, as it does with an archive.
 func TestBubbleLastCopyBehindATrim_I29(t *testing.T) {
-	for _, replaced := range []bool{false, true} {
-		t.Run(fmt.Sprint("replaced=", replaced), func(t *testing.T) {
-			inBubbleCluster(t, 4, func(c *bubbleCluster) {
+	for name, nodes := range map[string]int{"kept": 4, "replaced": 4, "all replicas are new": 7} {
+		t.Run(name, func(t *testing.T) {
+			inBubbleCluster(t, nodes, func(c *bubbleCluster) {
 				c.ensureStream("s", 1)
 				id := c.state().StreamByName("s").Id
 				c.putTo(id, "old")
 				_, intact := c.continueWithout(id, func(_, _ *bubbleNode) { c.putTo(id, "a", "b", "c") })
-				if replaced {
+				if name != "kept" {
 					c.replace(id, intact)
 				}
 				c.putTo(id, "2", "3", "4")
@@ -127,6 +127,17 @@ func TestBubbleLastCopyBehindATrim_I29(t *testing.T) {
 							log.TrimTo(6)
 						}
 					}
+				}
+				if name == "all replicas are new" {
+					for _, r := range c.state().Shard(id, 0).Replicas {
+						c.replace(id, c.node(r.NodeId))
+					}
+					time.Sleep(5 * time.Second)
+					others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *bubbleNode) bool { return n == intact })
+					for _, n := range others {
+						n.killAndWait()
+					}
+					bringUp(others...)
 				}
 				bringUp(intact)
 				time.Sleep(5 * time.Second)

@@ -123,6 +123,7 @@ func (l *modelLog) Epoch() stream.Epoch                   { return 0 }
 func (l *modelLog) Start() stream.Offset                  { return 0 }
 func (l *modelLog) HW() stream.Offset                     { return l.DurableEnd() }
 func (l *modelLog) SetHW(stream.Offset)                   {}
+func (l *modelLog) InheritEpochs([]recordlog.EpochStart)  {}
 func (l *modelLog) EpochTable() []recordlog.EpochStart    { return nil }
 func (l *modelLog) FindTime(int64) (stream.Offset, error) { return 0, nil }
 

@@ -32,6 +32,9 @@ func (l *Log) checkpointIfDue() {
 	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
 		l.gaveUp.Store(true)
 	}
+	if l.inherited.Swap(false) && l.checkpoint(l.cfg.JournalBudget) != nil {
+		l.inherited.Store(true)
+	}
 	// The journal's budget can exceed the reserve, so the journal must reuse its files early.
 	if len(l.journal.filesNow()) > 2 && l.inReserve.Swap(false) {
 		_ = l.checkpoint(0)

@@ -166,6 +166,7 @@ type Log struct {
 	recentBytes   atomic.Int64 // size of all batches in memory
 	unspilled     atomic.Int64 // part of recentBytes that is not yet in a segment
 	gaveUp        atomic.Bool  // damage has ended, so a checkpoint is due
+	inherited     atomic.Bool  // a replica has inherited epochs, which only a manifest can store
 	onSound       atomic.Pointer[func()]
 	standbyNumber atomic.Int64
 	removedNumber atomic.Int64 // number of the newest entry in removed/

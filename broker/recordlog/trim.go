@@ -7,10 +7,6 @@ import (
 	"shardstream/stream"
 )
 
-// trimmedEpochs is how many epochs stay in the table after their records are trimmed. They show whether a
-// returning copy has records that the shard has lost (I29).
-const trimmedEpochs = 32
-
 // TrimBefore advances the log start to the first batch that arrived at or after ms (Unix
 // milliseconds), but not past limit or the durable end. It returns the new log start. The start
 // becomes durable with the next checkpoint, segment deletion or Close. A crash before then may bring
@@ -69,9 +65,6 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 		}
 	}
 	r.damage = damage
-	for len(r.epochs) > trimmedEpochs+1 && r.epochs[trimmedEpochs+1].First <= o {
-		r.epochs = r.epochs[1:]
-	}
 	if len(r.segs) > 0 && r.segs[0].end <= o {
 		r.log.queueTrim(r)
 	}

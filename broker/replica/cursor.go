@@ -166,6 +166,7 @@ func (r *Replica) summary() logSummary {
 
 // cut compares the log in a follower's reply with the leader's, and sends the offset for its cut.
 func (r *Replica) cut(c *cursor) {
+	r.inheritEpochs()
 	if spared, _ := r.spares(c); spared {
 		return
 	}
@@ -311,7 +312,7 @@ func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) {
 		c.sendCut = false
 		f.Cuts = append(f.Cuts, &pb.Cut{
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Target: uint64(c.replica),
-			Session: c.session, To: uint64(c.next), Restart: c.restart,
+			Session: c.session, To: uint64(c.next), Restart: c.restart, Epochs: epochMessages(r.log.EpochTable()),
 		})
 	}
 }

@@ -114,13 +114,14 @@ func (r *Replica) HandleCut(from stream.NodeID, m *pb.Cut) {
 	if !r.attached(from, stream.Epoch(m.Epoch), m.Session) || r.up.reconciled || r.up.cutting {
 		return
 	}
-	to, session := stream.Offset(m.To), m.Session
+	to, session, epochs := stream.Offset(m.To), m.Session, epochTable(m.Epochs)
 	done := func(err error) {
 		r.mu.Lock()
 		defer r.unlock()
 		if err != nil || r.role != following || r.up.session != session {
 			return
 		}
+		r.log.InheritEpochs(epochs)
 		r.up.cutting, r.up.reconciled, r.up.ackDue = false, true, true
 		r.env.AnswerReady(r.up.node, r)
 	}

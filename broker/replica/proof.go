@@ -41,6 +41,16 @@ func parting(leader, other logSummary) stream.Offset {
 	return to
 }
 
+// inheritEpochs takes the epochs before the leader's start from the members that have answered. A leader lacks them
+// if it has skipped to a member's start, or has crashed before the inherited ones were durable.
+func (r *Replica) inheritEpochs() {
+	for _, c := range r.lead.cursors {
+		if c.theirs != nil && c.theirs.hw >= r.log.Start() && slices.Contains(r.lead.inSync.members, c.replica) {
+			r.log.InheritEpochs(c.theirs.epochs)
+		}
+	}
+}
+
 // Lacked returns the records that only a copy has, if some were committed, and otherwise nil. It is for a copy
 // that has left its shard, and gets no handshake. Both statuses must have their epochs.
 func Lacked(leader, other *pb.ReplicaStatus) *pb.LastCopy {

@@ -36,6 +36,8 @@ type Log interface {
 	CutAsync(to stream.Offset, done func(error)) error
 	// Restart drops all records. The empty log begins at the given offset.
 	Restart(at stream.Offset, done func(error)) error
+	// InheritEpochs takes the epochs before the log's start from a log with the same history.
+	InheritEpochs([]recordlog.EpochStart)
 
 	Epoch() stream.Epoch // the adopted epoch
 	Start() stream.Offset

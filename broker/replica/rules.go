@@ -51,11 +51,14 @@ type logMessage interface {
 }
 
 func summaryOf(m logMessage) logSummary {
-	s := logSummary{start: stream.Offset(m.GetStart()), end: stream.Offset(m.GetEnd()), hw: stream.Offset(m.GetHighWatermark())}
-	for _, e := range m.GetEpochs() {
-		s.epochs = append(s.epochs, recordlog.EpochStart{Epoch: stream.Epoch(e.Epoch), First: stream.Offset(e.First)})
+	return logSummary{stream.Offset(m.GetStart()), stream.Offset(m.GetEnd()), stream.Offset(m.GetHighWatermark()), epochTable(m.GetEpochs())}
+}
+
+func epochTable(messages []*pb.EpochStart) (table []recordlog.EpochStart) {
+	for _, e := range messages {
+		table = append(table, recordlog.EpochStart{Epoch: stream.Epoch(e.Epoch), First: stream.Offset(e.First)})
 	}
-	return s
+	return table
 }
 
 // endOf returns the offset after an epoch's last record, and false if the log does not have

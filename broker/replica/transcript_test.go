@@ -415,6 +415,8 @@ func (l *memoryLog) HW() stream.Offset          { return l.hw }
 func (l *memoryLog) SetHW(o stream.Offset)      { l.hw = o }
 func (l *memoryLog) RecentStart() stream.Offset { return 0 }
 
+func (l *memoryLog) InheritEpochs([]recordlog.EpochStart) {}
+
 func (l *memoryLog) EpochTable() (table []recordlog.EpochStart) {
 	for _, b := range l.now.batches {
 		if n := len(table); n == 0 || table[n-1].Epoch != b.Epoch() {

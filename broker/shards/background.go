@@ -34,6 +34,11 @@ func (h *Host) trim(s *hosted, cutoff int64) {
 		cutoff = 0
 	}
 	s.Expire(cutoff)
+	expired, id := s.log.Start(), s.Key().Shard
+	if a := h.meta.State().Shard(uint64(id.Stream), id.Number).GetArchive(); a != nil {
+		expired = stream.Offset(a.Start)
+	}
+	s.log.ForgetEpochs(expired)
 }
 
 // onDiskFor returns how long a stream's records stay on this node's disk, or 0 if they do not expire.

@@ -25,6 +25,7 @@ type content struct {
 	start   stream.Offset
 	hw      stream.Offset
 	batches []stream.Batch
+	earlier []recordlog.EpochStart // inherited; a trim forgets them, as release 1.0.0 does
 }
 
 func (c *content) clone() *content {
@@ -173,7 +174,7 @@ func (l *log) CutAsync(to stream.Offset, done func(error)) error {
 }
 
 func (l *log) Restart(at stream.Offset, done func(error)) error {
-	restart := func(c *content) { c.batches, c.start = nil, at }
+	restart := func(c *content) { c.batches, c.start, c.earlier = nil, at, nil }
 	restart(l.mem)
 	l.cuts++
 	l.durable = at
@@ -203,7 +204,13 @@ func (l *log) at(o stream.Offset) stream.Batch {
 	return nil
 }
 
-func (l *log) EpochTable() (table []recordlog.EpochStart) {
+func (l *log) InheritEpochs(other []recordlog.EpochStart) {
+	all := recordlog.WithEarlier(l.EpochTable(), l.mem.start, other)
+	l.mem.earlier = slices.DeleteFunc(all, func(e recordlog.EpochStart) bool { return e.First >= l.mem.start })
+}
+
+func (l *log) EpochTable() []recordlog.EpochStart {
+	table := slices.Clone(l.mem.earlier)
 	for _, b := range l.mem.batches {
 		if n := len(table); n == 0 || table[n-1].Epoch != b.Epoch() {
 			table = append(table, recordlog.EpochStart{Epoch: b.Epoch(), First: b.Base()})
@@ -282,7 +289,7 @@ func (l *log) TrimTo(o stream.Offset) {
 	}
 	trim := func(c *content) {
 		c.batches = slices.DeleteFunc(c.batches, func(b stream.Batch) bool { return b.End() <= o })
-		c.start = max(c.start, o)
+		c.start, c.earlier = max(c.start, o), nil
 	}
 	trim(l.mem)
 	l.push(trim, nil)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/controller"
+	"shardstream/internal/mappingstate"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
@@ -80,6 +81,9 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	lease, _ := request.(*pb.LeaseRequest)
 	switch lease.GetCall().(type) {
 	case *pb.LeaseRequest_CreateTable, *pb.LeaseRequest_UpdateTable, *pb.LeaseRequest_DeleteTable:
+		roles = gateways
+	}
+	if mappingstate.Probes(lease) {
 		roles = gateways
 	}
 	if !slices.Contains(roles, who.role) {

@@ -108,6 +108,9 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 		if secrets := s.sessionSecrets(state); withKeys && !slices.EqualFunc(secrets, sent, bytes.Equal) {
 			e.SessionKeys, sent = sessionKeys(secrets), secrets
 		}
+		if !mayRead(ctx) {
+			e.Streams = withholdInChannels(e.Streams)
+		}
 		e.ClusterMs, e.Leaderless = s.control.Clock.ClusterMs(), s.leaderless()
 		return out.Send(e)
 	}

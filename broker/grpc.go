@@ -51,7 +51,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			return rpc.ToStatus(handler(srv, ss))
 		}),
 	)...)
-	pb.RegisterDataServer(b.grpc, b.data)
+	pb.RegisterDataServer(b.grpc, withholdingData{b.data})
 	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
 	pb.RegisterClusterServer(b.grpc, b.cluster)
 	pb.RegisterSalvageServer(b.grpc, shards.Salvage{Host: func() *shards.Host { return b.host }})

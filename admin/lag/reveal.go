@@ -33,6 +33,14 @@ func withoutResponse(record string) string {
 	return string(rest)
 }
 
+// Withhold removes a function's texts from a checkpoint.
+func Withhold(c *pb.MappingCheckpoint) {
+	if c.Error != nil {
+		c.Error.Text = ownWords(c.Error)
+	}
+	c.LastFailureRecord = withoutResponse(c.LastFailureRecord)
+}
+
 // Reveal returns the consumer with the stored texts of a mapping's errors, for a caller who may read the stream.
 // It does not change n, which callers share.
 func (n *Consumer) Reveal() *Consumer {

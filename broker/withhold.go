@@ -1,0 +1,51 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/admin/lag"
+	"shardstream/admin/support"
+	"shardstream/broker/shards"
+	"shardstream/internal/mappingstate"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// The stored errors of mappings and channels can quote records. This file keeps them from callers
+// whose certificate may not read records (I31).
+
+func mayRead(ctx context.Context) bool {
+	from, remote := peer.FromContext(ctx)
+	if !remote {
+		return true
+	}
+	who := from.AuthInfo.(caller)
+	return who.name == "" || slices.Contains(readers, who.role) // authorize decides on callers without a certificate
+}
+
+// withholdingData is the data service for callers from the network.
+type withholdingData struct{ *shards.Data }
+
+func (d withholdingData) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	response, err := d.Data.Lease(ctx, req)
+	if err == nil && !mayRead(ctx) {
+		response = proto.CloneOf(response)
+		err = mappingstate.Edit(req, response, lag.Withhold)
+	}
+	return response, err
+}
+
+// withholdInChannels returns the streams without their channels' errors. It changes none of them.
+func withholdInChannels(streams []*pb.Stream) []*pb.Stream {
+	streams = slices.Clone(streams)
+	for i, s := range streams {
+		if len(s.Channels) > 0 {
+			streams[i] = proto.CloneOf(s)
+			support.Withhold(streams[i])
+		}
+	}
+	return streams
+}

@@ -1,0 +1,57 @@
+package mappingstate
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/internal/leasestore"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file lets a broker serve checkpoints to a caller who must not see all of their content (I31).
+
+// Probes reports whether a request could learn something of a checkpoint's content in a way that Edit does not
+// cover: by a condition, a copy to another attribute, or the answer to a write. No request of a Store does.
+func Probes(request *pb.LeaseRequest) bool {
+	if s := request.GetSearch(); s.GetTable() == tableOf("") {
+		return namesValue(s.Filter) || namesValue(s.KeyCondition)
+	}
+	return slices.ContainsFunc(request.GetWrite().GetWrites(), func(w *pb.WriteItem) bool {
+		answers := w.Returns != pb.WriteItem_RETURN_NONE || w.OldOnFailure
+		return w.Table == tableOf("") && (answers || len(w.Updates) > 0 || namesValue(w.Condition))
+	})
+}
+
+func namesValue(e *pb.Expression) bool {
+	steps := e.GetPath().GetSteps()
+	return len(steps) > 0 && steps[0].Name == "value" || slices.ContainsFunc(e.GetArguments(), namesValue)
+}
+
+// Edit changes the checkpoints in the response to a read.
+func Edit(request *pb.LeaseRequest, response *pb.LeaseResponse, edit func(*pb.MappingCheckpoint)) (err error) {
+	if request.GetGet().GetTable() != tableOf("") && request.GetSearch().GetTable() != tableOf("") {
+		return nil
+	}
+	for i, encoded := range response.GetItems() {
+		it, c := new(pb.Item), new(pb.MappingCheckpoint)
+		if err = proto.Unmarshal(encoded, it); err != nil {
+			return err
+		}
+		value := leasestore.Get(it, "value")
+		if value == nil {
+			continue
+		}
+		if err = proto.Unmarshal(value.Scalar, c); err != nil {
+			return err
+		}
+		edit(c)
+		if value.Scalar, err = proto.Marshal(c); err != nil {
+			return err
+		}
+		if response.Items[i], err = proto.Marshal(it); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin"
@@ -88,6 +89,23 @@ func (f EndpointFlags) Client(ctx context.Context) (*kinesis.Client, error) {
 	}
 	target.Endpoint, target.Advice = f.Endpoint, f.advice()
 	return sdk.Connect(ctx, target)
+}
+
+// FollowARN takes the region from an ARN, if the endpoint is AWS. A gateway serves the same resources in every region.
+func (f *EndpointFlags) FollowARN(nameOrARN string) {
+	if a, _ := arn.Parse(nameOrARN); a.Region != "" && f.Endpoint == "aws" {
+		f.Region = a.Region
+	}
+}
+
+// Find returns the resource with a name or an ARN, in the ARN's region.
+func Find[T any](e *cli.Env, f EndpointFlags, name string, find func(context.Context, *kinesis.Client, string) (*T, error)) (*T, error) {
+	f.FollowARN(name)
+	client, err := f.Client(e.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	return find(e.Ctx, client, name)
 }
 
 // CallConsole calls a route of the console's API.

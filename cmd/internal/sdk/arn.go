@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -34,4 +35,21 @@ func StreamName(ctx context.Context, client *kinesis.Client, nameOrARN string) (
 			want.AccountID, name, have.AccountID)
 	}
 	return name, nil
+}
+
+// findARN returns an ARN as it is, and looks for a name in a list. So only a name needs the right to list.
+func findARN[T any](kind, name string, list func() ([]T, error), ids func(T) (name, arn *string)) (*string, error) {
+	if arn.IsARN(name) {
+		return &name, nil
+	}
+	all, err := list()
+	if CallCode(err) == "AccessDeniedException" {
+		return nil, fmt.Errorf("%w (give the %s's ARN instead of its name)", err, kind)
+	}
+	for _, summary := range all {
+		if listed, itsARN := ids(summary); *listed == name {
+			return itsARN, nil
+		}
+	}
+	return nil, cmp.Or(err, fmt.Errorf("there is no %s %s (see 'shardstream %[1]s list')", kind, name))
 }

@@ -76,6 +76,14 @@ func Await(ctx context.Context, state string, check func() (done bool, err error
 	return fmt.Errorf("%s after %v", state, transitionTimeout)
 }
 
+// awaitGone calls describe until it no longer finds its resource.
+func awaitGone(ctx context.Context, kind string, describe func(context.Context) error) error {
+	if err := Await(ctx, "the "+kind+" is still DELETING", func() (bool, error) { return false, describe(ctx) }); CallCode(err) != notFound {
+		return err
+	}
+	return nil
+}
+
 // bodyRecorder is an HTTP client that keeps the body of the last response.
 type bodyRecorder struct {
 	next kinesis.HTTPClient

@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -43,22 +41,14 @@ func ListChannels(ctx context.Context, client *kinesis.Client) (all []types.Chan
 	}
 }
 
-// FindChannel returns the channel with a name or an ARN. Only a name needs the right to list channels.
+// FindChannel returns the channel with a name or an ARN.
 func FindChannel(ctx context.Context, client *kinesis.Client, name string) (*Channel, error) {
-	c := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: &name}, client: client}
-	if !arn.IsARN(name) {
-		all, err := ListChannels(ctx, client)
-		if CallCode(err) == "AccessDeniedException" {
-			return nil, fmt.Errorf("%w (give the channel's ARN instead of its name)", err)
-		} else if err != nil {
-			return nil, err
-		}
-		i := slices.IndexFunc(all, func(s types.ChannelSummary) bool { return *s.ChannelName == name })
-		if i < 0 {
-			return nil, fmt.Errorf("there is no channel %s (see 'shardstream channel list')", name)
-		}
-		c.ChannelARN = all[i].ChannelARN
+	found, err := findARN("channel", name, func() ([]types.ChannelSummary, error) { return ListChannels(ctx, client) },
+		func(s types.ChannelSummary) (_, _ *string) { return s.ChannelName, s.ChannelARN })
+	if err != nil {
+		return nil, err
 	}
+	c := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: found}, client: client}
 	return c, c.describe(ctx)
 }
 
@@ -108,11 +98,7 @@ func (c *Channel) Delete(ctx context.Context) error {
 	if _, err := Call(ctx, c.client.DeleteChannel, &kinesis.DeleteChannelInput{ChannelARN: c.ChannelARN}); err != nil {
 		return err
 	}
-	err := Await(ctx, "the channel is still DELETING", func() (bool, error) { return false, c.describe(ctx) })
-	if CallCode(err) == "ResourceNotFoundException" {
-		return nil
-	}
-	return err
+	return awaitGone(ctx, "channel", c.describe)
 }
 
 // AwaitDelivered waits until the channel has finished all records that were put before its last

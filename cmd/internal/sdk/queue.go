@@ -3,7 +3,6 @@ package sdk
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -36,22 +35,14 @@ func ListQueues(ctx context.Context, client *kinesis.Client) (all []types.QueueS
 	}
 }
 
-// FindQueue returns the queue with a name or an ARN. Only a name needs the right to list queues.
+// FindQueue returns the queue with a name or an ARN.
 func FindQueue(ctx context.Context, client *kinesis.Client, name string) (*Queue, error) {
-	q := &Queue{types.QueueDescription{QueueARN: &name}, client}
-	if !arn.IsARN(name) {
-		all, err := ListQueues(ctx, client)
-		if CallCode(err) == "AccessDeniedException" {
-			return nil, fmt.Errorf("%w (give the queue's ARN instead of its name)", err)
-		} else if err != nil {
-			return nil, err
-		}
-		i := slices.IndexFunc(all, func(s types.QueueSummary) bool { return *s.QueueName == name })
-		if i < 0 {
-			return nil, fmt.Errorf("there is no queue %s (see 'shardstream queue list')", name)
-		}
-		q.QueueARN = all[i].QueueARN
+	found, err := findARN("queue", name, func() ([]types.QueueSummary, error) { return ListQueues(ctx, client) },
+		func(s types.QueueSummary) (_, _ *string) { return s.QueueName, s.QueueARN })
+	if err != nil {
+		return nil, err
 	}
+	q := &Queue{QueueDescription: types.QueueDescription{QueueARN: found}, client: client}
 	return q, q.describe(ctx)
 }
 
@@ -65,16 +56,16 @@ func (q *Queue) describe(ctx context.Context) error {
 
 // AwaitStream waits until a stream is no longer CREATING, and returns its ARN. If create is set and
 // the stream does not exist, AwaitStream creates an on-demand stream.
-func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (streamARN *string, err error) {
+func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (streamARN arn.ARN, err error) {
 	if name, err = StreamName(ctx, client, name); err != nil {
-		return nil, err
+		return streamARN, err
 	}
 	if create {
 		_, err := Call(ctx, client.CreateStream, &kinesis.CreateStreamInput{
 			StreamName: &name, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},
 		})
 		if err != nil && CallCode(err) != "ResourceInUseException" {
-			return nil, err
+			return streamARN, err
 		}
 	}
 	err = Await(ctx, "the stream is still CREATING", func() (bool, error) {
@@ -82,8 +73,8 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 		if err != nil {
 			return false, err
 		}
-		streamARN = out.StreamDescriptionSummary.StreamARN
-		return out.StreamDescriptionSummary.StreamStatus != types.StreamStatusCreating, nil
+		streamARN, err = arn.Parse(*out.StreamDescriptionSummary.StreamARN)
+		return out.StreamDescriptionSummary.StreamStatus != types.StreamStatusCreating, err
 	})
 	if CallCode(err) == notFound && !create {
 		err = fmt.Errorf("there is no stream %s (--create-stream creates it)", name)
@@ -116,9 +107,5 @@ func (q *Queue) Delete(ctx context.Context) error {
 	if _, err := Call(ctx, q.client.DeleteQueue, &kinesis.DeleteQueueInput{QueueARN: q.QueueARN}); err != nil {
 		return err
 	}
-	err := Await(ctx, "the queue is still DELETING", func() (bool, error) { return false, q.describe(ctx) })
-	if CallCode(err) == notFound {
-		return nil
-	}
-	return err
+	return awaitGone(ctx, "queue", q.describe)
 }

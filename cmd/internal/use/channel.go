@@ -46,14 +46,7 @@ type channelFlags struct {
 }
 
 func (f channelFlags) find(e *cli.Env) (*sdk.Channel, error) {
-	if a, err := arn.Parse(f.Channel); err == nil && f.Endpoint == "aws" {
-		f.Region = a.Region
-	}
-	client, err := f.Client(e.Ctx)
-	if err != nil {
-		return nil, err
-	}
-	return sdk.FindChannel(e.Ctx, client, f.Channel)
+	return connect.Find(e, f.EndpointFlags, f.Channel, sdk.FindChannel)
 }
 
 type channelCreateCmd struct {
@@ -115,11 +108,7 @@ func (c *channelCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	parsed, err := arn.Parse(*streamARN)
-	if err != nil {
-		return err
-	}
-	in := c.input(parsed)
+	in := c.input(streamARN)
 	if tag := from.ForChannel(); tag != "" {
 		in.Tags = map[string]string{delivery.FromTag: tag}
 	}

@@ -61,7 +61,7 @@ func (f *consumerFlags) measure(e *cli.Env, name string) (list []*lag.Consumer, 
 		return list, err
 	}
 	var age time.Duration
-	if stream, _, _ := parseStreamARN(f.Stream); name == "" {
+	if stream, _ := parseStreamARN(f.Stream); name == "" {
 		list, age, err = sdk.ListConsumers(e.Ctx, client, stream)
 	} else {
 		list, age, err = sdk.DescribeConsumers(e.Ctx, client, lag.Filter{Name: name, Stream: stream})
@@ -254,7 +254,7 @@ func (c *consumersRewindCmd) plan(e *cli.Env, to lag.Target) (steps []lag.Step, 
 		return nil, nil, err
 	}
 	if v == nil {
-		stream, _, _ := parseStreamARN(c.Stream)
+		stream, _ := parseStreamARN(c.Stream)
 		filter := lag.Filter{Name: c.Name, Stream: stream}
 		steps, err = sdk.Rewind(e.Ctx, client, filter, to, c.Idle, true)
 		return steps, func() ([]lag.Step, error) { return sdk.Rewind(e.Ctx, client, filter, to, c.Idle, false) }, adviseBrokers(err)

@@ -43,14 +43,7 @@ type mappingFlags struct {
 }
 
 func (f mappingFlags) find(e *cli.Env) (*sdk.Mapping, error) {
-	if a, err := arn.Parse(f.Mapping); err == nil && f.Endpoint == "aws" {
-		f.Region = a.Region
-	}
-	client, err := f.Client(e.Ctx)
-	if err != nil {
-		return nil, err
-	}
-	return sdk.FindMapping(e.Ctx, client, f.Mapping)
+	return connect.Find(e, f.EndpointFlags, f.Mapping, sdk.FindMapping)
 }
 
 type mappingCreateCmd struct {
@@ -106,11 +99,7 @@ func (c *mappingCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	parsed, err := arn.Parse(*streamARN)
-	if err != nil {
-		return err
-	}
-	m, err := sdk.CreateMapping(e.Ctx, client, c.Function, !c.Paused, c.settings(parsed, from))
+	m, err := sdk.CreateMapping(e.Ctx, client, c.Function, !c.Paused, c.settings(streamARN, from))
 	if err != nil {
 		return c.explain(err)
 	}

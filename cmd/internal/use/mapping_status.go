@@ -92,7 +92,7 @@ func (c *mappingListCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	only, _, _ := parseStreamARN(c.Stream)
+	only, _ := parseStreamARN(c.Stream)
 	all, err := sdk.ListMappings(e.Ctx, client, only)
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
@@ -48,14 +47,7 @@ type queueFlags struct {
 }
 
 func (f queueFlags) find(e *cli.Env) (*sdk.Queue, error) {
-	if a, err := arn.Parse(f.Queue); err == nil && f.Endpoint == "aws" {
-		f.Region = a.Region
-	}
-	client, err := f.Client(e.Ctx)
-	if err != nil {
-		return nil, err
-	}
-	return sdk.FindQueue(e.Ctx, client, f.Queue)
+	return connect.Find(e, f.EndpointFlags, f.Queue, sdk.FindQueue)
 }
 
 // open returns the queue as soon as it can deliver records.
@@ -260,13 +252,13 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 	}
 	q, err := sdk.CreateQueue(e.Ctx, client, &kinesis.CreateQueueInput{
 		QueueName:               &c.Name,
-		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: streamARN, StartingPosition: from.ForQueue()}},
+		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: from.ForQueue()}},
 		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
 	})
 	switch {
 	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
 		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned",
-			path.Base(*streamARN))
+			path.Base(streamARN.Resource))
 	case err != nil:
 		return err
 	}

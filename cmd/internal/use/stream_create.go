@@ -26,7 +26,7 @@ Examples:
 }
 
 func (c *streamCreateCmd) Run(e *cli.Env) error {
-	name, _, _ := parseStreamARN(c.Name)
+	name, _ := parseStreamARN(c.Name)
 	in := &kinesis.CreateStreamInput{StreamName: &name}
 	switch {
 	case c.Shards < 0:

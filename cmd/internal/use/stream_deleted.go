@@ -172,7 +172,7 @@ Examples:
 }
 
 func (c *streamUndeleteCmd) Run(e *cli.Env) error {
-	name, _, _ := parseStreamARN(cmp.Or(c.As, c.Name))
+	name, _ := parseStreamARN(cmp.Or(c.As, c.Name))
 	if c.Name == "" || !cli.ValidName(name) {
 		return cli.Usagef("%q: a stream's name is 1 to 128 letters, digits, '_', '.' or '-'", name)
 	}

@@ -15,14 +15,14 @@ import (
 	"shardstream/cmd/internal/sdk"
 )
 
-// parseStreamARN returns the parts of a stream's ARN. Any other text is a name without a region and an account.
-func parseStreamARN(nameOrARN string) (name, region, account string) {
+// parseStreamARN returns the parts of a stream's ARN. Any other text is a name without an account.
+func parseStreamARN(nameOrARN string) (name, account string) {
 	if a, err := arn.Parse(nameOrARN); err == nil {
 		if name, ok := strings.CutPrefix(a.Resource, "stream/"); ok {
-			return name, a.Region, a.AccountID
+			return name, a.AccountID
 		}
 	}
-	return nameOrARN, "", ""
+	return nameOrARN, ""
 }
 
 // streamFlags name a stream and its cluster.
@@ -34,9 +34,7 @@ type streamFlags struct {
 // AfterApply is called by kong.
 func (f *streamFlags) AfterApply(command *kong.Context) error {
 	err := f.ClusterFlags.AfterApply(command)
-	if _, region, _ := parseStreamARN(f.Name); region != "" && f.Endpoint == "aws" {
-		f.Region = region
-	}
+	f.FollowARN(f.Name)
 	return err
 }
 
@@ -60,7 +58,7 @@ func (f *streamFlags) findAt(e *cli.Env, client *kinesis.Client) (*sdk.Stream, e
 // nameIn returns the name of a stream in the brokers' cluster. It returns an ARN of another account
 // unchanged, which then matches no stream.
 func nameIn(v *health.View, nameOrARN string) string {
-	if name, _, account := parseStreamARN(nameOrARN); account == v.Meta.Cluster.GetAccountId() {
+	if name, account := parseStreamARN(nameOrARN); account == v.Meta.Cluster.GetAccountId() {
 		return name
 	}
 	return nameOrARN

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"github.com/alecthomas/kong"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/bench"
 )
 
 const exitOK, exitFailure, exitUsage = 0, 1, 2
@@ -68,7 +71,9 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"work", "q", "--visibility", "1.5s", "--", "cat"}, `--visibility 1.5s: want whole seconds`},
 		{[]string{"queue", "restore", "q"}, `give either record ids or --all`},
 		{[]string{"--log-level", "loud", "version"}, `--log-level loud: want debug,`},
-		{[]string{"bench", "put", "--size", "3"}, `--size 3: want 30 to`},
+		{[]string{"bench", "put", "--size", "3"}, fmt.Sprintf("--size 3: want %d to %d ", bench.MinSize, sdk.MaxRecord)},
+		{[]string{"bench", "queue", "--size", "50001"}, fmt.Sprintf("want %d to %d ", bench.MinSize, bench.MaxQueueSize)},
+		{[]string{"queue", "dead-letters", "q", "-n", "0"}, fmt.Sprintf("want 1 to %d ", sdk.MaxScan)},
 		{[]string{"bench", "put", "--rate", "fast"}, `--rate`},
 		{[]string{"cluster", "status", "--interval", "0s"}, `--interval 0s`},
 		{[]string{"stream", "purge"}, `name a deleted stream, or add --all`},

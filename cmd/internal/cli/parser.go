@@ -1,7 +1,7 @@
 // Package cli reads the command line, and has what all commands share: settings, help, output and exit statuses.
 //
 // A command is a struct with kong's tags. Its Run method gets an Env, and its Help method returns what
-// the help prints below the first line.
+// the help prints below the first line. The tag "want" limits a flag's number.
 package cli
 
 import (
@@ -72,6 +72,9 @@ func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
 		return nil, ExitUsage
 	case err != nil:
 		return nil, failParse(p.Kong, err)
+	}
+	if err := checkRanges(command); err != nil {
+		return nil, p.Finish(context.Background(), command, err)
 	}
 	return command, ExitOK
 }

@@ -58,7 +58,7 @@ type BackupCmd struct {
 	Verify  bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
 	DryRun  bool          `env:"-" help:"Only count what would be copied and deleted."`
 
-	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
+	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
 	Yes         bool          `env:"-" help:"With --drop-cluster: do not ask for confirmation."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
@@ -105,8 +105,6 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	switch {
 	case c.Keep != 0 && c.Keep < time.Hour:
 		return cli.Usagef("--keep %v: want at least 1h", c.Keep)
-	case c.AlertAfter < 0:
-		return cli.Usagef("--alert-after %v: want 0 or more", c.AlertAfter)
 	case c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0):
 		return cli.Usagef("--forget makes no backup: leave out --dry-run, --verify, --keep and --drop-cluster")
 	}

@@ -141,14 +141,7 @@ type authorityReport struct {
 }
 
 type validityFlags struct {
-	Days int `default:"365" env:"-" placeholder:"N" help:"How many days the certificates are valid from now (${default})."`
-}
-
-func (f validityFlags) Validate() error {
-	if f.Days < 1 || f.Days >= 3650 {
-		return errors.New("--days: want 1 to 3649")
-	}
-	return nil
+	Days int `default:"365" env:"-" placeholder:"N" want:"1 to 3649" help:"How many days the certificates are valid from now (${default})."`
 }
 
 func (f validityFlags) expiry() time.Time { return time.Now().AddDate(0, 0, f.Days) }

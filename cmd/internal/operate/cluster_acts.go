@@ -24,14 +24,7 @@ type actFlags struct {
 // waitFlags are the flags of commands that move replicas.
 type waitFlags struct {
 	Wait     bool          `env:"-" help:"Wait until the move is done, and show progress. Ctrl-C ends the command, not the move."`
-	Interval time.Duration `default:"1s" help:"How often to check with --wait (${default})."`
-}
-
-func (f *waitFlags) check() error {
-	if f.Interval <= 0 {
-		return cli.Usagef("--interval %s: want more than 0", f.Interval)
-	}
-	return nil
+	Interval time.Duration `default:"1s" want:"more than 0" help:"How often to check with --wait (${default})."`
 }
 
 type drainCmd struct {
@@ -51,9 +44,6 @@ Examples:
 }
 
 func (c *drainCmd) Run(e *cli.Env) error {
-	if err := c.check(); err != nil {
-		return err
-	}
 	index, err := c.Propose(e.Ctx, &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: c.Node}}})
 	if err != nil {
 		return err
@@ -140,9 +130,6 @@ Examples:
 }
 
 func (c *rebalanceCmd) Run(e *cli.Env) error {
-	if err := c.check(); err != nil {
-		return err
-	}
 	cmd := &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: c.Stop}}}
 	if c.Stop {
 		return c.simple(e, cmd, "rebalancing is stopped")

@@ -34,7 +34,7 @@ Examples:
 type maintenanceFlags struct {
 	actFlags
 	Wait     bool          `env:"-" help:"Wait until it is done, and show why it is not. After Ctrl-C, the exit status is 1."`
-	Interval time.Duration `default:"1s" help:"How often to check with --wait (${default})."`
+	Interval time.Duration `default:"1s" want:"more than 0" help:"How often to check with --wait (${default})."`
 	Node     string        `arg:"" help:"The broker, by its node id."`
 
 	shown string // the last line of progress
@@ -76,9 +76,6 @@ var errWaitInterrupted = errors.New("interrupted before it was done; 'shardstrea
 
 // run proposes cmd, and then reports what is left: once, or with --wait until nothing is left.
 func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, left func(*health.View, string) string) (err error) {
-	if f.Interval <= 0 {
-		return cli.Usagef("--interval %s: want more than 0", f.Interval)
-	}
 	defer func() {
 		if err != nil && e.Ctx.Err() != nil {
 			err = errWaitInterrupted

@@ -21,7 +21,7 @@ type clusterStatusCmd struct {
 	connect.BrokerFlags
 	JSON     bool          `name:"json" help:"Print JSON, with --watch one object per line."`
 	Watch    bool          `help:"Repeat until Ctrl-C."`
-	Interval time.Duration `default:"1s" help:"Time between two checks with --watch (${default})."`
+	Interval time.Duration `default:"1s" want:"more than 0" help:"Time between two checks with --watch (${default})."`
 
 	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a mapping, queue or channel loses records or stands still."`
 }
@@ -39,9 +39,6 @@ Examples:
 }
 
 func (c *clusterStatusCmd) Run(e *cli.Env) error {
-	if c.Interval <= 0 {
-		return cli.Usagef("--interval %s: want more than 0", c.Interval)
-	}
 	if !c.Watch {
 		return c.once(e)
 	}

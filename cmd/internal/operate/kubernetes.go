@@ -73,7 +73,7 @@ func (c *kubernetesSecretsCmd) Run(e *cli.Env) error {
 const brokerSet = "shardstream-broker"
 
 type scaleDownCmd struct {
-	Replicas int    `required:"" env:"-" placeholder:"N" help:"How many brokers stay."`
+	Replicas int    `required:"" env:"-" placeholder:"N" want:"at least 1" help:"How many brokers stay."`
 	Certs    string `required:"" placeholder:"DIR" help:"An operator's certificate."`
 }
 
@@ -83,9 +83,6 @@ name needs an empty disk. It does not change the StatefulSet. If the command is 
 }
 
 func (c *scaleDownCmd) Run(e *cli.Env) error {
-	if c.Replicas < 1 {
-		return cli.Usagef("--replicas %d: want at least 1", c.Replicas)
-	}
 	return runJob(e, func(k *kubernetes.Client) error {
 		have, err := k.Replicas(e.Ctx, brokerSet)
 		if err != nil {

@@ -28,7 +28,6 @@ import (
 // Limits of one PutRecords. AWS accepts 5 MiB per request by default. The margin is for
 // partition keys and JSON.
 const (
-	MaxBatch   = 500      // records
 	MaxRecord  = 10 << 20 // bytes
 	maxRequest = 4 << 20  // bytes
 )

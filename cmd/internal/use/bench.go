@@ -112,28 +112,12 @@ func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 
 // benchLoad is converted to bench.Load, so both must have the same fields in the same order.
 type benchLoad struct {
-	Connections int           `short:"c" default:"4" help:"Connections, each with one request in flight (${default})."`
-	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
-	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
-	Rate        float64       `placeholder:"RECORDS" help:"Records per second over all connections. As many as possible if 0."`
+	Connections int           `short:"c" default:"4" want:"1 to 100000" help:"Connections, each with one request in flight (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" want:"1 to 65536" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `placeholder:"RECORDS" want:"at least 0" help:"Records per second over all connections. As many as possible if 0."`
 	Verify      bool          `help:"Read everything back and check it."`
-}
-
-func (f benchLoad) check() error {
-	switch {
-	case f.Connections < 1 || f.Connections > 100_000:
-		return cli.Usagef("--connections %d: want 1 to 100000", f.Connections)
-	case f.Duration <= 0:
-		return cli.Usagef("--duration %s: want more than 0", f.Duration)
-	case f.Size < bench.MinSize || f.Size > sdk.MaxRecord:
-		return cli.Usagef("--size %d: want %d to %d", f.Size, bench.MinSize, sdk.MaxRecord)
-	case f.Keys < 1 || f.Keys > 1<<16:
-		return cli.Usagef("--keys %d: want 1 to %d", f.Keys, 1<<16)
-	case f.Rate < 0:
-		return cli.Usagef("--rate %v: want 0 or more", f.Rate)
-	}
-	return nil
 }
 
 type measurement func(context.Context, *bench.Stream) (*bench.Result, error)
@@ -202,21 +186,13 @@ func (c *benchPut) Run(e *cli.Env) error { return c.put(e, c.benchLoad, 0) }
 type benchPutBatch struct {
 	benchTarget
 	benchLoad
-	Batch int `default:"100" help:"Records in one PutRecords, 1 to 500 (${default})."`
+	Batch int `default:"100" want:"1 to 500" help:"Records in one PutRecords, 1 to 500 (${default})."`
 }
 
-func (c *benchPutBatch) Run(e *cli.Env) error {
-	if c.Batch < 1 || c.Batch > sdk.MaxBatch {
-		return cli.Usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
-	}
-	return c.put(e, c.benchLoad, c.Batch)
-}
+func (c *benchPutBatch) Run(e *cli.Env) error { return c.put(e, c.benchLoad, c.Batch) }
 
 // put measures PutRecords, or PutRecord if batch is 0.
 func (f *benchTarget) put(e *cli.Env, l benchLoad, batch int) error {
-	if err := l.check(); err != nil {
-		return err
-	}
 	return f.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Put(ctx, bench.Load(l), batch)
 	})
@@ -224,17 +200,14 @@ func (f *benchTarget) put(e *cli.Env, l benchLoad, batch int) error {
 
 type benchGet struct {
 	benchTarget
-	Connections int           `short:"c" default:"4" help:"Readers with one connection each, which share out the shards (${default})."`
+	Connections int           `short:"c" default:"4" want:"at least 1" help:"Readers with one connection each, which share out the shards (${default})."`
 	Duration    time.Duration `short:"d" default:"30s" help:"Stop after this time even before the end of the stream (${default})."`
-	Limit       int           `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
-	Records     int           `default:"200000" help:"Records to put first if the stream is created (${default})."`
-	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of their data in bytes (${default})."`
+	Limit       int           `default:"10000" want:"1 to 10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	Records     int           `default:"200000" want:"at least 0" help:"Records to put first if the stream is created (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of their data in bytes (${default})."`
 }
 
 func (c *benchGet) Run(e *cli.Env) error {
-	if c.Connections < 1 || c.Limit < 1 || c.Limit > 10000 || c.Records < 0 || c.Size < bench.MinSize || c.Size > sdk.MaxRecord {
-		return cli.Usagef("want --connections of at least 1, --limit of 1 to 10000, --records of at least 0, --size of %d to %d", bench.MinSize, sdk.MaxRecord)
-	}
 	return c.measureUnasked(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) { // it only reads an existing stream
 		return s.Get(ctx, bench.Drain{Connections: c.Connections, Duration: c.Duration, Limit: c.Limit, Records: c.Records, Size: c.Size})
 	})
@@ -242,10 +215,10 @@ func (c *benchGet) Run(e *cli.Env) error {
 
 type benchQueue struct {
 	benchTarget
-	Workers  int           `short:"c" default:"16" help:"Workers with one connection each (${default})."`
-	Batch    int           `default:"10" help:"Maximum number of records in one call, 1 to 10 (${default})."`
-	Duration time.Duration `short:"d" default:"10s" help:"How long to receive and acknowledge (${default})."`
-	Size     int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Workers  int           `short:"c" default:"16" want:"1 to 100000" help:"Workers with one connection each (${default})."`
+	Batch    int           `default:"10" want:"1 to 10" help:"Maximum number of records in one call, 1 to 10 (${default})."`
+	Duration time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to receive and acknowledge (${default})."`
+	Size     int           `default:"1024" placeholder:"BYTES" want:"30 to 50000" help:"Size of a record's data in bytes, at least 30 (${default})."`
 }
 
 func (benchQueue) Help() string {
@@ -254,9 +227,6 @@ measured. A failed call ends the run. If --stream exists, it must be on-demand a
 }
 
 func (c *benchQueue) Run(e *cli.Env) error {
-	if c.Workers < 1 || c.Workers > 100_000 || c.Batch < 1 || c.Batch > 10 || c.Duration <= 0 || c.Size < bench.MinSize || c.Size > bench.MaxQueueSize {
-		return cli.Usagef("want --workers of 1 to 100000, --batch of 1 to 10, --duration above 0, --size of %d to %d", bench.MinSize, bench.MaxQueueSize)
-	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Work(ctx, bench.Work{Workers: c.Workers, Batch: c.Batch, Duration: c.Duration}, c.Size)
 	})
@@ -264,23 +234,17 @@ func (c *benchQueue) Run(e *cli.Env) error {
 
 type benchE2E struct {
 	benchTarget
-	Connections int           `short:"c" default:"1" help:"Connections that put. Each shard has one more that reads (${default})."`
-	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
-	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
-	Rate        float64       `default:"200" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
-	Poll        time.Duration `default:"1ms" help:"Pause of a reader after an empty answer (${default}). AWS allows 5 calls per second and shard."`
+	Connections int           `short:"c" default:"1" want:"1 to 100000" help:"Connections that put. Each shard has one more that reads (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" want:"1 to 65536" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `default:"200" placeholder:"RECORDS" want:"at least 0" help:"Records per second over all connections (${default}). As many as possible if 0."`
+	Poll        time.Duration `default:"1ms" want:"at least 0" help:"Pause of a reader after an empty answer (${default}). AWS allows 5 calls per second and shard."`
 	Verify      bool          `help:"Read everything back and check it."`
 }
 
 func (c *benchE2E) Run(e *cli.Env) error {
 	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, c.Verify}
-	if err := l.check(); err != nil {
-		return err
-	}
-	if c.Poll < 0 {
-		return cli.Usagef("--poll %s: want 0 or more", c.Poll)
-	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.EndToEnd(ctx, bench.Load(l), c.Poll)
 	})
@@ -288,23 +252,17 @@ func (c *benchE2E) Run(e *cli.Env) error {
 
 type benchSubscribe struct {
 	benchTarget
-	Consumers   int           `default:"20" help:"Consumers to register. Each subscribes to every shard (${default})."`
+	Consumers   int           `default:"20" want:"at least 1" help:"Consumers to register. Each subscribes to every shard (${default})."`
 	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
-	Connections int           `short:"c" default:"4" help:"Connections that put (${default})."`
-	Duration    time.Duration `short:"d" default:"10s" help:"How long to put (${default})."`
-	Size        int           `default:"1024" placeholder:"BYTES" help:"Size of a record's data in bytes, at least 30 (${default})."`
-	Keys        int           `default:"1000" help:"Partition keys of each connection (${default})."`
-	Rate        float64       `default:"100" placeholder:"RECORDS" help:"Records per second over all connections (${default}). As many as possible if 0."`
+	Connections int           `short:"c" default:"4" want:"1 to 100000" help:"Connections that put (${default})."`
+	Duration    time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to put (${default})."`
+	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of a record's data in bytes, at least 30 (${default})."`
+	Keys        int           `default:"1000" want:"1 to 65536" help:"Partition keys of each connection (${default})."`
+	Rate        float64       `default:"100" placeholder:"RECORDS" want:"at least 0" help:"Records per second over all connections (${default}). As many as possible if 0."`
 }
 
 func (c *benchSubscribe) Run(e *cli.Env) error {
 	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, false}
-	if err := l.check(); err != nil {
-		return err
-	}
-	if c.Consumers < 1 {
-		return cli.Usagef("--consumers %d: want at least 1", c.Consumers)
-	}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
 		return s.Subscribe(ctx, bench.Load(l), c.Consumers, c.HTTP2)
 	})
@@ -313,7 +271,7 @@ func (c *benchSubscribe) Run(e *cli.Env) error {
 type benchCeiling struct {
 	benchTarget
 	benchLoad
-	Batch int  `default:"100" help:"Records in one PutRecords, 1 to 500. 0 measures PutRecord (${default})."`
+	Batch int  `default:"100" want:"0 to 500" help:"Records in one PutRecords, 1 to 500. 0 measures PutRecord (${default})."`
 	Alone bool `help:"Measure only the ceiling, not the endpoint."`
 }
 
@@ -324,14 +282,8 @@ HTTP and this machine.`
 }
 
 func (c *benchCeiling) Run(e *cli.Env) error {
-	switch {
-	case c.Batch < 0 || c.Batch > sdk.MaxBatch:
-		return cli.Usagef("--batch %d: want 0 to %d", c.Batch, sdk.MaxBatch)
-	case c.Verify:
+	if c.Verify {
 		return cli.Usagef("--verify: the ceiling stores nothing that could be verified")
-	}
-	if err := c.check(); err != nil {
-		return err
 	}
 	load := bench.Load(c.benchLoad)
 	ceiling, err := bench.Ceiling(e.Ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.Progress(!c.JSON)}, discard.Put, load, c.Batch)

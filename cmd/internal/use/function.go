@@ -21,8 +21,8 @@ type FunctionCmd struct {
 	Name        string        `placeholder:"NAME" help:"The function's name in the handler's context (default: AWS_LAMBDA_FUNCTION_NAME, or function)."`
 	AccountID   string        `name:"account-id" placeholder:"DIGITS" help:"AWS account in the function's ARN (default: 000000000000)."`
 	Listen      string        `default:"127.0.0.1:9100" placeholder:"HOST:PORT" help:"Address of Lambda's Invoke. With port 0 the system chooses a free port (${default})."`
-	Concurrency int           `short:"j" default:"1" placeholder:"N" help:"Processes, each of which handles one call at a time (${default})."`
-	Timeout     time.Duration `default:"30s" help:"Fail a call after this time, and replace its process."`
+	Concurrency int           `short:"j" default:"1" placeholder:"N" want:"1 to 1000" help:"Processes, each of which handles one call at a time (${default})."`
+	Timeout     time.Duration `default:"30s" want:"more than 0" help:"Fail a call after this time, and replace its process."`
 	Insecure    bool          `help:"Allow a --listen that other machines can reach. Calls are not authenticated."`
 }
 
@@ -53,10 +53,6 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 	switch {
 	case err != nil:
 		return cli.Usagef("--listen %s: %w", c.Listen, err)
-	case c.Concurrency < 1 || c.Concurrency > 1000:
-		return cli.Usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
-	case c.Timeout <= 0:
-		return cli.Usagef("--timeout %s: want more than 0", c.Timeout)
 	case at.IP.IsLoopback():
 	case c.Insecure:
 		e.Log.Warn("--insecure: anyone who reaches this port can call the handler with any event", "address", c.Listen)

@@ -54,9 +54,9 @@ type mappingCreateCmd struct {
 	DryRun bool `env:"-" help:"Create nothing. Show how many of the newest records would pass the filters, and why the others would not."`
 	Last   int  `env:"-" placeholder:"N" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
 
-	BatchSize      int           `default:"100" env:"-" placeholder:"N" help:"The most records in one call, up to 10000 (${default})."`
+	BatchSize      int           `default:"100" env:"-" placeholder:"N" want:"1 to 10000" help:"The most records in one call, up to 10000 (${default})."`
 	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
-	Parallel       int           `default:"1" env:"-" placeholder:"N" help:"Calls at a time for each shard, up to 10. Each key stays in order (${default})."`
+	Parallel       int           `default:"1" env:"-" placeholder:"N" want:"1 to 10" help:"Calls at a time for each shard, up to 10. Each key stays in order (${default})."`
 	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
 	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" help:"Pass a state from call to call within windows of this length, up to 15m."`
 
@@ -136,10 +136,6 @@ func (c *mappingCreateCmd) check() error {
 		return cli.Usagef("--last goes with --dry-run; --from sets where a mapping starts")
 	case c.Last < 0 || c.Last > sdk.MaxLast:
 		return cli.Usagef("--last %d: want 1 to %d", c.Last, sdk.MaxLast)
-	case c.BatchSize < 1 || c.BatchSize > 10_000:
-		return cli.Usagef("--batch-size %d: want 1 to 10000", c.BatchSize)
-	case c.Parallel < 1 || c.Parallel > 10:
-		return cli.Usagef("--parallel %d: want 1 to 10", c.Parallel)
 	case c.Retries != nil && (*c.Retries < 0 || *c.Retries > 10_000):
 		return cli.Usagef("--retries %d: want 0 to 10000; omit the flag for no limit", *c.Retries)
 	case c.OnFailure != "" && !arn.IsARN(c.OnFailure) && !cli.ValidName(strings.TrimPrefix(c.OnFailure, "s3://")):

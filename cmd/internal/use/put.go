@@ -30,8 +30,8 @@ type PutCmd struct {
 	Create       int  `placeholder:"SHARDS" help:"Create the stream with this many shards if it does not exist."`
 	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
 	connect.EndpointFlags
-	Batch       int           `default:"500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
-	Concurrency int           `default:"8" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same one, in order."`
+	Batch       int           `default:"500" want:"1 to 500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
+	Concurrency int           `default:"8" want:"1 to 1000" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same one, in order."`
 	GiveUpAfter time.Duration `default:"2m" help:"How long put retries a batch before it gives up (${default})."`
 	Quiet       bool          `short:"q" help:"Print no progress and no summary, only warnings and errors."`
 	cli.JSONFlag
@@ -41,7 +41,7 @@ type formatFlags struct {
 	Format    string   `enum:"lines,json,csv" default:"lines" env:"-" help:"What becomes a record: lines (each line, the default), json (each value) or csv (each row, as a JSON object)."`
 	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
 	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
-	SkipLines int      `env:"-" placeholder:"N" help:"Skip this many lines at the start of each CSV file, such as a title."`
+	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Skip this many lines at the start of each CSV file, such as a title."`
 }
 
 type keyFlags struct {
@@ -73,12 +73,7 @@ Examples:
 }
 
 func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
-	switch {
-	case c.Batch < 1 || c.Batch > sdk.MaxBatch:
-		return cli.Usagef("--batch %d: want 1 to %d", c.Batch, sdk.MaxBatch)
-	case c.Concurrency < 1 || c.Concurrency > 1000:
-		return cli.Usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
-	case c.Create < 0:
+	if c.Create < 0 {
 		return cli.Usagef("--create %d: want at least 1 shard", c.Create)
 	}
 	in, err := c.reader(e)
@@ -170,8 +165,6 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 		return nil, cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
 	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
 		return nil, cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
-	case c.SkipLines < 0:
-		return nil, cli.Usagef("--skip-lines %d: want at least 0", c.SkipLines)
 	case slices.Contains(in.Files, ""):
 		return nil, cli.Usagef("a file's name is empty")
 	}

@@ -215,7 +215,7 @@ type queueCreateCmd struct {
 	sourceFlags
 	connect.EndpointFlags
 	Visibility  time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
-	MaxReceives int32         `default:"6" placeholder:"N" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
+	MaxReceives int32         `default:"6" placeholder:"N" want:"0 to 1000" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
 	cli.JSONFlag
 }
 
@@ -237,8 +237,6 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 	switch {
 	case !cli.ValidName(c.Name):
 		return cli.Usagef("%s: a queue's name has 1 to 128 letters, digits, _ . or -", c.Name)
-	case c.MaxReceives < 0 || c.MaxReceives > 1000:
-		return cli.Usagef("--max-receives %d: want 0 to 1000", c.MaxReceives)
 	case c.MaxReceives == 0:
 		dead = &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
 	}

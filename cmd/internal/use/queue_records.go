@@ -35,7 +35,7 @@ func printDelivery(w io.Writer, r sdk.QueueRecord) error {
 
 type queueReceiveCmd struct {
 	queueFlags
-	Count int           `short:"n" default:"1" placeholder:"N" help:"Receive up to N records, 1 to 10 (${default})."`
+	Count int           `short:"n" default:"1" placeholder:"N" want:"1 to 10" help:"Receive up to N records, 1 to 10 (${default})."`
 	Wait  time.Duration `default:"5s" help:"How long to wait for the first record, 1s to 20s."`
 	Ack   bool          `env:"-" help:"Acknowledge each record after printing it."`
 	JSON  bool          `name:"json" help:"Print a line of JSON for each record, with its id, key and receipt handle."`
@@ -52,9 +52,6 @@ Examples:
 }
 
 func (c *queueReceiveCmd) Run(e *cli.Env) error {
-	if c.Count < 1 || c.Count > sdk.MaxQueueBatch {
-		return cli.Usagef("--count %d: want 1 to %d", c.Count, sdk.MaxQueueBatch)
-	}
 	if err := checkSeconds("--wait", c.Wait, time.Second, sdk.MaxWait); err != nil {
 		return err
 	}
@@ -88,7 +85,7 @@ func (c *queueReceiveCmd) Run(e *cli.Env) error {
 
 type queueDeadLettersCmd struct {
 	queueFlags
-	Count int  `short:"n" default:"100" placeholder:"N" help:"Stop after N dead letters (${default})."`
+	Count int  `short:"n" default:"100" placeholder:"N" want:"1 to 100000" help:"Stop after N dead letters (${default})."`
 	JSON  bool `name:"json" help:"Print a line of JSON for each dead letter, with all of its data."`
 }
 
@@ -102,9 +99,6 @@ Examples:
 }
 
 func (c *queueDeadLettersCmd) Run(e *cli.Env) error {
-	if c.Count < 1 || c.Count > sdk.MaxScan {
-		return cli.Usagef("--count %d: want 1 to %d", c.Count, sdk.MaxScan)
-	}
 	q, err := c.open(e)
 	if err != nil {
 		return err

@@ -30,8 +30,8 @@ type TailCmd struct {
 	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
 	Gunzip       bool          `env:"-" help:"Decode records that are compressed with gzip."`
 	PollInterval time.Duration `default:"200ms" help:"Pause after an empty answer from a shard (${default}). AWS allows 5 calls per second and shard."`
-	GiveUpAfter  time.Duration `env:"-" placeholder:"DURATION" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
-	Limit        int32         `default:"10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
+	GiveUpAfter  time.Duration `env:"-" placeholder:"DURATION" want:"at least 0" help:"Exit with status 1 if a shard is unreadable for this long. By default, tail names the cause and waits."`
+	Limit        int32         `default:"10000" want:"1 to 10000" help:"Maximum number of records in one GetRecords, 1 to 10000 (${default})."`
 }
 
 func (TailCmd) Help() string {
@@ -63,10 +63,6 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	switch {
-	case c.Limit < 1 || c.Limit > 10000:
-		return cli.Usagef("--limit %d: want 1 to 10000", c.Limit)
-	case c.GiveUpAfter < 0:
-		return cli.Usagef("--give-up-after %v: want 0 or more", c.GiveUpAfter)
 	case t.Last < 0 || t.Last > sdk.MaxLast:
 		return cli.Usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
 	case t.Last > 0 && t.From.IsSequence():

@@ -18,11 +18,11 @@ import (
 type WorkCmd struct {
 	queueFlags
 	Command     []string      `arg:"" help:"The program and its arguments, after '--'. For pipes and variables, use sh -c '...'."`
-	Concurrency int           `short:"j" default:"1" placeholder:"N" help:"Commands that run at the same time (${default})."`
+	Concurrency int           `short:"j" default:"1" placeholder:"N" want:"1 to 1000" help:"Commands that run at the same time (${default})."`
 	RetryAfter  time.Duration `default:"30s" help:"Time from a failure to the record's next delivery."`
-	Timeout     time.Duration `placeholder:"DURATION" help:"Stop a command after this time, and count it as failed (default: no limit)."`
+	Timeout     time.Duration `placeholder:"DURATION" want:"at least 0" help:"Stop a command after this time, and count it as failed (default: no limit)."`
 	Visibility  time.Duration `default:"30s" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
-	MaxPause    time.Duration `default:"1m" help:"Longest pause between records while every command fails. 0 never slows down."`
+	MaxPause    time.Duration `default:"1m" want:"at least 0" help:"Longest pause between records while every command fails. 0 never slows down."`
 	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal."`
 	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
 }
@@ -56,12 +56,6 @@ type workReport struct {
 var errInterrupted = errors.New("interrupted; the queue may still have records")
 
 func (c *WorkCmd) Run(e *cli.Env) error {
-	switch {
-	case c.Concurrency < 1 || c.Concurrency > 1000:
-		return cli.Usagef("--concurrency %d: want 1 to 1000", c.Concurrency)
-	case c.Timeout < 0 || c.MaxPause < 0:
-		return cli.Usagef("--timeout and --max-pause can't be negative")
-	}
 	if err := cmp.Or(checkSeconds("--visibility", c.Visibility, time.Second, time.Hour), checkSeconds("--retry-after", c.RetryAfter, 0, time.Hour)); err != nil {
 		return err
 	}

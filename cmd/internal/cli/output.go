@@ -54,6 +54,19 @@ func (f JSONFlag) Notes(e *Env) io.Writer {
 	return e.Stdout
 }
 
+// PrintList prints rows as the JSON member with the name, or as a table in which show writes each row.
+func PrintList[Row any](e *Env, asJSON bool, name string, rows []Row, header string, show func(io.Writer, Row)) error {
+	return JSONFlag{asJSON}.Print(e, map[string]any{name: rows}, func(w io.Writer) {
+		if len(rows) == 0 {
+			header = "no " + name
+		}
+		fmt.Fprintln(w, header)
+		for _, r := range rows {
+			show(w, r)
+		}
+	})
+}
+
 // PrintJSON prints v as indented JSON that is safe for a terminal.
 func PrintJSON(w io.Writer, v any) error {
 	encoder := json.NewEncoder(text.JSONWriter{To: w})

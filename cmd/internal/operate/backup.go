@@ -266,9 +266,5 @@ func describeGaps(s backup.Summary) (lines []string) {
 }
 
 func (f *bucketFlags) print(e *cli.Env, report any, lines ...string) error {
-	if f.JSON {
-		return cli.PrintJSON(e.Stdout, report)
-	}
-	_, err := fmt.Fprintln(e.Stdout, strings.Join(lines, "\n"))
-	return err
+	return cli.JSONFlag{JSON: f.JSON}.Printf(e, report, "%s", strings.Join(lines, "\n"))
 }

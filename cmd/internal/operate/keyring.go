@@ -146,11 +146,8 @@ func (c *keyringListCmd) Run(e *cli.Env, ring *KeyringCmd) error {
 	for _, k := range f.Keys {
 		rows = append(rows, keyRowOf(f, &k))
 	}
-	return ring.Print(e, map[string]any{"keys": rows}, func(table io.Writer) {
-		fmt.Fprintln(table, "KEY\tSTATE\tVERSION\tCREATED\tALIASES")
-		for _, k := range rows {
-			fmt.Fprintf(table, "%s\t%s\t%d\t%s\t%s\n", k.ID, k.State, k.Version, k.Created, strings.Join(k.Aliases, ", "))
-		}
+	return cli.PrintList(e, ring.JSON, "keys", rows, "KEY\tSTATE\tVERSION\tCREATED\tALIASES", func(w io.Writer, k keyRow) {
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", k.ID, k.State, k.Version, k.Created, strings.Join(k.Aliases, ", "))
 	})
 }
 

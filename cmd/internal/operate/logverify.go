@@ -52,7 +52,7 @@ func (c *logVerifyCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := c.print(e.Stdout, &report); err != nil {
+	if err := c.print(e, &report); err != nil {
 		return err
 	}
 	if !report.OK() {
@@ -74,7 +74,7 @@ type verifyReport struct {
 	Directory string         `json:"directory"`
 }
 
-func (c *logVerifyCmd) print(w io.Writer, r *recordlog.VerifyReport) error {
+func (c *logVerifyCmd) print(e *cli.Env, r *recordlog.VerifyReport) error {
 	out := verifyReport{
 		OK: r.OK(), Replicas: r.Replicas, Segments: r.Segments, Batches: r.Batches, Bytes: r.Bytes,
 		TornTail: r.Recovery.TornBytes, Damage: []damagedRange{}, Problems: append([]string{}, r.Problems...), Directory: c.Dir,
@@ -86,17 +86,17 @@ func (c *logVerifyCmd) print(w io.Writer, r *recordlog.VerifyReport) error {
 			After: text.Time(d.AfterMs), Before: text.Time(d.BeforeMs), File: d.File, Position: d.Pos, Reason: d.Reason,
 		})
 	}
-	if c.JSON {
-		return cli.PrintJSON(w, out)
-	}
-	fmt.Fprintf(w, "%s: %s, %s with %s, %s in the journal alone\n", c.Dir, text.Plural(out.Replicas, "replica"),
+	return cli.JSONFlag{JSON: c.JSON}.Print(e, out, out.show)
+}
+
+func (out verifyReport) show(w io.Writer) {
+	fmt.Fprintf(w, "%s: %s, %s with %s, %s in the journal alone\n", out.Directory, text.Plural(out.Replicas, "replica"),
 		text.Plural(out.Segments, "segment"), text.Bytes(out.Bytes), text.Plural(out.Batches, "batch"))
 	if out.TornTail > 0 {
 		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged, unless the disk damaged it\n", text.Bytes(out.TornTail))
 	}
 	if out.OK {
-		_, err := fmt.Fprintln(w, "nothing is wrong")
-		return err
+		fmt.Fprintln(w, "nothing is wrong")
 	}
 	if len(out.Damage) > 0 {
 		printRanges(w, "", out.Damage)
@@ -104,5 +104,4 @@ func (c *logVerifyCmd) print(w io.Writer, r *recordlog.VerifyReport) error {
 	for _, p := range out.Problems {
 		fmt.Fprintln(w, p)
 	}
-	return nil
 }

@@ -250,7 +250,7 @@ func (c *channelUpdateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if c.Freshness == nil && c.Logging == nil { // the API needs a setting
-		c.Freshness = new(ageOf(float64(channelRowOf(ch).Freshness)))
+		c.Freshness = new(ageOf(channelRowOf(ch).Freshness))
 	}
 	in := &kinesis.UpdateChannelInput{}
 	if c.Logging != nil {

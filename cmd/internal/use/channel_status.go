@@ -109,7 +109,9 @@ func (r *channelRow) warning() string {
 	return r.Reason
 }
 
-func ageOf(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
+func ageOf[N int | int32 | int64 | float64](seconds N) time.Duration {
+	return time.Duration(seconds) * time.Second
+}
 
 type channelListCmd struct {
 	connect.EndpointFlags
@@ -150,25 +152,17 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 			*r = *channelRowOf(ch)
 		}
 	})
-	switch {
-	case e.Ctx.Err() != nil:
+	if e.Ctx.Err() != nil {
 		return e.Ctx.Err()
-	case c.JSON:
-		return cli.PrintJSON(e.Stdout, map[string]any{"channels": rows})
-	case len(rows) == 0:
-		_, err := fmt.Fprintln(e.Stdout, "no channels")
-		return err
 	}
-	table := cli.NewTable(e.Stdout)
-	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\tDESTINATION\tDELIVERED\tDEAD\tWAITING\tOLDEST\tPROBLEM")
-	for _, r := range rows {
+	const header = "NAME\tSTATUS\tSTREAM\tDESTINATION\tDELIVERED\tDEAD\tWAITING\tOLDEST\tPROBLEM"
+	return cli.PrintList(e, c.JSON, "channels", rows, header, func(w io.Writer, r *channelRow) {
 		figures := "-\t-\t-\t-"
 		if p := r.Progress; p != nil {
 			figures = fmt.Sprintf("%s\t%s\t%s\t%v", text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
-	}
-	return table.Flush()
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
+	})
 }
 
 type channelStatusCmd struct {
@@ -199,27 +193,20 @@ func (c *channelStatusCmd) Run(e *cli.Env) error {
 		if err := ch.AwaitDelivered(ctx); err != nil && ctx.Err() == context.DeadlineExceeded {
 			r := channelRowOf(ch)
 			return fmt.Errorf("channel %s still has undelivered records after %v: %s", r.Name, c.Timeout,
-				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", ageOf(float64(r.Freshness)))))
+				cmp.Or(text.Printable([]byte(r.obstacle())), fmt.Sprintf("its freshness is %v", ageOf(r.Freshness))))
 		} else if err != nil {
 			return err
 		}
 	}
-	if c.JSON {
-		return cli.PrintJSON(e.Stdout, channelRowOf(ch))
-	}
-	return printChannel(e.Stdout, channelRowOf(ch))
+	r := channelRowOf(ch)
+	return cli.JSONFlag{JSON: c.JSON}.Print(e, r, r.print)
 }
 
 // shownShards is how many of the shards that lag most channel status prints.
 const shownShards = 5
 
-func printChannel(w io.Writer, r *channelRow) error {
-	table := cli.NewTable(w)
-	line := func(name, value string) {
-		if value != "" {
-			fmt.Fprintf(table, "  %s\t%s\n", name, text.Printable([]byte(value)))
-		}
-	}
+func (r *channelRow) print(table io.Writer) {
+	line := detailLines(table)
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, r.Status, r.Created)
 	line("PROBLEM", r.problem())
 	if line("WARNING", r.warning()); r.warning() != "" {
@@ -227,13 +214,13 @@ func printChannel(w io.Writer, r *channelRow) error {
 	}
 	line("ARN", r.ARN)
 	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))
-	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(float64(r.Freshness))))
+	line("destination", fmt.Sprintf("%s, compression %s, freshness %v", r.Destination, r.Compression, ageOf(r.Freshness)))
 	line("keys", r.KeyTemplate)
 	line("role", r.Role)
 	p := r.Progress
 	if p == nil {
 		line("dead letters", r.DeadLetters)
-		return table.Flush()
+		return
 	}
 	line("delivered", fmt.Sprintf("%s (%s read, %s written)", text.Plural(p.Records, "record"), text.Bytes(p.BytesIn), text.Bytes(p.BytesOut)))
 	line("dead letters", fmt.Sprintf("%s, listed in %s", text.Count(p.DeadLetters), r.DeadLetters))
@@ -249,13 +236,15 @@ func printChannel(w io.Writer, r *channelRow) error {
 	if p.Error != "" {
 		line("last error", text.Time(p.ErrorMs)+" "+p.Error)
 	}
-	if len(p.Shards) == 0 {
-		line("waiting", "nothing")
-		return table.Flush()
-	}
-	line("waiting", fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(p.Lag.Records, "record"), text.Plural(len(p.Shards), "shard"), ageOf(p.Lag.Seconds)))
+	line("waiting", waitingText(p.Lag.Records, len(p.Shards), p.Lag.Seconds))
 	for _, s := range p.Shards[:min(len(p.Shards), shownShards)] {
 		line("", stream.ShardName(s.Number)+": "+cmp.Or(s.Problem, fmt.Sprintf("%s, %v", text.Plural(s.End-s.Next, "record"), ageOf(s.Seconds))))
 	}
-	return table.Flush()
+}
+
+func waitingText(records uint64, shards int, oldest float64) string {
+	if shards == 0 {
+		return "nothing"
+	}
+	return fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(records, "record"), text.Plural(shards, "shard"), ageOf(oldest))
 }

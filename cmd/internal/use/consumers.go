@@ -93,7 +93,8 @@ func (c *consumersListCmd) Run(e *cli.Env) error {
 	for _, n := range list {
 		n.Shards = nil
 	}
-	return errors.Join(err, printConsumers(e.Stdout, list, c.JSON))
+	show := func(w io.Writer) { printConsumers(w, list) }
+	return errors.Join(err, cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"consumers": list}, show))
 }
 
 type consumersDescribeCmd struct {
@@ -115,14 +116,11 @@ func (c *consumersDescribeCmd) Run(e *cli.Env) error {
 	} else if list == nil {
 		return err
 	}
-	return errors.Join(err, printConsumers(e.Stdout, list, c.JSON))
+	show := func(w io.Writer) { printConsumers(w, list) }
+	return errors.Join(err, cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"consumers": list}, show))
 }
 
-func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
-	if asJSON {
-		return cli.PrintJSON(w, map[string]any{"consumers": list})
-	}
-	table := cli.NewTable(w)
+func printConsumers(table io.Writer, list []*lag.Consumer) {
 	fmt.Fprintln(table, "CONSUMER\tKIND\tSTREAM\tWORKERS\tLAG\tOLDEST")
 	for _, n := range list {
 		workers := strconv.Itoa(n.Workers)
@@ -158,7 +156,6 @@ func printConsumers(w io.Writer, list []*lag.Consumer, asJSON bool) error {
 			printMappingProgress(detailLines(table), n.Mapping.Progress)
 		}
 	}
-	return table.Flush()
 }
 
 // kindOf adds the function to the kind of a mapping, whose name is only a UUID.
@@ -183,7 +180,7 @@ func lagColumns(l *lag.Lag) string {
 	if l == nil {
 		return "unknown\t-"
 	}
-	oldest := (time.Duration(l.Seconds) * time.Second).String()
+	oldest := ageOf(l.Seconds).String()
 	if l.Estimated {
 		oldest = "at most " + oldest
 	}

@@ -107,22 +107,16 @@ func (c *mappingListCmd) Run(e *cli.Env) error {
 	for _, m := range all {
 		rows = append(rows, mappingRowOf(m, measured[m.UUID]))
 	}
-	return c.Print(e, map[string]any{"mappings": rows}, func(w io.Writer) {
-		if len(rows) == 0 {
-			fmt.Fprintln(w, "no mappings")
-			return
+	const header = "UUID\tFUNCTION\tSTREAM\tSTATE\tHANDLED\tDISCARDED\tLAG\tOLDEST\tPROBLEM"
+	return cli.PrintList(e, c.JSON, "mappings", rows, header, func(w io.Writer, r *mappingRow) {
+		totals, behind := "-\t-", "-\t-"
+		if p := r.Progress; p != nil {
+			totals = text.Count(p.Handled) + "\t" + text.Count(p.Discarded)
 		}
-		fmt.Fprintln(w, "UUID\tFUNCTION\tSTREAM\tSTATE\tHANDLED\tDISCARDED\tLAG\tOLDEST\tPROBLEM")
-		for _, r := range rows {
-			totals, behind := "-\t-", "-\t-"
-			if p := r.Progress; p != nil {
-				totals = text.Count(p.Handled) + "\t" + text.Count(p.Discarded)
-			}
-			if r.Lag != nil {
-				behind = lagColumns(r.Lag)
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
+		if r.Lag != nil {
+			behind = lagColumns(r.Lag)
 		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
 	})
 }
 
@@ -178,7 +172,7 @@ func (r *mappingRow) print(w io.Writer) {
 	}
 	line("stream", r.Stream+", from "+from)
 	line("batches", fmt.Sprintf("up to %s, window %v, %d at a time for each shard",
-		text.Plural(s.BatchSize, "record"), ageOf(float64(s.MaximumBatchingWindowInSeconds)), s.ParallelizationFactor))
+		text.Plural(s.BatchSize, "record"), ageOf(s.MaximumBatchingWindowInSeconds), s.ParallelizationFactor))
 	if r.Unpacks {
 		line("aggregates", "unpacked: the function gets the KPL's user records")
 	}
@@ -186,7 +180,7 @@ func (r *mappingRow) print(w io.Writer) {
 		line("filter", f.Pattern)
 	}
 	if s.TumblingWindowInSeconds > 0 {
-		line("tumbling window", ageOf(float64(s.TumblingWindowInSeconds)).String())
+		line("tumbling window", ageOf(s.TumblingWindowInSeconds).String())
 	}
 	line("retries", retryRules(s))
 	line("on failure", s.DestinationConfig.OnFailure.Destination)
@@ -196,11 +190,7 @@ func (r *mappingRow) print(w io.Writer) {
 		return
 	}
 	behind := slices.DeleteFunc(r.shards, func(s lag.Shard) bool { return s.Lag == nil || s.Lag.Records == 0 })
-	if len(behind) == 0 {
-		line("waiting", "nothing")
-		return
-	}
-	line("waiting", fmt.Sprintf("%s in %s, the oldest for %v", text.Plural(r.Lag.Records, "record"), text.Plural(len(behind), "shard"), ageOf(r.Lag.Seconds)))
+	line("waiting", waitingText(r.Lag.Records, len(behind), r.Lag.Seconds))
 	slices.SortStableFunc(behind, func(a, b lag.Shard) int { return cmp.Compare(b.Lag.Seconds, a.Lag.Seconds) })
 	for _, s := range behind[:min(len(behind), shownShards)] {
 		figures := fmt.Sprintf("%s: %s, %v", stream.ShardName(s.Number), text.Plural(s.Lag.Records, "record"), ageOf(s.Lag.Seconds))
@@ -214,7 +204,7 @@ func retryRules(s sdk.MappingSettings) string {
 		rules = fmt.Sprint("at most ", s.MaximumRetryAttempts)
 	}
 	if s.MaximumRecordAgeInSeconds > 0 {
-		rules += fmt.Sprint(", up to an age of ", ageOf(float64(s.MaximumRecordAgeInSeconds)))
+		rules += fmt.Sprint(", up to an age of ", ageOf(s.MaximumRecordAgeInSeconds))
 	}
 	if s.BisectBatchOnFunctionError {
 		rules += ", with bisection"

@@ -3,6 +3,7 @@ package use
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"path"
 	"strings"
 	"time"
@@ -114,21 +115,12 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 	if err := addBacklogs(e.Ctx, c.EndpointFlags, rows...); err != nil {
 		return err
 	}
-	if c.JSON {
-		return cli.PrintJSON(e.Stdout, map[string]any{"queues": rows})
-	}
-	if len(rows) == 0 {
-		_, err := fmt.Fprintln(e.Stdout, "no queues")
-		return err
-	}
-	table := cli.NewTable(e.Stdout)
-	fmt.Fprintln(table, "NAME\tSTATUS\tSTREAM\t"+backlogColumns+"\tCREATED\tARN")
+	const header = "NAME\tSTATUS\tSTREAM\t" + backlogColumns + "\tCREATED\tARN"
+	err = cli.PrintList(e, c.JSON, "queues", rows, header, func(w io.Writer, r *queueRow) {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
+	})
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
-	}
-	err = table.Flush()
-	for _, r := range rows {
-		if r.Problem != "" {
+		if r.Problem != "" && !c.JSON {
 			fmt.Fprintf(e.Stderr, "queue %s: %s\n", r.Name, r.Problem) // scripts count the table's columns and lines
 		}
 	}
@@ -184,30 +176,28 @@ func (c *queueDescribeCmd) Run(e *cli.Env) error {
 	if err := addBacklogs(e.Ctx, c.EndpointFlags, &d.queueRow); err != nil {
 		return err
 	}
-	if c.JSON {
-		return cli.PrintJSON(e.Stdout, d)
-	}
+	return cli.JSONFlag{JSON: c.JSON}.Print(e, d, d.print)
+}
+
+func (d queueDetails) print(w io.Writer) {
 	receives := "no limit"
 	if d.MaxReceives > 0 {
 		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
 	}
-	table := cli.NewTable(e.Stdout)
-	fmt.Fprintf(table, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
-	if d.Problem != "" {
-		fmt.Fprintf(table, "  PROBLEM\t%s\n", d.Problem)
-	}
-	fmt.Fprintf(table, "  ARN\t%s\n", d.ARN)
-	fmt.Fprintf(table, "  stream\t%s, from %s (%s)\n", d.Stream, d.From, cli.Dash(d.Start))
-	fmt.Fprintf(table, "  visibility\t%v\n", time.Duration(d.Visibility)*time.Second)
-	fmt.Fprintf(table, "  max receives\t%s\n", receives)
+	line := detailLines(w)
+	fmt.Fprintf(w, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
+	line("PROBLEM", d.Problem)
+	line("ARN", d.ARN)
+	line("stream", fmt.Sprintf("%s, from %s (%s)", d.Stream, d.From, cli.Dash(d.Start)))
+	line("visibility", ageOf(d.Visibility).String())
+	line("max receives", receives)
 	if b := d.Backlog; b != nil {
-		fmt.Fprintf(table, "  backlog\t%s visible, %s in flight, %s\n", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))
-		fmt.Fprintf(table, "  oldest record\t%s\n", b.oldest())
+		line("backlog", fmt.Sprintf("%s visible, %s in flight, %s", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter")))
+		line("oldest record", b.oldest())
 		if b.Expired > 0 {
-			fmt.Fprintf(table, "  LOST\t%s expired without an acknowledgement\n", text.Plural(b.Expired, "record"))
+			line("LOST", text.Plural(b.Expired, "record")+" expired without an acknowledgement")
 		}
 	}
-	return table.Flush()
 }
 
 type queueCreateCmd struct {

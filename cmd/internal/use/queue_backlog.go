@@ -8,11 +8,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
-	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
@@ -54,7 +52,7 @@ func (b *backlogRow) columns() string {
 func (b *backlogRow) oldest() string {
 	s := "none"
 	if b.Visible+b.InFlight > 0 {
-		s = (time.Duration(b.Oldest) * time.Second).String()
+		s = ageOf(b.Oldest).String()
 	}
 	if b.Incomplete {
 		s += " (some shards are unreadable)"
@@ -131,14 +129,12 @@ func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []
 	return rows
 }
 
-func printStreamQueues(w io.Writer, rows []*streamQueueRow) error {
+func printStreamQueues(table io.Writer, rows []*streamQueueRow) {
 	if len(rows) == 0 {
-		return nil
+		return
 	}
-	table := cli.NewTable(w)
 	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
 	for _, r := range rows {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, r.Status, cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
 	}
-	return table.Flush()
 }

@@ -23,19 +23,21 @@ func TestChannelStatusNamesTheProblem(t *testing.T) {
 		`1 failure in a row: \x1b[2J`:                                           {Failures: 1, Error: "\x1b[2J", DeadLetters: 3},
 	} {
 		var out strings.Builder
-		err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", DeadLetters: "s3://lake/errors/", Progress: p})
-		if line := strings.Split(out.String(), "\n")[1]; err != nil || strings.Join(strings.Fields(line), " ") != "PROBLEM "+want {
-			t.Errorf("got %q and %v, want the problem %q", line, err, want)
+		r := channelRow{Name: "raw", Status: "ACTIVE", DeadLetters: "s3://lake/errors/", Progress: p}
+		r.print(&out)
+		if line := strings.Split(out.String(), "\n")[1]; strings.Join(strings.Fields(line), " ") != "PROBLEM "+want {
+			t.Errorf("got %q, want the problem %q", line, want)
 		}
 	}
 }
 
 func TestChannelStatusShowsWarningBesideProblem(t *testing.T) {
 	var out strings.Builder
-	err := printChannel(&out, &channelRow{Name: "raw", Status: "ACTIVE", Reason: "a copy delivers", Progress: &lag.Channel{Failures: 1, Error: "refused"}})
+	r := channelRow{Name: "raw", Status: "ACTIVE", Reason: "a copy delivers", Progress: &lag.Channel{Failures: 1, Error: "refused"}}
+	r.print(&out)
 	const want = "PROBLEM 1 failure in a row: refused WARNING a copy delivers Then run: shardstream channel update raw --clear-warning"
-	if err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
-		t.Errorf("got %q and %v", out.String(), err)
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("got %q", out.String())
 	}
 }
 

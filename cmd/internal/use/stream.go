@@ -132,24 +132,18 @@ func (c *streamListCmd) Run(e *cli.Env) error {
 		if err != nil {
 			return err
 		}
-		return c.printDeleted(e.Stdout, v.Meta)
+		return c.printDeleted(e, v.Meta)
 	}
 	rows, err := c.rows(e)
 	if err != nil {
 		return err
 	}
-	return cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"streams": rows}, func(w io.Writer) {
-		if len(rows) == 0 {
-			fmt.Fprintln(w, "no streams")
-			return
-		}
-		fmt.Fprintln(w, "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED\tRECORDS\tSIZE")
-		for _, r := range rows {
-			protected := map[string]string{"true": "yes", "false": "no"}[known(r.Protected)]
-			records, bytes := r.sizeTexts()
-			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%dh\t%s\t%s\t%s\t%s\n",
-				r.Name, r.Status, r.Open, known(r.Shards), known(r.Offline), r.Retention, r.Created, cli.Dash(protected), records, bytes)
-		}
+	const header = "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED\tRECORDS\tSIZE"
+	return cli.PrintList(e, c.JSON, "streams", rows, header, func(w io.Writer, r streamRow) {
+		protected := map[string]string{"true": "yes", "false": "no"}[known(r.Protected)]
+		records, bytes := r.sizeTexts()
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%dh\t%s\t%s\t%s\t%s\n",
+			r.Name, r.Status, r.Open, known(r.Shards), known(r.Offline), r.Retention, r.Created, cli.Dash(protected), records, bytes)
 	})
 }
 
@@ -233,21 +227,18 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	rows, queues := shardRows(v, s), streamQueueRows(e.Ctx, v, s)
 	keys := dataKeyRows(v.Meta.Cluster, s.Stream, time.Now())
 	row, limits := rowsWithSizes(e.Ctx, v, s)[0], streamLimits{s.FindDataKey(s.DataKey).GetKeyId(), int64(s.MaxRecordKib) << 10}
-	if c.JSON {
-		return cli.PrintJSON(e.Stdout, struct {
-			streamRow
-			streamLimits
-			DataKeys  []dataKeyRow      `json:"dataKeys"`
-			ShardList []shardRow        `json:"shardList"`
-			Queues    []*streamQueueRow `json:"queues"`
-		}{row, limits, keys, rows, queues})
-	}
-	printStreamHead(e.Stdout, row, limits)
-	printDataKeys(e.Stdout, keys)
-	if err := printShards(e.Stdout, rows); err != nil {
-		return err
-	}
-	return printStreamQueues(e.Stdout, queues)
+	return cli.JSONFlag{JSON: c.JSON}.Print(e, struct {
+		streamRow
+		streamLimits
+		DataKeys  []dataKeyRow      `json:"dataKeys"`
+		ShardList []shardRow        `json:"shardList"`
+		Queues    []*streamQueueRow `json:"queues"`
+	}{row, limits, keys, rows, queues}, func(w io.Writer) {
+		printStreamHead(w, row, limits)
+		printDataKeys(w, keys)
+		printShards(w, rows)
+		printStreamQueues(w, queues)
+	})
 }
 
 func shardRows(v *health.View, s *metadata.Stream) []shardRow {
@@ -315,8 +306,7 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	}
 }
 
-func printShards(w io.Writer, rows []shardRow) error {
-	table := cli.NewTable(w)
+func printShards(table io.Writer, rows []shardRow) {
 	header := "SHARD\tSTATE\tLEADER\tEPOCH\tIN SYNC\tOTHERS\tSTART\tHW\tEND"
 	archives := slices.ContainsFunc(rows, func(r shardRow) bool { return r.Archived != nil })
 	if archives {
@@ -346,7 +336,6 @@ func printShards(w io.Writer, rows []shardRow) error {
 		}
 		fmt.Fprintln(table)
 	}
-	return table.Flush()
 }
 
 func inSyncText(nodes []string, acknowledge string) string {

@@ -96,7 +96,7 @@ type deletedRow struct {
 	KeptUntil string `json:"keptUntil"`
 }
 
-func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
+func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 	rows := []deletedRow{}
 	for _, s := range keptStreams(m) {
 		until := metadata.LivedUntil(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
@@ -104,19 +104,14 @@ func (c *streamListCmd) printDeleted(w io.Writer, m *metadata.View) error {
 		r.Name, r.Status = s.Deletion.Name, "DELETED"
 		rows = append(rows, r)
 	}
-	if c.JSON {
-		return cli.PrintJSON(w, map[string]any{"streams": rows})
-	}
-	if len(rows) == 0 {
-		_, err := fmt.Fprintln(w, "no deleted streams (brokers keep them for --keep-deleted)")
+	if len(rows) == 0 && !c.JSON {
+		_, err := fmt.Fprintln(e.Stdout, "no deleted streams (brokers keep them for --keep-deleted)")
 		return err
 	}
-	table := cli.NewTable(w)
-	fmt.Fprintln(table, "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL")
-	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, *r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
-	}
-	return table.Flush()
+	const header = "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL"
+	return cli.PrintList(e, c.JSON, "streams", rows, header, func(w io.Writer, r deletedRow) {
+		fmt.Fprintf(w, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, *r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
+	})
 }
 
 // keptFlags are the flags that undelete and purge share.

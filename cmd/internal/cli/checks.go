@@ -1,9 +1,14 @@
 package cli
 
 import (
-	"fmt"
+	"cmp"
 	"reflect"
 	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/internal/values"
 
 	"github.com/alecthomas/kong"
 )
@@ -23,21 +28,31 @@ func CheckAccount(id string) error {
 	return nil
 }
 
-// checkRanges returns an error if a flag's number is not what its tag "want" says: "1 to 10", "at least 1" or "more than 0".
+// checkRanges returns an error if a flag's value is not what its tag "want" says. Zero turns off an optional flag without a default.
 func checkRanges(command *kong.Context) error {
 	for _, f := range command.Flags() {
-		if want := f.Tag.Get("want"); want != "" && !inRange(f.Target.Convert(reflect.TypeFor[float64]()).Float(), want) {
-			return Usagef("--%s %v: want %s", f.Name, f.Target, want)
+		want, value := f.Tag.Get("want"), reflect.Indirect(f.Target)
+		isOff := f.Target.IsZero() && !f.HasDefault && !f.Required
+		if want != "" && !isOff && !inRange(value.Convert(reflect.TypeFor[float64]()).Float(), want) {
+			return Usagef("--%s %v: want %s", f.Name, value, want)
 		}
 	}
 	return nil
 }
 
-func inRange(n float64, want string) bool {
-	has := func(form string, bounds ...any) bool {
-		_, err := fmt.Sscanf(want, form, bounds...)
-		return err == nil
+// inRange reports whether n meets a rule like "1 to 10", "at least 1h", "more than 0" or "whole seconds from 1s to 1h".
+func inRange(n float64, rule string) bool {
+	bound := func(word string) float64 {
+		d, _ := values.Duration(word)
+		plain, _ := strconv.ParseFloat(word, 64)
+		return cmp.Or(plain, float64(d))
 	}
-	var low, high float64
-	return has("%f to %f", &low, &high) && low <= n && n <= high || has("at least %f", &low) && n >= low || want == "more than 0" && n > 0
+	if rest, ok := strings.CutPrefix(rule, "whole seconds from "); ok {
+		return time.Duration(n)%time.Second == 0 && inRange(n, rest)
+	} else if low, high, ok := strings.Cut(rule, " to "); ok {
+		return bound(low) <= n && n <= bound(high)
+	} else if low, ok := strings.CutPrefix(rule, "at least "); ok {
+		return n >= bound(low)
+	}
+	return rule == "more than 0" && n > 0
 }

@@ -54,7 +54,7 @@ type BackupCmd struct {
 	Broker  []string      `aliases:"brokers" default:"127.0.0.1:7070" placeholder:"HOST:PORT" help:"gRPC addresses of brokers, repeatable or comma-separated (${default})."`
 	Certs   string        `placeholder:"DIR" help:"Your folder from 'shardstream certs issue backup', if the cluster uses TLS."`
 	Profile string        `placeholder:"NAME" help:"Take the brokers and the folder from this profile of ~/.aws/config. S3 does not use it."`
-	Keep    time.Duration `env:"-" placeholder:"DURATION" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
+	Keep    time.Duration `env:"-" placeholder:"DURATION" want:"at least 1h" help:"After the backup, delete this cluster's backups that are older than this, such as 7d; at least 1h (default: keep all)."`
 	Verify  bool          `env:"-" help:"Read the whole backup back, and check its checksums."`
 	DryRun  bool          `env:"-" help:"Only count what would be copied and deleted."`
 
@@ -102,10 +102,7 @@ func (r *backupReport) say(format string, args ...any) {
 }
 
 func (c *BackupCmd) Run(e *cli.Env) (err error) {
-	switch {
-	case c.Keep != 0 && c.Keep < time.Hour:
-		return cli.Usagef("--keep %v: want at least 1h", c.Keep)
-	case c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0):
+	if c.Forget && (c.DryRun || c.Verify || c.Keep != 0 || len(c.DropCluster) > 0) {
 		return cli.Usagef("--forget makes no backup: leave out --dry-run, --verify, --keep and --drop-cluster")
 	}
 	for _, id := range c.DropCluster {

@@ -20,7 +20,6 @@ import (
 const (
 	MaxQueueBatch = 10
 	MaxWait       = 20 * time.Second
-	MaxVisibility = 12 * time.Hour
 )
 
 // QueueRecord is one delivery of a record.

@@ -14,13 +14,10 @@ import (
 type functionFlag struct {
 	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, and http+URL for a plain POST. Repeat the flag for more functions."`
 
-	FunctionTimeout time.Duration `placeholder:"DURATION" help:"How long a call of a --function may take, and so how long its shard waits after a restart during the call (default: 16m, or 30s for http+URL)."`
+	FunctionTimeout time.Duration `placeholder:"DURATION" want:"at least 1s" help:"How long a call of a --function may take, and so how long its shard waits after a restart during the call (default: 16m, or 30s for http+URL)."`
 }
 
 func (f functionFlag) checkFunctions() error {
-	if f.FunctionTimeout != 0 && f.FunctionTimeout < time.Second {
-		return cli.Usagef("--function-timeout %v: want at least 1s", f.FunctionTimeout)
-	}
 	if _, err := new(destination.Set).WithFunctions(f.Function, f.FunctionTimeout); err != nil {
 		return cli.Usagef("--function: %w", err)
 	}

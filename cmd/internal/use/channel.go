@@ -54,7 +54,7 @@ type channelCreateCmd struct {
 	sourceFlags
 	Bucket string `required:"" env:"-" placeholder:"NAME" help:"Bucket for the objects. With --table it gets only the dead letters."`
 	connect.EndpointFlags
-	Freshness   time.Duration `default:"5m" help:"How long a record may wait for its delivery. A shorter time makes more and smaller files."`
+	Freshness   time.Duration `default:"5m" want:"whole seconds from 1s to 24h" help:"How long a record may wait for its delivery. A shorter time makes more and smaller files."`
 	Format      string        `default:"json" enum:"json,string,byte-array,gsr-json" help:"What the records are: json, string (UTF-8), byte-array, or for tables gsr-json. Other records become dead letters."`
 	Compression string        `placeholder:"TYPE" help:"none, gzip or zstd for objects (default: none); none, snappy or zstd for tables (default: zstd)."`
 
@@ -155,11 +155,7 @@ func (c *channelCreateCmd) check() error {
 	case !table && c.Schema+c.PartitionColumn != "":
 		return cli.Usagef("--schema and --partition-column go with --table")
 	}
-	return checkFreshness(c.Freshness)
-}
-
-func checkFreshness(d time.Duration) error {
-	return checkSeconds("--freshness", d, time.Second, 24*time.Hour)
+	return nil
 }
 
 // input returns the request for a channel of the stream with the ARN source.
@@ -222,7 +218,7 @@ func unlessEmpty(s string) *string {
 
 type channelUpdateCmd struct {
 	channelFlags
-	Freshness    *time.Duration `help:"How long a record may wait for its delivery."`
+	Freshness    *time.Duration `want:"whole seconds from 1s to 24h" help:"How long a record may wait for its delivery."`
 	Logging      *bool          `negatable:"" help:"Log each delivery."`
 	ClearWarning bool           `env:"-" help:"Only clear the channel's warning. Any other update clears it too."`
 	cli.JSONFlag
@@ -239,11 +235,6 @@ Examples:
 func (c *channelUpdateCmd) Run(e *cli.Env) error {
 	if c.Freshness == nil && c.Logging == nil && !c.ClearWarning {
 		return cli.Usagef("give --freshness, --logging or --no-logging, or --clear-warning")
-	}
-	if c.Freshness != nil {
-		if err := checkFreshness(*c.Freshness); err != nil {
-			return err
-		}
 	}
 	ch, err := c.find(e)
 	if err != nil {

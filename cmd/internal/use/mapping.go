@@ -55,13 +55,13 @@ type mappingCreateCmd struct {
 	Last   int  `env:"-" placeholder:"N" help:"With --dry-run, how many records to try, up to 100000 (default: 1000)."`
 
 	BatchSize      int           `default:"100" env:"-" placeholder:"N" want:"1 to 10000" help:"The most records in one call, up to 10000 (${default})."`
-	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
+	BatchWindow    time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 5m" help:"How long to wait for a full batch, up to 5m (default: do not wait)."`
 	Parallel       int           `default:"1" env:"-" placeholder:"N" want:"1 to 10" help:"Calls at a time for each shard, up to 10. Each key stays in order (${default})."`
 	Filter         []string      `sep:"none" env:"-" placeholder:"PATTERN" help:"Pass only the records that match this JSON pattern. Repeat the flag for alternatives."`
-	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" help:"Pass a state from call to call within windows of this length, up to 15m."`
+	TumblingWindow time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 0s to 15m" help:"Pass a state from call to call within windows of this length, up to 15m."`
 
 	Retries         *int          `env:"-" placeholder:"N" help:"Discard a batch after this many retries (default: no limit)."`
-	MaxAge          time.Duration `env:"-" placeholder:"DURATION" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
+	MaxAge          time.Duration `env:"-" placeholder:"DURATION" want:"whole seconds from 1m to 7d" help:"Discard the records that are older than this, from 1m to 168h (default: no limit)."`
 	Bisect          bool          `env:"-" help:"Split a failed batch in two, to find the record that fails."`
 	PartialFailures bool          `env:"-" help:"Read batchItemFailures in the function's response (ReportBatchItemFailures)."`
 	OnFailure       string        `env:"-" placeholder:"DESTINATION" help:"Where to put a failure record for each discarded batch: a stream's name, s3://BUCKET, or an ARN."`
@@ -141,11 +141,7 @@ func (c *mappingCreateCmd) check() error {
 	case c.OnFailure != "" && !arn.IsARN(c.OnFailure) && !cli.ValidName(strings.TrimPrefix(c.OnFailure, "s3://")):
 		return cli.Usagef("--on-failure %s: want a stream's name, s3://BUCKET without a path, or an ARN", c.OnFailure)
 	}
-	return cmp.Or(
-		checkSeconds("--batch-window", c.BatchWindow, 0, 5*time.Minute),
-		checkSeconds("--tumbling-window", c.TumblingWindow, 0, 15*time.Minute),
-		checkSeconds("--max-age", cmp.Or(c.MaxAge, time.Minute), time.Minute, 7*24*time.Hour),
-	)
+	return nil
 }
 
 // settings returns the request for a mapping of the stream with the ARN source.

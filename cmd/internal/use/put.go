@@ -27,7 +27,7 @@ type PutCmd struct {
 	Files      []string `arg:"" name:"file" optional:"" help:"Files to read, in this order. Without a file, or for -, put reads stdin."`
 	formatFlags
 	keyFlags
-	Create       int  `placeholder:"SHARDS" help:"Create the stream with this many shards if it does not exist."`
+	Create       int  `placeholder:"SHARDS" want:"at least 1" help:"Create the stream with this many shards if it does not exist."`
 	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
 	connect.EndpointFlags
 	Batch       int           `default:"500" want:"1 to 500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
@@ -73,9 +73,6 @@ Examples:
 }
 
 func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
-	if c.Create < 0 {
-		return cli.Usagef("--create %d: want at least 1 shard", c.Create)
-	}
 	in, err := c.reader(e)
 	if err != nil {
 		return err

@@ -60,14 +60,6 @@ func (f queueFlags) open(e *cli.Env) (*sdk.Queue, error) {
 	return q, q.AwaitCreated(e.Ctx)
 }
 
-// checkSeconds checks a duration that the API takes in seconds.
-func checkSeconds(flag string, d, least, most time.Duration) error {
-	if d < least || d > most || d%time.Second != 0 {
-		return cli.Usagef("%s %v: want whole seconds from %v to %v", flag, d, least, most)
-	}
-	return nil
-}
-
 // queueRow is a queue as --json prints it.
 type queueRow struct {
 	Name    string `json:"name"`
@@ -204,7 +196,7 @@ type queueCreateCmd struct {
 	Name string `arg:"" name:"queue" help:"Name of the new queue."`
 	sourceFlags
 	connect.EndpointFlags
-	Visibility  time.Duration `default:"30s" help:"How long a received record stays hidden, unless the receiver sets another time."`
+	Visibility  time.Duration `default:"30s" want:"whole seconds from 0s to 12h" help:"How long a received record stays hidden, unless the receiver sets another time."`
 	MaxReceives int32         `default:"6" placeholder:"N" want:"0 to 1000" help:"Deliveries after which a record becomes a dead letter, or 0 for no limit (${default})."`
 	cli.JSONFlag
 }
@@ -220,7 +212,7 @@ Examples:
 
 func (c *queueCreateCmd) Run(e *cli.Env) error {
 	source, from, err := c.source()
-	if err := cmp.Or(err, checkSeconds("--visibility", c.Visibility, 0, sdk.MaxVisibility)); err != nil {
+	if err != nil {
 		return err
 	}
 	dead := &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: &c.MaxReceives}

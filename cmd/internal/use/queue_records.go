@@ -36,7 +36,7 @@ func printDelivery(w io.Writer, r sdk.QueueRecord) error {
 type queueReceiveCmd struct {
 	queueFlags
 	Count int           `short:"n" default:"1" placeholder:"N" want:"1 to 10" help:"Receive up to N records, 1 to 10 (${default})."`
-	Wait  time.Duration `default:"5s" help:"How long to wait for the first record, 1s to 20s."`
+	Wait  time.Duration `default:"5s" want:"whole seconds from 1s to 20s" help:"How long to wait for the first record, 1s to 20s."`
 	Ack   bool          `env:"-" help:"Acknowledge each record after printing it."`
 	JSON  bool          `name:"json" help:"Print a line of JSON for each record, with its id, key and receipt handle."`
 }
@@ -52,9 +52,6 @@ Examples:
 }
 
 func (c *queueReceiveCmd) Run(e *cli.Env) error {
-	if err := checkSeconds("--wait", c.Wait, time.Second, sdk.MaxWait); err != nil {
-		return err
-	}
 	q, err := c.open(e)
 	if err != nil {
 		return err

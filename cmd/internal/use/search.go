@@ -21,7 +21,7 @@ type SearchCmd struct {
 	Where    string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10 and status != paid'."`
 	Pattern  string `env:"-" placeholder:"JSON" help:"JSON pattern as in EventBridge, such as '{\"status\":[\"failed\"]}'."`
 	Sequence string `env:"-" placeholder:"NUMBER" help:"Find the record with this sequence number."`
-	Count    int64  `short:"n" aliases:"limit" env:"-" placeholder:"N" help:"Stop after N matches."`
+	Count    int64  `short:"n" aliases:"limit" env:"-" placeholder:"N" want:"at least 1" help:"Stop after N matches."`
 	Continue string `env:"-" placeholder:"TOKEN" help:"Continue a search that has stopped and printed this token. Keep its other flags."`
 	Format   string `enum:"lines,json" default:"lines" env:"-" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
 	cli.JSONFlag
@@ -58,8 +58,6 @@ func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 		return cli.Usagef("--from takes a time: use --sequence for this record, or 'shardstream tail --from' to read on from it")
 	case from == sdk.Latest:
 		return cli.Usagef("--from %s: search reads stored records; 'shardstream tail' prints new ones", c.From)
-	case c.Count < 0:
-		return cli.Usagef("--count %d: want at least 1", c.Count)
 	}
 	s.From = from.Time()
 	if s.Selection, err = c.selection(s.From); err != nil {

@@ -12,7 +12,7 @@ import (
 
 type streamCreateCmd struct {
 	streamFlags
-	Shards int32 `xor:"mode" placeholder:"N" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
+	Shards int32 `xor:"mode" placeholder:"N" want:"at least 1" help:"Create a provisioned stream with this many shards. Otherwise the stream is on demand."`
 	Auto   bool  `xor:"mode" help:"Spread records evenly over the shards. Records then need no key, and have no order."`
 	cli.JSONFlag
 }
@@ -28,12 +28,9 @@ Examples:
 func (c *streamCreateCmd) Run(e *cli.Env) error {
 	name, _ := parseStreamARN(c.Name)
 	in := &kinesis.CreateStreamInput{StreamName: &name}
-	switch {
-	case c.Shards < 0:
-		return cli.Usagef("--shards %d: want at least 1", c.Shards)
-	case c.Shards > 0:
+	if c.Shards > 0 {
 		in.ShardCount = &c.Shards
-	default:
+	} else {
 		in.StreamModeDetails = &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}
 	}
 	if c.Auto {

@@ -19,9 +19,9 @@ type WorkCmd struct {
 	queueFlags
 	Command     []string      `arg:"" help:"The program and its arguments, after '--'. For pipes and variables, use sh -c '...'."`
 	Concurrency int           `short:"j" default:"1" placeholder:"N" want:"1 to 1000" help:"Commands that run at the same time (${default})."`
-	RetryAfter  time.Duration `default:"30s" help:"Time from a failure to the record's next delivery."`
+	RetryAfter  time.Duration `default:"30s" want:"whole seconds from 0s to 1h" help:"Time from a failure to the record's next delivery."`
 	Timeout     time.Duration `placeholder:"DURATION" want:"at least 0" help:"Stop a command after this time, and count it as failed (default: no limit)."`
-	Visibility  time.Duration `default:"30s" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
+	Visibility  time.Duration `default:"30s" want:"whole seconds from 1s to 1h" help:"How long records stay hidden if this worker dies. It replaces the queue's timeout. Commands may run longer."`
 	MaxPause    time.Duration `default:"1m" want:"at least 0" help:"Longest pause between records while every command fails. 0 never slows down."`
 	UntilEmpty  bool          `help:"Stop when no command runs and no record is visible. Records that wait for a retry stay in the queue. The exit status is 1 after a failed delivery or a signal."`
 	JSON        bool          `name:"json" env:"-" help:"At the end, print the numbers of acknowledged and failed deliveries as JSON. The commands' output goes to stderr."`
@@ -56,9 +56,6 @@ type workReport struct {
 var errInterrupted = errors.New("interrupted; the queue may still have records")
 
 func (c *WorkCmd) Run(e *cli.Env) error {
-	if err := cmp.Or(checkSeconds("--visibility", c.Visibility, time.Second, time.Hour), checkSeconds("--retry-after", c.RetryAfter, 0, time.Hour)); err != nil {
-		return err
-	}
 	if _, err := exec.LookPath(c.Command[0]); err != nil {
 		return cli.Usagef("%w; for a line of shell, use sh -c '...'", err)
 	}

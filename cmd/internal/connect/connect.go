@@ -170,16 +170,21 @@ func (f *BrokerFlags) apply(p profile) (err error) {
 	return err
 }
 
-// Identity reads the directory of --certs. It returns nil without that flag.
-func (f *BrokerFlags) Identity() (*mtls.Identity, error) {
-	if f.Certs == "" {
+// OpenCerts reads the directory of --certs. It returns nil without that flag.
+func OpenCerts(cfg mtls.Config) (*mtls.Identity, error) {
+	if cfg.Dir == "" {
 		return nil, nil
 	}
-	id, err := mtls.Open(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{mtls.Operator, mtls.Broker}})
+	id, err := mtls.Open(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("--certs %s: %w", f.Certs, err)
+		return nil, fmt.Errorf("--certs %s: %w", cfg.Dir, err)
 	}
 	return id, nil
+}
+
+// Identity returns the operator's certificate, or nil without --certs.
+func (f *BrokerFlags) Identity() (*mtls.Identity, error) {
+	return OpenCerts(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{mtls.Operator, mtls.Broker}})
 }
 
 // Look reads the metadata from the first broker that answers.
@@ -225,6 +230,14 @@ func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (index uint6
 		return 0, cli.Usagef("--broker: no broker is named")
 	}
 	return admin.Propose(ctx, id, f.Broker, cmd)
+}
+
+// Change proposes a command that takes effect at once, and then prints the message.
+func (f *BrokerFlags) Change(e *cli.Env, asJSON bool, cmd *pb.Command, message string) error {
+	if _, err := f.Propose(e.Ctx, cmd); err != nil {
+		return err
+	}
+	return cli.JSONFlag{JSON: asJSON}.PrintDone(e, message)
 }
 
 // Reachable replaces an unspecified host in a listen address with the loopback address.

@@ -116,7 +116,7 @@ func (c *archiveGiveUpCmd) giveUp(e *cli.Env, report *archiveReport) error {
 			return err
 		}
 	}
-	by := (&recoverCmd{By: c.By}).name()
+	by := operatorName(c.By)
 	for some := range slices.Chunk(report.Lost, rangesAtOnce) {
 		command := &pb.GiveUpChunks{By: by, Reason: cmp.Or(c.Reason, "the archive has lost these records")}
 		for _, l := range some {

@@ -116,14 +116,12 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	}
 	cluster := &backup.Cluster{Brokers: c.Broker}
 	defer cluster.Close()
-	if c.Certs != "" {
-		roles := []mtls.Role{mtls.Backup, mtls.Gateway, mtls.Broker}
-		if c.Forget {
-			roles = mtls.Roles
-		}
-		if cluster.TLS, err = mtls.Open(mtls.Config{Dir: c.Certs, Roles: roles}); err != nil {
-			return fmt.Errorf("--certs %s: %w", c.Certs, err)
-		}
+	roles := []mtls.Role{mtls.Backup, mtls.Gateway, mtls.Broker}
+	if c.Forget {
+		roles = mtls.Roles
+	}
+	if cluster.TLS, err = connect.OpenCerts(mtls.Config{Dir: c.Certs, Roles: roles}); err != nil {
+		return err
 	}
 	location := backup.LocationName(c.Location, c.S3Endpoint)
 	if c.Forget {

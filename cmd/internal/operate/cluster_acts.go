@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,6 +20,8 @@ import (
 type actFlags struct {
 	connect.BrokerFlags
 	JSON bool `name:"json" help:"Print JSON: one object on a line, with --wait one per check."`
+
+	shown string // the last line of progress
 }
 
 // waitFlags are the flags of commands that move replicas.
@@ -44,17 +47,13 @@ Examples:
 }
 
 func (c *drainCmd) Run(e *cli.Env) error {
-	index, err := c.Propose(e.Ctx, &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: c.Node}}})
-	if err != nil {
-		return err
-	}
 	w := &moveWatch{
-		actFlags: c.actFlags, waitFlags: c.waitFlags, index: index,
+		actFlags: c.actFlags, waitFlags: c.waitFlags,
 		movement: func(v *health.View) health.Movement { return health.Drain(v, c.Node) },
 		started:  fmt.Sprintf("broker %s is being drained", c.Node),
 		done:     fmt.Sprintf("broker %s is drained: it holds no replicas; remove it with: shardstream cluster remove %s", c.Node, c.Node),
 	}
-	return w.run(e)
+	return w.run(e, &pb.Command{Op: &pb.Command_DrainBroker{DrainBroker: &pb.DrainBroker{NodeId: c.Node}}})
 }
 
 type undrainCmd struct {
@@ -67,7 +66,7 @@ func (undrainCmd) Help() string {
 }
 
 func (c *undrainCmd) Run(e *cli.Env) error {
-	return c.simple(e, &pb.Command{Op: &pb.Command_UndrainBroker{UndrainBroker: &pb.UndrainBroker{NodeId: c.Node}}},
+	return c.Change(e, c.JSON, &pb.Command{Op: &pb.Command_UndrainBroker{UndrainBroker: &pb.UndrainBroker{NodeId: c.Node}}},
 		fmt.Sprintf("broker %s is in use again", c.Node))
 }
 
@@ -90,17 +89,13 @@ Examples:
 func (c *removeCmd) Run(e *cli.Env) error {
 	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
 	message := fmt.Sprintf("broker %s is removed: its process ends by itself; delete its data directory", c.Node)
-	shown := ""
 	for until := time.Now().Add(removeTimeout); ; {
-		err := c.simple(e, cmd, message)
+		err := c.Change(e, c.JSON, cmd, message)
 		var later admin.NotYet
 		if !errors.As(err, &later) || time.Now().After(until) {
 			return err
 		}
-		if line := later.Error(); line != shown {
-			fmt.Fprintln(cli.JSONFlag{JSON: c.JSON}.Notes(e), line)
-			shown = line
-		}
+		_ = c.printNews(e, later.Error()) // the removal continues without its output
 		if wait.For(e.Ctx, removeEvery) != nil {
 			return err
 		}
@@ -132,64 +127,71 @@ Examples:
 func (c *rebalanceCmd) Run(e *cli.Env) error {
 	cmd := &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: c.Stop}}}
 	if c.Stop {
-		return c.simple(e, cmd, "rebalancing is stopped")
-	}
-	index, err := c.Propose(e.Ctx, cmd)
-	if err != nil {
-		return err
+		return c.Change(e, c.JSON, cmd, "rebalancing is stopped")
 	}
 	w := &moveWatch{
-		actFlags: c.actFlags, waitFlags: c.waitFlags, index: index,
+		actFlags: c.actFlags, waitFlags: c.waitFlags,
 		movement: health.Rebalance, started: "the cluster is being rebalanced", done: "the cluster is balanced",
 	}
-	return w.run(e)
+	return w.run(e, cmd)
 }
 
-// simple sends a command that takes effect at once.
-func (f *actFlags) simple(e *cli.Env, cmd *pb.Command, message string) error {
-	if _, err := f.Propose(e.Ctx, cmd); err != nil {
-		return err
+// follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for LookAround.
+func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
+	for {
+		switch v, err := f.LookAround(e.Ctx, replicas); {
+		case e.Ctx.Err() != nil, err != nil && !w.Wait:
+			return cmp.Or(e.Ctx.Err(), err)
+		case err != nil:
+			fmt.Fprintf(e.Stderr, "%v; trying again\n", err)
+		case v.Meta.Index < index: // this broker lags behind or is cut off: ask the next one
+			f.Broker = append(slices.Clone(f.Broker[1:]), f.Broker[0])
+		default:
+			if done, err := show(v); err != nil || done || !w.Wait {
+				return err
+			}
+		}
+		if err := wait.For(e.Ctx, w.Interval); err != nil {
+			return err
+		}
 	}
-	return cli.JSONFlag{JSON: f.JSON}.PrintDone(e, message)
+}
+
+// printNews prints a line of progress unless it is the same as the last one, because a log needs no repeated lines.
+func (f *actFlags) printNews(e *cli.Env, line string) (err error) {
+	if line != f.shown {
+		_, err = fmt.Fprintln(cli.JSONFlag{JSON: f.JSON}.Notes(e), line)
+	}
+	f.shown = line
+	return err
 }
 
 // moveWatch shows the progress of a command that moves replicas.
 type moveWatch struct {
 	actFlags
 	waitFlags
-	index         uint64 // metadata index at which the command took effect
 	movement      func(*health.View) health.Movement
 	started, done string
 
 	rate health.MoveRate
 }
 
-// run checks until the movement is done, or once without --wait.
-func (w *moveWatch) run(e *cli.Env) error {
-	redraw := text.IsTerminal(e.Stdout) && !w.JSON
-	shown := ""
-	for {
-		v, err := w.LookAround(e.Ctx, true)
-		switch {
-		case e.Ctx.Err() != nil:
-			return w.interrupted(e, redraw)
-		case err != nil && !w.Wait:
-			return err
-		case err == nil && v.Meta.Index >= w.index:
-			m := w.movement(v)
-			m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
-			if err := w.show(e, m, redraw, &shown); err != nil || m.Done || !w.Wait {
-				return err
-			}
-		case err == nil && len(w.Broker) > 1: // this broker lags behind or is cut off: ask the next one
-			w.Broker = append(slices.Clone(w.Broker[1:]), w.Broker[0])
-		case err != nil:
-			fmt.Fprintf(e.Stderr, "%v; trying again\n", err)
-		}
-		if wait.For(e.Ctx, w.Interval) != nil {
-			return w.interrupted(e, redraw)
-		}
+// run proposes cmd, and checks until the movement is done, or once without --wait.
+func (w *moveWatch) run(e *cli.Env, cmd *pb.Command) error {
+	index, err := w.Propose(e.Ctx, cmd)
+	if err != nil {
+		return err
 	}
+	redraw := text.IsTerminal(e.Stdout) && !w.JSON
+	err = w.follow(e, w.waitFlags, index, true, func(v *health.View) (bool, error) {
+		m := w.movement(v)
+		m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
+		return m.Done, w.show(e, m, redraw)
+	})
+	if err != nil && e.Ctx.Err() != nil {
+		return w.interrupted(e, redraw)
+	}
+	return err
 }
 
 // interrupted reports after Ctrl-C that the move continues.
@@ -203,7 +205,7 @@ func (w *moveWatch) interrupted(e *cli.Env, redraw bool) error {
 	return nil
 }
 
-func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool, shown *string) (err error) {
+func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool) error {
 	if w.JSON {
 		return cli.PrintLine(e.Stdout, m)
 	}
@@ -211,15 +213,11 @@ func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool, shown *stri
 	if m.Done {
 		line = w.done
 	}
-	switch {
-	case redraw && w.Wait:
-		_, err = fmt.Fprintf(e.Stdout, "\r\x1b[K%s", line)
-		if m.Done {
-			_, err = fmt.Fprintln(e.Stdout)
-		}
-	case line != *shown: // a log needs no repeated lines
-		_, err = fmt.Fprintln(e.Stdout, line)
+	if !redraw || !w.Wait {
+		return w.printNews(e, line)
+	} else if m.Done {
+		line += "\n"
 	}
-	*shown = line
+	_, err := fmt.Fprint(e.Stdout, "\r\x1b[K", line)
 	return err
 }

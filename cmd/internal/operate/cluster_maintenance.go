@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"shardstream/admin"
@@ -36,8 +35,6 @@ type maintenanceFlags struct {
 	Wait     bool          `env:"-" help:"Wait until it is done, and show why it is not. After Ctrl-C, the exit status is 1."`
 	Interval time.Duration `default:"1s" want:"more than 0" help:"How often to check with --wait (${default})."`
 	Node     string        `arg:"" help:"The broker, by its node id."`
-
-	shown string // the last line of progress
 }
 
 type enterCmd struct{ maintenanceFlags }
@@ -86,27 +83,13 @@ func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, 
 		return err
 	}
 	prefix := fmt.Sprintf("broker %s %s: ", f.Node, state)
-	for {
-		v, err := f.LookAround(e.Ctx, false)
-		switch {
-		case err != nil && (!f.Wait || e.Ctx.Err() != nil):
-			return err
-		case err != nil:
-			fmt.Fprintf(e.Stderr, "%v; trying again\n", err)
-		case v.Meta.Index < index: // this broker lags behind or is cut off: ask the next one
-			f.Broker = append(slices.Clone(f.Broker[1:]), f.Broker[0])
-		case v.Meta.Broker(f.Node).GetMaintenance() != (cmd.GetEnterMaintenance() != nil):
-			return fmt.Errorf("somebody else has changed the maintenance of broker %s: see 'shardstream cluster status'", f.Node)
-		default:
-			rest := left(v, f.Node)
-			if err := f.show(e, rest == "", prefix+cmp.Or(rest, done)); err != nil || rest == "" || !f.Wait {
-				return err
-			}
+	return f.follow(e, waitFlags{f.Wait, f.Interval}, index, false, func(v *health.View) (bool, error) {
+		if v.Meta.Broker(f.Node).GetMaintenance() != (cmd.GetEnterMaintenance() != nil) {
+			return false, fmt.Errorf("somebody else has changed the maintenance of broker %s: see 'shardstream cluster status'", f.Node)
 		}
-		if err := wait.For(e.Ctx, f.Interval); err != nil {
-			return err
-		}
-	}
+		rest := left(v, f.Node)
+		return rest == "", f.show(e, rest == "", prefix+cmp.Or(rest, done))
+	})
 }
 
 // propose sends cmd. With --wait, it repeats cmd while the cluster refuses it for now.
@@ -129,13 +112,9 @@ func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, e
 	}
 }
 
-func (f *maintenanceFlags) show(e *cli.Env, done bool, line string) (err error) {
+func (f *maintenanceFlags) show(e *cli.Env, done bool, line string) error {
 	if f.JSON {
 		return cli.PrintLine(e.Stdout, map[string]any{"done": done, "message": line})
 	}
-	if line != f.shown {
-		_, err = fmt.Fprintln(e.Stdout, line)
-	}
-	f.shown = line
-	return err
+	return f.printNews(e, line)
 }

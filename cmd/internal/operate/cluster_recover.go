@@ -140,7 +140,7 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 	}
 	accepting, cancel := context.WithTimeout(e.Ctx, c.Timeout) // the first timeout may have passed while the user typed
 	defer cancel()
-	answer, err := client.AcceptDamage(accepting, &pb.AcceptDamageRequest{By: c.name(), Damage: list.GetDamage()})
+	answer, err := client.AcceptDamage(accepting, &pb.AcceptDamageRequest{By: operatorName(c.By), Damage: list.GetDamage()})
 	if err != nil {
 		return admin.BrokerError(v.AskedAt, err)
 	}
@@ -159,10 +159,8 @@ func confirm(e *cli.Env, records uint64, more string) error {
 	return cli.ExpectAnswer(e, strconv.FormatUint(records, 10))
 }
 
-func (c *recoverCmd) name() string {
-	if c.By != "" {
-		return c.By
-	}
+// operatorName returns the value of --by, or USER@HOST.
+func operatorName(by string) string {
 	name := "unknown"
 	if u, err := user.Current(); err == nil {
 		name = u.Username
@@ -170,7 +168,7 @@ func (c *recoverCmd) name() string {
 	if host, err := os.Hostname(); err == nil {
 		name += "@" + host
 	}
-	return name
+	return cmp.Or(by, name)
 }
 
 func (c *recoverCmd) printJSON(w io.Writer, report any) error {
@@ -283,7 +281,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 	}
 	for _, l := range ready {
 		name := l.Stream + "/" + l.Shard
-		if _, err := c.Propose(e.Ctx, l.Command(c.name(), c.Reason)); err != nil {
+		if _, err := c.Propose(e.Ctx, l.Command(operatorName(c.By), c.Reason)); err != nil {
 			return fmt.Errorf("%s: %w (recovered before it: %d of %d)", name, err, len(report.Recovered), len(ready))
 		}
 		report.Recovered = append(report.Recovered, name)

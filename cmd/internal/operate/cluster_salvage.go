@@ -82,9 +82,9 @@ func (c *salvageCmd) view(ctx context.Context) (*health.View, error) {
 	case c.Release:
 		return nil, cli.Usagef("with TLS, first run --to with a backup's certificate, and then --release with an operator's")
 	}
-	id, err := mtls.Open(mtls.Config{Dir: c.Certs, Roles: []mtls.Role{mtls.Backup, mtls.Gateway, mtls.Broker}})
+	id, err := connect.OpenCerts(mtls.Config{Dir: c.Certs, Roles: []mtls.Role{mtls.Backup, mtls.Gateway, mtls.Broker}})
 	if err != nil {
-		return nil, fmt.Errorf("--certs %s: %w", c.Certs, err)
+		return nil, err
 	}
 	return health.Look(ctx, id, c.Broker)
 }
@@ -118,7 +118,7 @@ func (c *salvageCmd) salvage(e *cli.Env, v *health.View, report *salvageReport) 
 		}
 	}
 	for _, l := range report.Copies {
-		release := &pb.ReleaseCopy{StreamId: l.Ref.StreamId, Shard: l.Ref.Shard, ReplicaId: l.Ref.ReplicaId, By: (&recoverCmd{By: c.By}).name()}
+		release := &pb.ReleaseCopy{StreamId: l.Ref.StreamId, Shard: l.Ref.Shard, ReplicaId: l.Ref.ReplicaId, By: operatorName(c.By)}
 		if _, err := c.Propose(e.Ctx, &pb.Command{Op: &pb.Command_ReleaseCopy{ReleaseCopy: release}}); err != nil {
 			return fmt.Errorf("%s: %w", l.Title, err)
 		}

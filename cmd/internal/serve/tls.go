@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
 	"shardstream/internal/durable"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
@@ -28,12 +29,9 @@ type tlsFlags struct {
 
 // identity reads the directory of --certs. It returns nil without that flag.
 func (f *tlsFlags) identity(e *cli.Env, role mtls.Role, mode mtls.Mode) (*mtls.Identity, error) {
-	if f.Certs == "" {
-		return nil, nil
-	}
-	id, err := mtls.Open(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{role}, Mode: mode, Logger: e.Log})
-	if err != nil {
-		return nil, fmt.Errorf("--certs %s: %w", f.Certs, err)
+	id, err := connect.OpenCerts(mtls.Config{Dir: f.Certs, Roles: []mtls.Role{role}, Mode: mode, Logger: e.Log})
+	if id == nil {
+		return nil, err
 	}
 	e.Background(id.Watch)
 	e.Metrics.MustRegister(expiryGauge("cluster", id.Expiry), prometheus.NewCounterFunc(prometheus.CounterOpts{

@@ -20,14 +20,6 @@ type doneFlag struct {
 	JSON bool `name:"json" help:"Print JSON: one object on a line for each change."`
 }
 
-// propose sends a command to the brokers, and prints the message once it has taken effect.
-func (f doneFlag) propose(e *cli.Env, brokers *connect.BrokerFlags, cmd *pb.Command, message string) error {
-	if _, err := brokers.Propose(e.Ctx, cmd); err != nil {
-		return err
-	}
-	return cli.JSONFlag(f).PrintDone(e, message)
-}
-
 // protectFlags are the flags that protect and unprotect share.
 type protectFlags struct {
 	streamFlags
@@ -42,7 +34,7 @@ func (f *protectFlags) set(e *cli.Env, protected bool, result string) error {
 	if v != nil {
 		name := nameIn(v, f.Name)
 		cmd := &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}}
-		return f.propose(e, f.Brokers(), cmd, "stream "+name+" "+result)
+		return f.Brokers().Change(e, f.JSON, cmd, "stream "+name+" "+result)
 	}
 	s, err := f.findAt(e, client)
 	if err != nil {
@@ -184,7 +176,7 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if functions != nil {
 		back += ", with its records" + andMappings(functions)
 	}
-	return c.propose(e, c.Brokers(), cmd, back+"; to prevent another deletion: shardstream stream protect "+name)
+	return c.Brokers().Change(e, c.JSON, cmd, back+"; to prevent another deletion: shardstream stream protect "+name)
 }
 
 type streamPurgeCmd struct {
@@ -213,7 +205,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	}
 	for _, s := range found {
 		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
-		if err := c.propose(e, c.Brokers(), cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, and log when they have erased its last records", s.Deletion.Name, s.Id)); err != nil {
+		if err := c.Brokers().Change(e, c.JSON, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, and log when they have erased its last records", s.Deletion.Name, s.Id)); err != nil {
 			return err
 		}
 	}

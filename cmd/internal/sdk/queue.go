@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
@@ -68,18 +69,13 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 			return streamARN, err
 		}
 	}
-	err = Await(ctx, "the stream is still CREATING", func() (bool, error) {
-		out, err := Call(ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
-		if err != nil {
-			return false, err
-		}
-		streamARN, err = arn.Parse(*out.StreamDescriptionSummary.StreamARN)
-		return out.StreamDescriptionSummary.StreamStatus != types.StreamStatusCreating, err
-	})
-	if CallCode(err) == notFound && !create {
-		err = fmt.Errorf("there is no stream %s (--create-stream creates it)", name)
+	s, err := AwaitCreated(ctx, client, name)
+	if errors.Is(err, ErrNoStream) && !create {
+		return streamARN, fmt.Errorf("%w (--create-stream creates it)", err)
+	} else if err != nil {
+		return streamARN, err
 	}
-	return streamARN, err
+	return arn.Parse(*s.StreamARN)
 }
 
 // CreateQueue creates a queue and waits until it is no longer CREATING.

@@ -12,7 +12,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -125,7 +124,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	if c.Ephemeral {
 		// A variable or a key is no mistake: the container image sets one.
-		if slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == "data-dir" && cli.IsOnCommandLine(command, f) }) {
+		if cli.OriginOf(command, "data-dir").Rank == cli.ByFlag {
 			e.Log.Warn("--data-dir has no effect with --ephemeral, which keeps no data; to keep the data, remove --ephemeral", "data_dir", c.DataDir)
 		}
 		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {

@@ -62,8 +62,8 @@ type benchTarget struct {
 	Yes        bool   `env:"-" help:"Put records into an existing stream without asking."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 
-	invalid             error // see connect.EndpointFlags.Err
-	streamOnCommandLine bool  // a variable or a key of the file may be meant for dev's --stream
+	resolved            connect.EndpointFlags
+	streamOnCommandLine bool // a variable or a key of the file may be meant for dev's --stream
 }
 
 // benchStream is the default of --stream.
@@ -72,14 +72,10 @@ const benchStream = "shardstream-bench"
 // AfterApply is called by kong.
 func (f *benchTarget) AfterApply(command *kong.Context) error {
 	f.streamOnCommandLine = cli.OriginOf(command, "stream").Rank == cli.ByFlag
-	target := f.endpointFlags()
-	err := target.AfterApply(command)
-	f.Endpoint, f.Region, f.invalid = target.Endpoint, target.Region, target.Err()
+	f.resolved = connect.EndpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
+	err := f.resolved.AfterApply(command)
+	f.Endpoint, f.Region = f.resolved.Endpoint, f.resolved.Region
 	return err
-}
-
-func (f *benchTarget) endpointFlags() *connect.EndpointFlags {
-	return &connect.EndpointFlags{Endpoint: f.Endpoint, Region: f.Region, Profile: f.Profile}
 }
 
 // confirmPuts returns an error unless bench may put its records into the stream.
@@ -133,8 +129,8 @@ func (f *benchTarget) measure(e *cli.Env, run measurement) error {
 }
 
 func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) error {
-	if f.invalid != nil {
-		return f.invalid
+	if err := f.resolved.Err(); err != nil {
+		return err
 	}
 	if f.Shards < 1 {
 		return cli.Usagef("--shards %d: want at least 1", f.Shards)
@@ -147,7 +143,7 @@ func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) error {
 		target.SkipVerify()
 	}
 	if f.Profile != "" {
-		signer, err := f.endpointFlags().Client(e.Ctx)
+		signer, err := f.resolved.Client(e.Ctx)
 		if err != nil {
 			return err
 		}

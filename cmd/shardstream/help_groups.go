@@ -1,8 +1,6 @@
 package main
 
-import (
-	"shardstream/cmd/internal/cli"
-)
+import "shardstream/cmd/internal/cli"
 
 var helpGroups = cli.HelpGroups{Commands: commandGroups, Flags: flagGroups, Shared: sharedFlagGroups}
 

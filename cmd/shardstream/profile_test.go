@@ -1,8 +1,6 @@
 package main
 
-import (
-	"testing"
-)
+import "testing"
 
 func TestProfileServesBenchBackupAndSupportBundle(t *testing.T) {
 	t.Chdir(t.TempDir())

@@ -97,24 +97,6 @@ func (f *configFile) addOrigin(ctx *kong.Context, err error) error {
 	return err
 }
 
-// IsOnCommandLine reports whether the arguments have the flag.
-func IsOnCommandLine(ctx *kong.Context, flag *kong.Flag) bool {
-	return slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag && !p.Resolved })
-}
-
-// IsInEnvironment reports whether one of the flag's variables is set, even if it is empty.
-func IsInEnvironment(flag *kong.Flag) bool { return variableOf(flag) != "" }
-
-// variableOf returns the first of a flag's variables that is set, or "".
-func variableOf(flag *kong.Flag) string {
-	for _, name := range flag.Envs {
-		if _, set := os.LookupEnv(name); set {
-			return name
-		}
-	}
-	return ""
-}
-
 // rootFlag returns the value of a flag that all commands have, also before kong has applied it.
 func rootFlag(ctx *kong.Context, name string) (value string) {
 	for _, flag := range ctx.Model.Flags {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"os"
+	"slices"
 
 	"github.com/alecthomas/kong"
 )
@@ -41,4 +42,22 @@ func OriginOf(command *kong.Context, name string) Origin {
 		}
 	}
 	return Origin{ByDefault, "the default"}
+}
+
+// IsOnCommandLine reports whether the arguments have the flag.
+func IsOnCommandLine(ctx *kong.Context, flag *kong.Flag) bool {
+	return slices.ContainsFunc(ctx.Path, func(p *kong.Path) bool { return p.Flag == flag && !p.Resolved })
+}
+
+// IsInEnvironment reports whether one of the flag's variables is set, even if it is empty.
+func IsInEnvironment(flag *kong.Flag) bool { return variableOf(flag) != "" }
+
+// variableOf returns the first of a flag's variables that is set, or "".
+func variableOf(flag *kong.Flag) string {
+	for _, name := range flag.Envs {
+		if _, set := os.LookupEnv(name); set {
+			return name
+		}
+	}
+	return ""
 }

@@ -1,7 +1,151 @@
 package operate
 
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/operation"
+	"shardstream/internal/values"
+)
+
 // AccessCmd is `shardstream access`.
 type AccessCmd struct {
 	Check   accessCheckCmd   `cmd:"" help:"Check a credentials file before it goes live. Needs no server."`
 	Explain accessExplainCmd `cmd:"" help:"Show what a key or a role may do with a stream, and why."`
+}
+
+type accessCheckCmd struct {
+	cli.JSONFlag
+	policyCheckFlags
+	File               string  `arg:"" help:"The credentials file."`
+	Against            *string `placeholder:"OLD" env:"-" help:"List the rights that each key, role and tenant gains and loses, compared with this file."`
+	KubernetesAudience string  `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
+}
+
+func (accessCheckCmd) Help() string {
+	return `The exit status is 1 if the file has a mistake with which a gateway does not start. Warnings and gains leave it 0.
+The output has no secrets.
+
+Examples:
+  shardstream access check keys.yaml
+  shardstream access check keys.new.yaml --against /etc/shardstream/keys.yaml`
+}
+
+type accessCheckResult struct {
+	Valid    bool                 `json:"valid"`
+	Errors   []string             `json:"errors"`
+	Warnings []string             `json:"warnings"`
+	Changes  []credentials.Change `json:"changes,omitzero"` // nil without --against
+}
+
+// read returns a file's content, or its mistakes. Relative paths of both files begin beside the
+// new file, because it is meant to take the place of the old one.
+func (c *accessCheckCmd) read(path string) (s *credentials.Set, mistakes []string) {
+	text, err := os.ReadFile(path)
+	if err == nil {
+		s, err = credentials.Settings{Dir: filepath.Dir(c.File), KubernetesAudience: c.KubernetesAudience}.ParseIncomplete(text)
+	}
+	if err != nil {
+		return nil, []string{err.Error()}
+	}
+	for _, value := range s.Missing {
+		mistakes = append(mistakes, value.Error())
+	}
+	return s, mistakes
+}
+
+func (c *accessCheckCmd) Run(e *cli.Env) error {
+	if c.Against != nil && *c.Against == "" { // with an unset variable, a script would see no gains
+		return cli.Usagef("--against is empty: give the file that is in use")
+	}
+	s, mistakes := c.read(c.File)
+	r := accessCheckResult{Valid: mistakes == nil, Errors: append([]string{}, mistakes...), Warnings: []string{}}
+	if !r.Valid {
+		if err := c.Print(e, r, func(io.Writer) {}); err != nil {
+			return err
+		}
+		return fmt.Errorf("%s: %s", c.File, strings.Join(mistakes, "; "))
+	}
+	r.Warnings = append(r.Warnings, s.Warnings...)
+	for _, issuer := range s.Issuers {
+		if err := issuer.CheckFiles(); err != nil { // the gateway's machine may have the file
+			r.Warnings = append(r.Warnings, fmt.Sprintf("issuer %s: %v; a gateway on this machine would not start", issuer.URL, err))
+		}
+	}
+	ofPolicy, err := c.policyWarnings(s)
+	if err != nil {
+		return err
+	}
+	r.Warnings = append(r.Warnings, ofPolicy...)
+	if c.Against != nil {
+		old, mistakes := c.read(*c.Against)
+		if mistakes != nil {
+			return fmt.Errorf("--against %s: %s; compare with the last valid file", *c.Against, strings.Join(mistakes, "; "))
+		}
+		r.Changes = s.ChangesSince(old)
+	}
+	return c.Print(e, r, func(w io.Writer) { r.show(w, c.File, c.Policy, len(ofPolicy)) })
+}
+
+func (r accessCheckResult) show(w io.Writer, file, policy string, policyWarnings int) {
+	fmt.Fprintln(w, file, "is valid")
+	if policy != "" && policyWarnings == 0 {
+		fmt.Fprintln(w, policy, "has no warnings")
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+	if r.Changes != nil && len(r.Changes) == 0 {
+		fmt.Fprintln(w, "nobody gains or loses a right")
+	}
+	for _, change := range r.Changes {
+		for _, right := range change.Gains {
+			fmt.Fprintf(w, "%s\tgains\t%s\n", change.Who, right)
+		}
+		for _, right := range change.Losses {
+			fmt.Fprintf(w, "%s\tloses\t%s\n", change.Who, right)
+		}
+	}
+}
+
+// policyCheckFlags belongs to `access check`.
+type policyCheckFlags struct {
+	Policy   string `placeholder:"FILE" env:"-" and:"policy" help:"Also check this resource policy, for example for a misspelt Deny."`
+	Resource string `placeholder:"ARN" env:"-" and:"policy" help:"The stream, consumer or queue that gets the policy."`
+}
+
+// policyOwnerForm matches the ARN of a resource that can have a policy. Its first group is the account.
+var policyOwnerForm = regexp.MustCompile(`^arn:aws[-a-z]*:kinesis:[-a-z0-9]+:(\d{12}):(stream|queue)/[\w.-]+(/consumer/[\w.-]+:\d+)?$`)
+
+// policyWarnings returns the warnings that a gateway with these keys would have about the policy.
+func (f policyCheckFlags) policyWarnings(keys *credentials.Set) (warnings []string, _ error) {
+	if f.Policy == "" && f.Resource == "" {
+		return nil, nil
+	}
+	owner := policyOwnerForm.FindStringSubmatch(f.Resource)
+	if owner == nil {
+		return nil, cli.Usagef("--resource %s: want an ARN such as arn:aws:kinesis:us-east-1:000000000000:stream/orders", f.Resource)
+	}
+	text, err := os.ReadFile(f.Policy)
+	if err != nil {
+		return nil, fmt.Errorf("--policy: %w", err)
+	}
+	d, err := policy.Parse(string(values.TextOf(text)))
+	if err != nil {
+		return nil, fmt.Errorf("--policy %s: %w", f.Policy, err)
+	}
+	scope := operation.PolicyScope(f.Resource, owner[1])
+	scope.Callers, scope.PartsUnknown = keys.Callers(owner[1]), true
+	for _, warning := range slices.Concat(d.Warnings(), d.Unmatched(scope)) {
+		warnings = append(warnings, f.Policy+": "+warning)
+	}
+	return warnings, nil
 }

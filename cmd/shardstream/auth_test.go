@@ -103,7 +103,7 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 
 func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 	t.Parallel()
-	flags := withKeys(t)
+	flags := withKeys(t, nodeKeys)
 	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --shutdown-delay 0"), flags...)...)
 	metrics := g.printed(`admin: +(http://\S+/metrics)`)
 	for _, c := range [][2]string{{"kyes: []", "1"}, {"keys: []", "0"}, {"keys: [{access-key: A}]", "1"}} {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -23,9 +24,7 @@ func inEmptyDir(t *testing.T) func(args string, status int, want string) {
 	t.Chdir(t.TempDir())
 	return func(args string, status int, want string) {
 		t.Helper()
-		if got, stdout, stderr := runCLI(t, "", strings.Fields(args)...); got != status || !strings.Contains(stdout+stderr, want) {
-			t.Errorf("%s: status %d: %s%s", args, got, stdout, stderr)
-		}
+		expectCLI(t, args, status, regexp.QuoteMeta(want))
 	}
 }
 

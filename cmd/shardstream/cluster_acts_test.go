@@ -115,10 +115,7 @@ func TestClusterRecover(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &report); err != nil || code != exitOK || report.AcceptLoss != 10 || len(at.proposed) != 1 {
 		t.Errorf("status %d, %v: %s", code, err, out)
 	}
-	code, _, errs = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--yes")
-	if code != exitUsage || !strings.Contains(errs, "--accept-loss") {
-		t.Errorf("status %d: %s", code, errs)
-	}
+	expectError(t, "cluster recover --broker "+at.address+" --yes", exitUsage, "--accept-loss")
 }
 
 func TestRecoverCountsAMissingShareOfARestore(t *testing.T) {

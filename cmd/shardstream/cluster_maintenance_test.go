@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -42,10 +43,7 @@ func TestMaintenanceCommands(t *testing.T) {
 		c.prepare(v)
 		at := serveView(t, v)["node-1"]
 		at.refusals = c.refusals
-		code, out, errs := runCLI(t, "", strings.Fields("cluster "+c.args+" --broker "+at.address)...)
-		if code != c.code || !strings.Contains(out+errs, c.want) {
-			t.Errorf("%s: status %d\n%s%swant %q", c.args, code, out, errs, c.want)
-		}
+		expectCLI(t, "cluster "+c.args+" --broker "+at.address, c.code, regexp.QuoteMeta(c.want))
 	}
 }
 

@@ -98,15 +98,19 @@ func serveView(t *testing.T, v *health.View) map[string]*fakeBroker {
 	return fakes
 }
 
+// expectOutput is like expectError, but for stdout. stderr must be empty.
+func expectOutput(t *testing.T, line string, status int, want ...string) {
+	t.Helper()
+	got, out, errs := runCLI(t, "", strings.Fields(line)...)
+	if got != status || errs != "" || slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(out, text) }) {
+		t.Errorf("%s: status %d, stderr %q, want %q in:\n%s", line, got, errs, want, out)
+	}
+}
+
 func TestClusterStatus(t *testing.T) {
 	v := healthtest.ThreeNodes(6)
 	fakes := serveView(t, v)
-	code, out, errs := runCLI(t, "", "cluster", "status", "--broker", fakes["node-2"].address)
-	for _, want := range []string{"cluster cluster-1: healthy", "leader node-1, term 3, voters node-1, node-2, node-3", "6 in 1 stream", "node-3  live", "5.0 GiB"} {
-		if code != exitOK || errs != "" || !strings.Contains(out, want) {
-			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
-		}
-	}
+	expectOutput(t, "cluster status --broker "+fakes["node-2"].address, exitOK, "cluster cluster-1: healthy", "leader node-1, term 3, voters node-1, node-2, node-3", "6 in 1 stream", "node-3  live", "5.0 GiB")
 }
 
 func TestClusterStatusNamesProblems(t *testing.T) {
@@ -115,13 +119,8 @@ func TestClusterStatusNamesProblems(t *testing.T) {
 	fakes := serveView(t, v)
 	dead := v.Meta.Brokers[0].GrpcAddress
 	// The first address is that of a dead broker, so the command asks the second one.
-	code, out, errs := runCLI(t, "", "cluster", "status", "--broker", dead+","+fakes["node-3"].address)
-	for _, want := range []string{"NOT HEALTHY", "the metadata has no majority", "do      start 1 of: node-1, node-2", "does not answer: dial tcp " + dead + ": connect: connection refused"} {
-		if code != exitFailure || errs != "" || !strings.Contains(out, want) {
-			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
-		}
-	}
-	code, out, errs = runCLI(t, "", "cluster", "status", "--json", "--broker", fakes["node-3"].address)
+	expectOutput(t, "cluster status --broker "+dead+","+fakes["node-3"].address, exitFailure, "NOT HEALTHY", "the metadata has no majority", "do      start 1 of: node-1, node-2", "does not answer: dial tcp "+dead+": connect: connection refused")
+	code, out, errs := runCLI(t, "", "cluster", "status", "--json", "--broker", fakes["node-3"].address)
 	var report health.Status
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		t.Fatalf("%v in %s", err, out)
@@ -152,10 +151,7 @@ func TestBrokerWithoutCluster(t *testing.T) {
 	v := healthtest.ThreeNodes(0)
 	fakes := serveView(t, v)
 	fakes["node-1"].view = nil
-	code, _, errs := runCLI(t, "", "cluster", "status", "--broker", fakes["node-1"].address)
-	if code != exitFailure || !strings.Contains(errs, "has no cluster yet") {
-		t.Errorf("status %d, stderr %q", code, errs)
-	}
+	expectError(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "has no cluster yet")
 }
 
 // TestSilentNodeDelaysNobody checks that cluster status reports a hanging node and does not hang
@@ -166,20 +162,14 @@ func TestSilentNodeDelaysNobody(t *testing.T) {
 	fakes["node-2"].silent = true
 	defer func(d time.Duration) { admin.MaxSilence = d }(admin.MaxSilence)
 	admin.MaxSilence = time.Second
-	code, out, _ := runCLI(t, "", "cluster", "status", "--broker", fakes["node-1"].address)
-	if code != exitFailure || !strings.Contains(out, "broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time") {
-		t.Errorf("status %d:\n%s", code, out)
-	}
+	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time")
 }
 
 func TestAddressOfAnotherNode(t *testing.T) {
 	v := healthtest.ThreeNodes(0)
 	fakes := serveView(t, v)
 	v.Meta.Brokers[1].GrpcAddress = fakes["node-3"].address
-	code, out, _ := runCLI(t, "", "cluster", "status", "--broker", fakes["node-1"].address)
-	if code != exitFailure || !strings.Contains(out, "node node-3 answers at "+fakes["node-3"].address) {
-		t.Errorf("status %d:\n%s", code, out)
-	}
+	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "node node-3 answers at "+fakes["node-3"].address)
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {
@@ -253,12 +243,7 @@ func TestStreamListAndDescribe(t *testing.T) {
 	if code != exitOK || errs != "" || len(lines) != 4 || !strings.HasPrefix(lines[1], "a-first  CREATING") || !strings.HasPrefix(lines[2], "orders   ACTIVE    3            3           1        24h") {
 		t.Errorf("status %d, stderr %q:\n%s", code, errs, out)
 	}
-	code, out, errs = runCLI(t, "", "stream", "describe", "orders", broker)
-	for _, want := range []string{"stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1", "node-3 (any two)"} {
-		if code != exitOK || errs != "" || !strings.Contains(out, want) {
-			t.Errorf("status %d, stderr %q, want %q in:\n%s", code, errs, want, out)
-		}
-	}
+	expectOutput(t, "stream describe orders "+broker, exitOK, "stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1", "node-3 (any two)")
 	code, out, errs = runCLI(t, "", "stream", "describe", "orders", "--json", broker)
 	var report struct {
 		Name      string
@@ -280,8 +265,5 @@ func TestStreamListAndDescribe(t *testing.T) {
 	if s := report.ShardList[2]; s.Leader != "" || s.Acknowledge != "two" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {
 		t.Errorf("%+v", s)
 	}
-	code, _, errs = runCLI(t, "", "stream", "describe", "none", broker)
-	if code != exitFailure || !strings.Contains(errs, "there is no stream none") {
-		t.Errorf("status %d, stderr %q", code, errs)
-	}
+	expectError(t, "stream describe none "+broker, exitFailure, "there is no stream none")
 }

@@ -72,7 +72,7 @@ func parseWith(t *testing.T, endpoint, broker string, ranks [2]cli.Rank, args ..
 
 func TestOneCommandReachesOneCluster(t *testing.T) {
 	first, second := startNode(t, "--stream=first:1"), startNode(t, "--stream=second:1")
-	plain, locked := startNode(t, "--stream=plain:1", "--console=off"), startNode(t, withKeys(t)...)
+	plain, locked := startNode(t, "--stream=plain:1", "--console=off"), startNode(t, withKeys(t, nodeKeys)...)
 	closed := &devNode{endpoint: "http://" + closedPort(t), broker: closedPort(t)}
 
 	for i, c := range []struct {
@@ -146,7 +146,7 @@ func TestMalformedEndpointVariableFailsOnlyItsUsers(t *testing.T) {
 }
 
 func TestProfile(t *testing.T) {
-	n, other := startNode(t, append(withKeys(t), "--stream=orders:1", "--auth-region=eu-west-1")...), startNode(t)
+	n, other := startNode(t, append(withKeys(t, nodeKeys), "--stream=orders:1", "--auth-region=eu-west-1")...), startNode(t)
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "config"), fmt.Sprintf(`[profile app]
 region = eu-west-1
@@ -215,7 +215,7 @@ func TestEveryCommandReadsItsProfile(t *testing.T) {
 }
 
 func TestUncheckedAddressDoesNotOverrideAFirmerOne(t *testing.T) {
-	n, locked := startNode(t, "--stream=orders:1,old:1", "--keep-deleted=1h"), startNode(t, withKeys(t)...)
+	n, locked := startNode(t, "--stream=orders:1,old:1", "--keep-deleted=1h"), startNode(t, withKeys(t, nodeKeys)...)
 	dir, closed := t.TempDir(), closedPort(t)
 	writeFile(t, filepath.Join(dir, "config"), fmt.Sprintf(`[profile ops]
 endpoint_url = %s
@@ -246,13 +246,39 @@ endpoint_url = %s
 func TestOneGoodBrokerAddressIsEnough(t *testing.T) {
 	n := startNode(t)
 	for _, flags := range []string{"--broker 127.0.0.1," + n.broker, "--broker " + n.broker + " --broker 127.0.0.1:99999"} {
-		status, _, stderr := runCLI(t, "", strings.Fields("cluster members "+flags)...)
-		if status != exitOK || !strings.Contains(stderr, "want HOST:PORT") {
-			t.Errorf("%s: status %d, %q", flags, status, stderr)
-		}
+		expectError(t, "cluster members "+flags, exitOK, "want HOST:PORT")
 	}
 	expectCLI(t, "cluster members --broker 127.0.0.1,127.0.0.2", exitUsage, "want HOST:PORT")
 	t.Setenv("SHARDSTREAM_BROKER", n.broker+",127.0.0.1")
 	expectCLI(t, "cluster members", exitOK)
 	expectCLI(t, "cluster members --broker 127.0.0.1", exitUsage, "want HOST:PORT")
+}
+
+func TestProfileServesBenchBackupAndSupportBundle(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFile(t, "keys.yaml", "keys: [{access-key: P, secret-key: p}]")
+	n := startNode(t, "--auth=sigv4", "--credentials=keys.yaml")
+	writeFile(t, "config", "[profile p]\naws_access_key_id = P\naws_secret_access_key = p\nendpoint_url = "+n.endpoint+
+		"\nservices = p\n[services p]\nshardstream =\n  broker = "+n.broker+"\n")
+	t.Setenv("AWS_CONFIG_FILE", "config")
+	expectJSON(t, "bench put --profile p -d 20ms --shards 1", `"endpoint":"`+n.endpoint)
+	expectJSON(t, "backup backups --profile p", `"name":"2`)
+	expectJSON(t, "support-bundle --profile p --duration 0 --gateway "+n.endpoint, `"missing":\[\]`)
+}
+
+func TestBothVariablesNameTheEndpoint(t *testing.T) {
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/fallback") {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer store.Close()
+	t.Setenv("AWS_ENDPOINT_URL_S3", store.URL+"/fallback") // so that a failure does not call AWS
+	useKey(t, "a")
+	for _, variable := range []string{"SHARDSTREAM_S3_ENDPOINT", "SHARDSTREAM_S_3_ENDPOINT"} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv(variable, store.URL)
+			expectError(t, "restore s3://b/p --list", exitFailure, "need s3:ListBucket")
+		})
+	}
 }

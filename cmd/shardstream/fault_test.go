@@ -1,20 +1,15 @@
 package main
 
 import (
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
 func TestFaultCommandSignsAndIsAudited(t *testing.T) {
-	keys := filepath.Join(t.TempDir(), "keys.yaml")
-	writeFile(t, keys, "keys: [{access-key: A, secret-key: s}]")
-	d := startCommand(t, "dev", "--ephemeral", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--stream", "s",
-		"--auth", "sigv4", "--credentials", keys, "--audit-log=-")
-	t.Setenv("SHARDSTREAM_ENDPOINT", d.printed(`endpoint: (\S+)`))
-	t.Setenv("AWS_ACCESS_KEY_ID", "A")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
-	t.Setenv("AWS_SESSION_TOKEN", "")
+	keys := withKeys(t, "keys: [{access-key: A, secret-key: s}]")
+	d := startNode(t, append(keys, "--stream=s", "--audit-log=-")...)
+	t.Setenv("SHARDSTREAM_ENDPOINT", d.endpoint)
+	useKey(t, "A")
 	for _, c := range []struct{ args, want string }{
 		{"throttle s --rate 0.2 --for 1h", "s throttles 20 % of puts and gets for 1h"},
 		{"expired-iterator s --for 0", "fault clear 2"},

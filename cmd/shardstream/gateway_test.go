@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -98,10 +97,7 @@ func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 // TestGatewayCommand starts a gateway before its broker, and checks that the gateway becomes ready
 // and serves the broker's streams.
 func TestGatewayCommand(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	grpc := free.Addr().String()
-	free.Close()
+	grpc := closedPort(t)
 	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0", "--shutdown-delay", "0")
 	admin := g.printed(`admin: +(http://\S+)/metrics`)
 	endpoint := g.printed(`endpoint: (\S+)`)

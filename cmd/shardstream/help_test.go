@@ -54,9 +54,7 @@ func TestUnknownCommandGetsASuggestion(t *testing.T) {
 		"version 2":                `unexpected argument 2`,
 		"cluster --nope":           `unknown flag --nope`,
 	} {
-		if status, _, stderr := runCLI(t, "", strings.Fields(line)...); status != exitUsage || !strings.Contains(stderr, want) {
-			t.Errorf("%s: status %d, %q; want %q", line, status, stderr, want)
-		}
+		expectError(t, line, exitUsage, want)
 	}
 }
 

@@ -15,17 +15,12 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/bench"
+	"shardstream/test/harness/testkit"
 )
 
-const exitOK, exitFailure, exitUsage = 0, 1, 2
+var must = testkit.Must
 
-// must ends the test if err is not nil.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+const exitOK, exitFailure, exitUsage = 0, 1, 2
 
 // writeFile replaces a file by a rename, as Kubernetes and many editors do.
 func writeFile(t *testing.T, path, text string) {
@@ -49,7 +44,17 @@ func runCLI(t *testing.T, stdin string, args ...string) (status int, stdout, std
 	return status, out.String(), errs.String()
 }
 
+// expectError runs a command line, and checks its status and that stderr has a text.
+func expectError(t *testing.T, line string, status int, want string) {
+	t.Helper()
+	got, _, stderr := runCLI(t, "", strings.Fields(line)...)
+	if got != status || !strings.Contains(stderr, want) {
+		t.Errorf("%s: status %d, %q; want %d and %q", line, got, stderr, status, want)
+	}
+}
+
 func TestUsageErrors(t *testing.T) {
+	t.Setenv("SHARDSTREAM_ENDPOINT", "http://127.0.0.1:1")
 	for _, c := range []struct {
 		args []string
 		want string
@@ -101,6 +106,44 @@ func TestUsageErrors(t *testing.T) {
 			t.Errorf("%q: status %d, stdout %q, stderr %q; want status 2 and one line with %q and how to get help",
 				c.args, status, stdout, stderr, c.want)
 		}
+	}
+}
+
+func TestFlagsThatDoNotFitAreRefused(t *testing.T) {
+	t.Setenv("SHARDSTREAM_ENDPOINT", "http://127.0.0.1:1")
+	const sequence = "49579844037727333356165064238440708846556371693205002242"
+	for line, want := range map[string]string{
+		"function --listen :0 -- true":           "not authenticated: listen on 127.0.0.1, or accept that with --insecure",
+		"function --listen 0.0.0.0:0 -- true":    "not authenticated",
+		"function --name a:b -- true":            "want 1 to 64 letters",
+		"function --account-id 12 -- true":       "want 12 digits",
+		"function -j 0 -- true":                  "want 1 to 1000",
+		"function --listen x -- true":            "want HOST:PORT, such as 127.0.0.1:9100",
+		"function --listen ::1 -- true":          "such as [::1]:9100",
+		"function --timeout 0s -- true":          "want more than 0",
+		"function --listen 0 -- no-such-handler": `"no-such-handler": executable file not found`,
+
+		"put s --format csv --key-json id":      "use --key-column",
+		"put s --format json --key-column id":   "use --key-json",
+		"put s --key-json a..b":                 "like user.id",
+		"put s --key-json id --key-random":      "can't be used together",
+		"put s --separator ;":                   "go with --format csv",
+		"put s --format csv --separator ;;":     "one ASCII character",
+		"put s --key-column id --skip-lines=-1": "at least 0",
+
+		"tail s --last 100001":               "use --from with a time",
+		"tail s --last 1 --from " + sequence: "can't be used together",
+		"tail s --from " + sequence[:50]:     "copy all of its 56 digits",
+		"tail s --until -10m":                "add --from or --last",
+		"tail s --from 10m --until 1h":       "before --from",
+		"tail s --until +soon":               "--until +soon: ",
+		"tail s --shard=-1":                  "--shard -1: want a number",
+		"tail s --key=":                      "--key is empty",
+		"search s --from latest":             "search reads stored records",
+		"search s --from " + sequence:        "use --sequence",
+		"search s --continue abc":            "copy the whole token",
+	} {
+		expectError(t, line, exitUsage, want)
 	}
 }
 
@@ -194,5 +237,30 @@ func TestStoppedCommandSucceeds(t *testing.T) {
 	var out, errs bytes.Buffer
 	if status := run(ctx, []string{"tail", "s", "--endpoint", "http://127.0.0.1:1"}, strings.NewReader(""), &out, &errs); status != exitOK {
 		t.Errorf("status %d, stderr %q", status, errs.String())
+	}
+}
+
+func TestVersionFlag(t *testing.T) {
+	_, want, _ := runCLI(t, "", "version")
+	for _, args := range [][]string{{"--version"}, {"put", "--version"}, {"--version", "cluster"}, {"version", "--version"}} {
+		if status, stdout, stderr := runCLI(t, "", args...); status != exitOK || stdout != want || stderr != "" {
+			t.Errorf("%q: status %d, stdout %q, stderr %q", args, status, stdout, stderr)
+		}
+	}
+}
+
+// Scripts that install the program often set SHARDSTREAM_VERSION.
+func TestVersionFlagIsNoSetting(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config.yaml")
+	writeFile(t, file, "version:\n  json: true\n")
+	for _, value := range []string{"1.0.0", "true"} {
+		t.Setenv("SHARDSTREAM_VERSION", value)
+		if status, stdout, stderr := runCLI(t, "", "version", "--config", file); status != exitOK || !strings.HasPrefix(stdout, "{") {
+			t.Errorf("SHARDSTREAM_VERSION=%s: status %d, stdout %q, stderr %q", value, status, stdout, stderr)
+		}
+	}
+	writeFile(t, file, "version: true\n")
+	if status, _, stderr := runCLI(t, "", "version", "--config", file); status != exitUsage || !strings.Contains(stderr, "unknown key version") {
+		t.Errorf("status %d, stderr %q", status, stderr)
 	}
 }

@@ -1,15 +1,18 @@
 package main
 
 import (
+	"crypto/md5"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"shardstream/internal/payload"
 	"shardstream/internal/wait"
 )
 
@@ -82,11 +85,10 @@ func TestMappingCommandsWorkWithoutTheConsole(t *testing.T) {
 }
 
 func TestKeysSeeAndRewindOnlyMappingsOfTheirStreams(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "keys.yaml")
-	writeFile(t, path, nodeKeys+`- {access-key: WATCHER, secret-key: s, streams: [orders], actions: ["lambda:Get*"]}
+	keys := withKeys(t, nodeKeys+`- {access-key: WATCHER, secret-key: s, streams: [orders], actions: ["lambda:Get*"]}
 - {access-key: FOREIGN, secret-key: s, user: "arn:aws:iam::111111111111:user/x"}
 `)
-	n := startNode(t, append(startFunction(t), "--auth=sigv4", "--credentials", path, "--audit-log=-")...)
+	n := startNode(t, append(startFunction(t), append(keys, "--audit-log=-")...)...)
 	useKey(t, "ADMIN")
 	id := n.until("mapping create charge orders --paused", ".")
 	for key, want := range map[string][2]string{
@@ -116,4 +118,76 @@ func TestRefusedMappingCreatesNoStream(t *testing.T) {
 	cli("mapping create --create-stream charge new --on-failure other", exitOK)
 	cli("mapping create --create-stream charge orders", exitOK)
 	cli("mapping list", exitOK, "charge +new +Enabled", "charge +orders +Enabled")
+}
+
+func TestDiscardAfterASuccessShowsEverywhere(t *testing.T) {
+	t.Parallel()
+	var broken atomic.Bool
+	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if broken.Load() {
+			w.Header().Set("X-Amz-Function-Error", "Unhandled")
+		}
+	}))
+	t.Cleanup(function.Close)
+	n := startNode(t, "--function", "charge="+function.URL, "--transition-delay=0s", "--stream", "orders:1")
+	cli, status := n.at(t), "cluster status --broker "+n.broker
+	put := func() {
+		n.expect("", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"e30="}`, "200")
+	}
+	id := n.until("mapping create charge orders --retries 0", ".")
+	put()
+	n.until("mapping describe charge", "1 handled")
+	expectCLI(t, status+" --consumers", exitOK, ": healthy\n")
+
+	broken.Store(true)
+	put()
+	n.until("mapping list", "it has discarded 1 record")
+	cli("mapping describe charge", exitOK, "last result +PROBLEM: Function call failed")
+	expectCLI(t, status+" --consumers", exitFailure, "CONSUMERS NEED ATTENTION", "mapping "+id+" of stream orders has discarded 1 record")
+	expectCLI(t, status, exitOK)
+
+	// The finding's advice delivers the discarded record.
+	broken.Store(false)
+	cli("mapping pause charge", exitOK)
+	n.until("consumers rewind "+id+" --to trim-horizon --yes", "mapping resume")
+	cli("mapping resume charge", exitOK)
+	n.until("mapping describe charge", "last result +OK\n +records +3 handled")
+}
+
+func TestDryRunExplainsFiltersAndCreatesNothing(t *testing.T) {
+	keys := withKeys(t, nodeKeys+`- {access-key: BLIND, secret-key: s, actions: ["lambda:*", "kinesis:List*", "kinesis:Describe*"]}`+"\n")
+	n := startNode(t, append(startFunction(t), keys...)...)
+	useKey(t, "ADMIN")
+	const parts = "\x0a\x01k\x1a\x06\x08\x00\x1a\x02{}"
+	sum := md5.Sum([]byte(parts))
+	for _, data := range []string{
+		"ERROR 1", "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\x03\x00\x00\x00\x00\x00\x00\x00\x00\x00",
+		payload.AggregateMagic + parts + string(sum[:]), `{}`, `{"a":{"b":2}}`, `{"a":{"b":3}}`, `{"a":{"b":1}}`,
+	} {
+		data = base64.StdEncoding.EncodeToString([]byte(data))
+		n.expect("ADMIN", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"`+data+`"}`, "200")
+	}
+	cli := n.at(t)
+	const filter, text = ` --filter {"data":{"a.b":[1]}}`, ` --filter {"data":[{"prefix":"ERROR"}]}`
+	const try = "mapping create charge orders --dry-run"
+	cli(try+filter, exitOK, "1 of the newest 7 records of orders would pass", `1 +2 +data.a.b differs +\d{56}`, "1 +1 +data.a.b is missing",
+		"1 +1 +the data is not JSON", "1 +1 +the data is gzip", "1 +1 +the data is a KPL aggregate")
+	cli(try+filter+text+" --json", exitOK, `"passed": 2,\s+"filtered": 5`, `"warnings": \[\]`,
+		`"filter": 2,\s+"cause": "differs",\s+"member": "data",\s+"records": 3`)
+	cli(try+filter+" --last 2", exitOK, "1 of the newest 2 records")
+	cli(try+" --filter nonsense", exitFailure, "a pattern is a JSON object")
+	cli(try+` --filter {"partitionKey":[7]}`, exitOK, "always a string", "none of these records")
+	cli("mapping create typo other --dry-run", exitOK, "no records to try", "would fail.*--function typo=URL")
+	cli("mapping create charge absent --dry-run --create-stream", exitFailure, "no stream absent")
+	cli("mapping create charge orders --last 2", exitUsage, "--dry-run")
+	cli("mapping list", exitOK, "no mappings")
+
+	// The mapping does what the dry run has said. Its function fails, so the records that pass are discarded.
+	cli("mapping create charge orders --from trim-horizon --retries 0"+filter+text, exitOK)
+	n.until("mapping describe charge --json", `(?s)"filtered": 5,.*"discarded": 2,`)
+	cli(try+filter, exitOK, "would fail: the function has a mapping of this stream")
+	cli(`mapping create charge other --filter {"partitionKey":{"id":["7"]}}`, exitOK, "warning: filter 1 .*always a string")
+
+	useKey(t, "BLIND")
+	cli(try+filter, exitFailure, "reads the stream's records.*not authorized")
 }

@@ -2,23 +2,17 @@ package main
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
 func TestPutWithAProducersKeyAndIntoOneShard(t *testing.T) {
-	keys := filepath.Join(t.TempDir(), "keys.yaml")
-	writeFile(t, keys, "keys: [{access-key: ALL, secret-key: s}, {access-key: PUT, secret-key: s, actions: [PutRecords]}]")
-	d := startCommand(t, "dev", "--ephemeral", "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--stream", "s:1",
-		"--auth", "sigv4", "--credentials", keys)
-	endpoint := d.printed(`endpoint: (\S+)`)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
-	t.Setenv("AWS_SESSION_TOKEN", "")
+	keys := withKeys(t, "keys: [{access-key: ALL, secret-key: s}, {access-key: PUT, secret-key: s, actions: [PutRecords]}]")
+	d := startNode(t, append(keys, "--stream=s:1")...)
 	as := func(key, stdin, command string) string {
 		t.Helper()
-		t.Setenv("AWS_ACCESS_KEY_ID", key)
-		status, stdout, stderr := runCLI(t, stdin, strings.Fields(command+" --endpoint "+endpoint)...)
+		useKey(t, key)
+		status, stdout, stderr := runCLI(t, stdin, strings.Fields(command+" --endpoint "+d.endpoint)...)
 		if status != exitOK {
 			t.Errorf("%s: status %d: %s", command, status, stderr)
 		}

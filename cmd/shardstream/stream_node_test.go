@@ -37,10 +37,10 @@ func startNode(t *testing.T, flags ...string) *devNode {
 	return &devNode{s, s.printed(`endpoint: (\S+)`), s.printed(`--broker (127[\d.:]+)`)}
 }
 
-// withKeys returns the flags of a node that knows nodeKeys.
-func withKeys(t *testing.T) []string {
+// withKeys returns the flags of a node with this credentials file.
+func withKeys(t *testing.T, keys string) []string {
 	path := filepath.Join(t.TempDir(), "keys.yaml")
-	writeFile(t, path, nodeKeys)
+	writeFile(t, path, keys)
 	return []string{"--auth", "sigv4", "--credentials", path}
 }
 
@@ -88,7 +88,7 @@ func (n *devNode) fill() {
 }
 
 func TestRoutesForSizesRewindAndProtection(t *testing.T) {
-	n := startNode(t, append(withKeys(t), "--stream", "orders:1", "--stream", "other:1", "--audit-log=-")...)
+	n := startNode(t, append(withKeys(t, nodeKeys), "--stream", "orders:1", "--stream", "other:1", "--audit-log=-")...)
 	n.fill()
 	n.expect("ADMIN", "GET stream-sizes", "", `"orders":{"records":3,"bytes":9`, `"other":{"records":0,"bytes":0}`, `"partial":false`)
 	n.expect("ELSEWHERE", "GET stream-sizes", "", `"streams":{"other":{"records":0,"bytes":0}}`)

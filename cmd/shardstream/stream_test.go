@@ -89,7 +89,7 @@ func TestStreamDeleteNamesAllObstacles(t *testing.T) {
 }
 
 func TestListsNeedOnlyAKey(t *testing.T) {
-	n := startNode(t, append(withKeys(t), "--stream=orders:1", "--stream=other:1")...)
+	n := startNode(t, append(withKeys(t, nodeKeys), "--stream=orders:1", "--stream=other:1")...)
 	cli := n.at(t)
 	n.fill()
 	row := `orders +ACTIVE +1 +1 +0 +24h +\S+ +no +3 +\d\.\d KiB\n`

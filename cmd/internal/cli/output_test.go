@@ -9,7 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/testkit"
 )
+
+var must = testkit.Must
 
 func TestJSONEscapesWhatATerminalObeys(t *testing.T) {
 	const controls = "\u009b\u202e\x7f\x1b\u2066\u0085"
@@ -23,13 +27,16 @@ func TestJSONEscapesWhatATerminalObeys(t *testing.T) {
 			t.Errorf("got %+q", out.String())
 		}
 	}
-	files, err := filepath.Glob("*.go")
-	must(t, err)
+	var files []string
+	for _, dir := range []string{".", "../connect", "../serve", "../use", "../operate", "../../shardstream"} {
+		some, _ := filepath.Glob(dir + "/*.go")
+		files = append(files, some...)
+	}
 	for _, name := range files {
 		source, err := os.ReadFile(name)
 		must(t, err)
 		if name != "output.go" && !strings.HasSuffix(name, "_test.go") && strings.Contains(string(source), "json.NewEncoder") {
-			t.Errorf("%s has its own JSON encoder: use printJSON or printLine", name)
+			t.Errorf("%s has its own JSON encoder: use cli.PrintJSON or cli.PrintLine", name)
 		}
 	}
 }
@@ -43,13 +50,5 @@ func TestJSONKeepsNotesOffStdout(t *testing.T) {
 		if got := [2]string{stdout.String(), stderr.String()}; got != want {
 			t.Errorf("%+v: stdout and stderr are %q, want %q", f, got, want)
 		}
-	}
-}
-
-// must ends the test if err is not nil.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -14,7 +14,10 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/test/harness/idp"
+	"shardstream/test/harness/testkit"
 )
+
+var must = testkit.Must
 
 func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -89,14 +92,6 @@ func TestOnlyAnOverwrittenFileCanBeCutOff(t *testing.T) {
 	must(t, os.Rename(path+".new", path))
 	if !isFree(short) {
 		t.Error("the key of a replaced file keeps its limit")
-	}
-}
-
-// must ends the test if err is not nil.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

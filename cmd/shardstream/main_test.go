@@ -15,6 +15,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/bench"
+	"shardstream/metadata"
 	"shardstream/test/harness/testkit"
 )
 
@@ -87,7 +88,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"cluster", "status", "--interval", "0s"}, `--interval 0s`},
 		{[]string{"stream", "purge"}, `name a deleted stream, or add --all`},
 		{[]string{"stream", "undelete", "s", "--as", "a/b"}, `a stream's name is 1 to 128`},
-		{[]string{"dev", "--keep-deleted", "9000h"}, `want a time from 0s to 8760h`},
+		{[]string{"dev", "--keep-deleted", "9000h"}, fmt.Sprintf("want 0s to %.0fh", metadata.MaxKeep.Hours())},
 		{[]string{"broker", "--join", "here"}, `--join here: want HOST:PORT`},
 		{[]string{"broker", "--bootstrap-expect=-1"}, `--bootstrap-expect -1`},
 		{[]string{"broker", "--data-dir", "no/such"}, `a new node needs --join`},

@@ -43,29 +43,26 @@ type keyringInitCmd struct {
 }
 
 func (c *keyringInitCmd) Run(e *cli.Env, ring *KeyringCmd) error {
-	f := &kms.KeyringFile{}
-	k, err := addKey(f, c.Alias)
-	if err != nil {
-		return err
-	}
-	if err := f.Write(c.File, true); errors.Is(err, fs.ErrExist) {
+	err := ring.add(e, &kms.KeyringFile{}, c.File, true, c.Alias)
+	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s exists already, and may hold the only keys to some records", c.File)
-	} else if err != nil {
-		return err
 	}
-	return ring.Printf(e, keyRowOf(f, k), "%s", k.ID)
+	return err
 }
 
-// addKey adds a key. The aliases may begin with "alias/".
-func addKey(f *kms.KeyringFile, aliases []string) (*kms.KeyringKey, error) {
+// add adds a key, writes the file, and prints the key's id. The aliases may begin with "alias/".
+func (ring *KeyringCmd) add(e *cli.Env, f *kms.KeyringFile, path string, isNew bool, aliases []string) error {
 	for i, a := range aliases {
 		aliases[i] = strings.TrimPrefix(a, "alias/")
 	}
 	k, err := f.Add(time.Now(), aliases...)
 	if err != nil {
-		return nil, cli.Usagef("%w", err)
+		return cli.Usagef("%w", err)
 	}
-	return k, nil
+	if err := f.Write(path, isNew); err != nil {
+		return err
+	}
+	return ring.Printf(e, keyRowOf(f, k), "%s", k.ID)
 }
 
 type keyringAddCmd struct {
@@ -78,14 +75,7 @@ func (c *keyringAddCmd) Run(e *cli.Env, ring *KeyringCmd) error {
 	if err != nil {
 		return err
 	}
-	k, err := addKey(f, c.Alias)
-	if err != nil {
-		return err
-	}
-	if err := f.Write(c.File, false); err != nil {
-		return err
-	}
-	return ring.Printf(e, keyRowOf(f, k), "%s", k.ID)
+	return ring.add(e, f, c.File, false, c.Alias)
 }
 
 // change changes a key in a file. It prints the key only with --json.

@@ -23,7 +23,6 @@ import (
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	"shardstream/internal/values"
-	"shardstream/metadata"
 	"shardstream/placement/ondemand"
 	"shardstream/stream"
 )
@@ -54,9 +53,9 @@ type BrokerCmd struct {
 	acknowledgeFlag
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
-	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	Leaders         string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
-	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
+	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
 	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
 	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
@@ -203,13 +202,7 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 			return cfg, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", j)
 		}
 	}
-	if c.ReplaceAfter <= 0 {
-		return cfg, fmt.Errorf("--replace-after %v: want a time above zero, such as 10m", c.ReplaceAfter)
-	}
 	cfg.KeepDeleted, cfg.AcknowledgeTwo = c.KeepDeleted, c.Acknowledge == "two"
-	if err := checkKeepDeleted(c.KeepDeleted); err != nil {
-		return cfg, err
-	}
 	if c.BootstrapExpect < 0 {
 		return cfg, fmt.Errorf("--bootstrap-expect %d: want the number of nodes that form the cluster together", c.BootstrapExpect)
 	}
@@ -353,13 +346,6 @@ type onDemandFlags struct {
 	PeakWindow time.Duration `default:"720h" help:"How long an on-demand stream keeps the shards that it needed at its peak (${default})."`
 	Quiet      time.Duration `default:"24h" help:"How long two neighbouring shards must each stay below a quarter of the split rate before they are merged (${default})."`
 	Interval   time.Duration `default:"1m" help:"Interval over which the load of on-demand streams is averaged. A shard is split after five busy intervals, and a stream at most doubles in one (${default})."`
-}
-
-func checkKeepDeleted(keep time.Duration) error {
-	if keep < 0 || keep > metadata.MaxKeep {
-		return fmt.Errorf("--keep-deleted %v: want a time from 0s to %.0fh", keep, metadata.MaxKeep.Hours())
-	}
-	return nil
 }
 
 // accountFlag belongs to the commands that can create a cluster.

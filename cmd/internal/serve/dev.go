@@ -48,7 +48,7 @@ type DevCmd struct {
 	storageFlags
 	JournalBudget   int64         `default:"268435456" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"268435456" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
-	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
+	KeepDeleted     time.Duration `default:"0s" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile (${default})."`
 	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown waits for requests in flight (${default})."`
 }
 
@@ -115,7 +115,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return cli.Usagef("%w", err)
 	}
 	cfg, err := c.storageFlags.config(e)
-	if err := cmp.Or(err, checkKeepDeleted(c.KeepDeleted)); err != nil {
+	if err != nil {
 		return cli.Usagef("%w", err)
 	}
 	cfg.KeepDeleted = c.KeepDeleted

@@ -159,7 +159,7 @@ func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, l
 	} else {
 		r.say("backup %s: %s; %s copied", r.Name, describeBackup(r.Summary), text.Bytes(r.NewBytes))
 	}
-	r.lines = append(r.lines, describeGaps(r.Summary)...)
+	r.lines = append(r.lines, describeOmissions(r.Summary)...)
 	if len(r.Deleted) > 0 {
 		r.say("left out, because they were deleted during the backup: %s", strings.Join(r.Deleted, ", "))
 	}
@@ -252,8 +252,8 @@ func (c *BackupCmd) drop(e *cli.Env, b bucket.Bucket, id string) (backup.Deletio
 	return backup.Drop(e.Ctx, b, id, c.DryRun)
 }
 
-// describeGaps returns a line for each shard of which a backup lacks records.
-func describeGaps(s backup.Summary) (lines []string) {
+// describeOmissions returns a line for each shard of which a backup lacks records.
+func describeOmissions(s backup.Summary) (lines []string) {
 	for _, omission := range s.Omissions {
 		lines = append(lines, "INCOMPLETE: the backup lacks "+omission.String())
 	}

@@ -116,7 +116,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		return err
 	}
 	lines := []string{fmt.Sprintf("backup %s: %s", report.Name, describeBackup(report.Summary)), "made by cluster " + report.Lineage.String()}
-	lines = append(lines, describeGaps(report.Summary)...)
+	lines = append(lines, describeOmissions(report.Summary)...)
 	sameRecords := "--backup " + report.Name
 	if !until.IsZero() {
 		lines = append(lines, "omits the records that arrived after "+until.Format(time.RFC3339Nano))

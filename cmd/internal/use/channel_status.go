@@ -15,6 +15,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 	"shardstream/stream"
 )
@@ -147,7 +148,7 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 		}
 		rows = append(rows, r)
 	}
-	askEach(rows, func(r *channelRow) {
+	parallel.Each(rows, askedAtOnce, func(r *channelRow) {
 		if ch, err := sdk.FindChannel(e.Ctx, client, r.ARN); err == nil {
 			*r = *channelRowOf(ch)
 		}

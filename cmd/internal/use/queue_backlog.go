@@ -7,12 +7,12 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 
 	"shardstream/admin/health"
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -72,7 +72,7 @@ func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow
 	if err != nil {
 		return err
 	}
-	askEach(rows, func(r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
+	parallel.Each(rows, askedAtOnce, func(r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
 	return ctx.Err()
 }
 
@@ -97,16 +97,8 @@ func troublesLine(troubles []lag.Trouble) string {
 	return strings.Join(parts, "; ")
 }
 
-// askEach asks about several rows at once, because a shard without a leader takes seconds.
-func askEach[Row any](rows []Row, ask func(Row)) {
-	for some := range slices.Chunk(rows, 8) {
-		var asking sync.WaitGroup
-		for _, r := range some {
-			asking.Go(func() { ask(r) })
-		}
-		asking.Wait()
-	}
-}
+// askedAtOnce is how many rows a list asks about at once, because a shard without a leader takes seconds.
+const askedAtOnce = 8
 
 // streamQueueRow is a queue as stream describe --json prints it.
 type streamQueueRow struct {
@@ -125,7 +117,7 @@ func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []
 		}
 	}
 	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
-	askEach(rows, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
+	parallel.Each(rows, askedAtOnce, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
 	return rows
 }
 

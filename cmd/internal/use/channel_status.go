@@ -148,7 +148,7 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 		}
 		rows = append(rows, r)
 	}
-	parallel.Each(rows, askedAtOnce, func(r *channelRow) {
+	parallel.Each(rows, askedAtOnce, func(_ int, r *channelRow) {
 		if ch, err := sdk.FindChannel(e.Ctx, client, r.ARN); err == nil {
 			*r = *channelRowOf(ch)
 		}

@@ -72,7 +72,7 @@ func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow
 	if err != nil {
 		return err
 	}
-	parallel.Each(rows, askedAtOnce, func(r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
+	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
 	return ctx.Err()
 }
 
@@ -117,7 +117,7 @@ func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []
 		}
 	}
 	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
-	parallel.Each(rows, askedAtOnce, func(r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
+	parallel.Each(rows, askedAtOnce, func(_ int, r *streamQueueRow) { r.Backlog = backlogOf(v.AskBacklog(ctx, r.Leader, r.ledger)) })
 	return rows
 }
 

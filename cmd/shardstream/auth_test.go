@@ -21,7 +21,8 @@ func TestCredentialsFile(t *testing.T) {
 	writeFile(t, path, "keys: []")
 	d := startCommand(t, "dev", "--ephemeral", "--listen", ":0", "--grpc-listen", "127.0.0.1:0", "--auth", "sigv4", "--credentials", path)
 	endpoint := strings.Replace(d.printed(`endpoint: (\S+)`), "[::]", "127.0.0.1", 1)
-	if code, body := callKinesis(t, endpoint, "ListStreams", `{}`); code != 400 || !strings.Contains(body, `"MissingAuthenticationTokenException"`) {
+	if code, body := callKinesis(t, endpoint, "ListStreams", `{}`); code != 400 ||
+		!strings.Contains(body, `"MissingAuthenticationTokenException"`) {
 		t.Errorf("%d %s", code, body)
 	}
 	if log := d.err.String(); strings.Contains(log, "--insecure") || strings.Contains(log, "chmod") {
@@ -36,7 +37,8 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 	a := certs.New(t)
 	expired := a.Folder("old", mtls.Broker, -time.Hour)
 	const gateway = "gateway --brokers a:1 --http-listen= "
-	broker := "broker --bootstrap-expect 1 --http-listen= --grpc-listen 127.0.0.1:0 --raft-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --data-dir " + t.TempDir() + " "
+	broker := "broker --bootstrap-expect 1 --http-listen= --grpc-listen 127.0.0.1:0 --raft-listen 127.0.0.1:0 --gossip-listen " +
+		"127.0.0.1:0 --data-dir " + t.TempDir() + " "
 	good := " --certs " + a.Folder("b", mtls.Broker, time.Hour)
 	for args, want := range map[string]string{
 		gateway:                              "--listen :4567 would give anyone on the network full access: add --auth sigv4",
@@ -66,7 +68,8 @@ func TestUnsafeStartsAreRefused(t *testing.T) {
 func TestEmptySettingsLiftNoLimit(t *testing.T) {
 	// A command that accepts its settings fails later, at --cors-origin.
 	const refused, accepted = "is empty in the environment or the config file", "--cors-origin x"
-	const gateway, dev = "gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen= ", "dev --ephemeral --listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 "
+	const gateway = "gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen= "
+	const dev = "dev --ephemeral --listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 "
 	for _, c := range []struct{ setting, args, want string }{
 		{"credentials", gateway, refused},
 		{"credentials", gateway + "--auth none", accepted},
@@ -104,7 +107,8 @@ func TestEmptySettingsLiftNoLimit(t *testing.T) {
 func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 	t.Parallel()
 	flags := withKeys(t, nodeKeys)
-	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --shutdown-delay 0"), flags...)...)
+	g := startCommand(t, append(strings.Fields("gateway --brokers 127.0.0.1:1 --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 "+
+		"--shutdown-delay 0"), flags...)...)
 	metrics := g.printed(`admin: +(http://\S+/metrics)`)
 	for _, c := range [][2]string{{"kyes: []", "1"}, {"keys: []", "0"}, {"keys: [{access-key: A}]", "1"}} {
 		writeFile(t, flags[len(flags)-1], c[0])
@@ -119,7 +123,8 @@ func TestFaultyCredentialsFileHasAMetric(t *testing.T) {
 
 func TestProfilesNeedAFlag(t *testing.T) {
 	for flag, want := range map[string]int{"--log-level=info": http.StatusNotFound, "--pprof": http.StatusOK} {
-		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--shutdown-delay", "0", flag)
+		g := startCommand(t, "gateway", "--brokers", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
+			"--shutdown-delay", "0", flag)
 		if got, _ := statusOf(t, g.printed(`admin: +(http://\S+)/metrics`)+"/debug/pprof/cmdline"); got != want {
 			t.Errorf("%s: status %d", flag, got)
 		}

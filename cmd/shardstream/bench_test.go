@@ -11,7 +11,8 @@ func TestBenchLeavesTheStreamsOfOthersAlone(t *testing.T) {
 	t.Setenv("SHARDSTREAM_ENDPOINT", endpoint)
 	put := func(stream, data string) {
 		t.Helper()
-		if status, body := callKinesis(t, endpoint, "PutRecord", fmt.Sprintf(`{"StreamName":%q,"PartitionKey":"b","Data":%q}`, stream, data)); status != 200 {
+		if status, body := callKinesis(t, endpoint, "PutRecord", fmt.Sprintf(`{"StreamName":%q,"PartitionKey":"b","Data":%q}`,
+			stream, data)); status != 200 {
 			t.Fatal(body)
 		}
 	}

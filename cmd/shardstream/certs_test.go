@@ -83,7 +83,8 @@ func TestCerts(t *testing.T) {
 	defer conn.Close()
 	_, metrics := statusOf(t, g.printed(`admin: +(\S+)`))
 	for _, use := range []string{"api", "cluster"} {
-		if want := fmt.Sprintf("{use=%q} %g", use, float64(conn.ConnectionState().PeerCertificates[0].NotAfter.Unix())); !strings.Contains(metrics, want) {
+		if want := fmt.Sprintf("{use=%q} %g",
+			use, float64(conn.ConnectionState().PeerCertificates[0].NotAfter.Unix())); !strings.Contains(metrics, want) {
 			t.Errorf("the metrics lack the expiry %s", want)
 		}
 	}

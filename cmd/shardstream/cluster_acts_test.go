@@ -31,7 +31,8 @@ func TestRemoveWaits(t *testing.T) {
 	at := serveView(t, healthtest.ThreeNodes(6))["node-1"]
 	at.refusals = 2
 	code, out, errs := runCLI(t, "", "cluster", "remove", "node-3", "--broker", at.address)
-	want := "the metadata still needs its vote; nothing was changed yet\nbroker node-3 is removed: its process ends by itself; delete its data directory\n"
+	want := "the metadata still needs its vote; nothing was changed yet\nbroker node-3 is removed: its process ends by itself; " +
+		"delete its data directory\n"
 	if code != exitOK || out != want || errs != "" {
 		t.Errorf("status %d\n%s%swant\n%s", code, out, errs, want)
 	}
@@ -47,12 +48,22 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 		code int
 	}{
 		{[]string{"drain", "node-9"}, `shardstream cluster drain: there is no broker "node-9"; nothing was changed` + "\n", exitFailure},
-		{[]string{"drain", "node-3"}, "broker node-3 is being drained: 6 replicas left, 2 leaderships, 0 B to copy; it can't finish: 6 shards of it: each needs 3 other brokers, and only 2 are up: start or add one\n", exitOK},
+		{
+			[]string{"drain", "node-3"}, "broker node-3 is being drained: 6 replicas left, 2 leaderships, 0 B to copy; it can't finish: " +
+				"6 shards of it: each needs 3 other brokers, and only 2 are up: start or add one\n", exitOK,
+		},
 		{[]string{"undrain", "node-3"}, "broker node-3 is in use again\n", exitOK},
-		{[]string{"remove", "node-3", "--json"}, `{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory","said":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK},
+		{
+			[]string{"remove", "node-3", "--json"},
+			`{"done":true,"message":"broker node-3 is removed: its process ends by itself; delete its data directory",` +
+				`"said":"broker node-3 is removed: its process ends by itself; delete its data directory"}` + "\n", exitOK,
+		},
 		{[]string{"rebalance"}, "the cluster is balanced\n", exitOK},
 		{[]string{"rebalance", "--stop"}, "rebalancing is stopped\n", exitOK},
-		{[]string{"rebalance", "--wait", "--interval", "0s"}, "shardstream cluster rebalance: --interval 0s: want more than 0 (see 'shardstream cluster rebalance --help')\n", exitUsage},
+		{
+			[]string{"rebalance", "--wait", "--interval", "0s"},
+			"shardstream cluster rebalance: --interval 0s: want more than 0 (see 'shardstream cluster rebalance --help')\n", exitUsage,
+		},
 	} {
 		code, out, errs := runCLI(t, "", append([]string{"cluster"}, append(c.args, "--broker", at.address)...)...)
 		if code != c.code || out+errs != c.want {
@@ -102,12 +113,14 @@ func TestClusterRecover(t *testing.T) {
 	v := healthtest.LostShard()
 	at := serveView(t, v)["node-1"]
 	code, out, errs := runCLI(t, "7\n", "cluster", "recover", "--broker", at.address)
-	if code != exitFailure || !strings.Contains(out, "up to 10 of those that can be counted") || !strings.Contains(out, "10 records, and any that only lost disks had,") ||
+	if code != exitFailure || !strings.Contains(out, "up to 10 of those that can be counted") ||
+		!strings.Contains(out, "10 records, and any that only lost disks had,") ||
 		!strings.Contains(errs, "not confirmed, nothing was changed") || len(at.proposed) != 0 {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 	code, out, errs = runCLI(t, "10\n", "cluster", "recover", "--broker", at.address, "--by", "op")
-	if code != exitOK || errs != "" || len(at.proposed) != 1 || !strings.Contains(out, "orders/shardId-000000000000 continues with the copy of broker node-3, from offset 80") {
+	if code != exitOK || errs != "" || len(at.proposed) != 1 ||
+		!strings.Contains(out, "orders/shardId-000000000000 continues with the copy of broker node-3, from offset 80") {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}
 	code, out, _ = runCLI(t, "", "cluster", "recover", "--broker", at.address, "--json")

@@ -33,9 +33,18 @@ func TestMaintenanceCommands(t *testing.T) {
 		{"maintenance enter node-3", entered(2), 1, "nothing was changed yet", exitFailure},
 		{"maintenance enter node-1", entered(0), 0, "it still leads 1 shard", exitOK},
 		{"maintenance enter node-3 --wait", entered(0), 0, "somebody else", exitFailure},
-		{"maintenance enter node-3", func(v *health.View) { v.Meta.Brokers[1].FeatureLevel-- }, 0, "node-2 runs a release without maintenance", exitFailure},
-		{"maintenance leave node-3 --wait --json", func(*health.View) {}, 0, `{"done":true,"message":"broker node-3 has left maintenance: it is in sync"}`, exitOK},
-		{"maintenance leave node-3", func(v *health.View) { v.Meta.Stream(1).Shards[0].InSync = []uint64{1, 2} }, 0, "1 replica of it is catching up", exitOK},
+		{
+			"maintenance enter node-3", func(v *health.View) { v.Meta.Brokers[1].FeatureLevel-- }, 0,
+			"node-2 runs a release without maintenance", exitFailure,
+		},
+		{
+			"maintenance leave node-3 --wait --json", func(*health.View) {}, 0,
+			`{"done":true,"message":"broker node-3 has left maintenance: it is in sync"}`, exitOK,
+		},
+		{
+			"maintenance leave node-3", func(v *health.View) { v.Meta.Stream(1).Shards[0].InSync = []uint64{1, 2} }, 0,
+			"1 replica of it is catching up", exitOK,
+		},
 		{"maintenance leave node-3", func(v *health.View) { v.Nodes["node-3"].Status.Incarnation++ }, 0, "it is not up", exitOK},
 		{"status", entered(2), 0, "node-3  live, maintenance", exitOK},
 	} {

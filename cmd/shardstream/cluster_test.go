@@ -110,7 +110,8 @@ func expectOutput(t *testing.T, line string, status int, want ...string) {
 func TestClusterStatus(t *testing.T) {
 	v := healthtest.ThreeNodes(6)
 	fakes := serveView(t, v)
-	expectOutput(t, "cluster status --broker "+fakes["node-2"].address, exitOK, "cluster cluster-1: healthy", "leader node-1, term 3, voters node-1, node-2, node-3", "6 in 1 stream", "node-3  live", "5.0 GiB")
+	expectOutput(t, "cluster status --broker "+fakes["node-2"].address, exitOK, "cluster cluster-1: healthy",
+		"leader node-1, term 3, voters node-1, node-2, node-3", "6 in 1 stream", "node-3  live", "5.0 GiB")
 }
 
 func TestClusterStatusNamesProblems(t *testing.T) {
@@ -119,7 +120,8 @@ func TestClusterStatusNamesProblems(t *testing.T) {
 	fakes := serveView(t, v)
 	dead := v.Meta.Brokers[0].GrpcAddress
 	// The first address is that of a dead broker, so the command asks the second one.
-	expectOutput(t, "cluster status --broker "+dead+","+fakes["node-3"].address, exitFailure, "NOT HEALTHY", "the metadata has no majority", "do      start 1 of: node-1, node-2", "does not answer: dial tcp "+dead+": connect: connection refused")
+	expectOutput(t, "cluster status --broker "+dead+","+fakes["node-3"].address, exitFailure, "NOT HEALTHY",
+		"the metadata has no majority", "do      start 1 of: node-1, node-2", "does not answer: dial tcp "+dead+": connect: connection refused")
 	code, out, errs := runCLI(t, "", "cluster", "status", "--json", "--broker", fakes["node-3"].address)
 	var report health.Status
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
@@ -141,7 +143,8 @@ func TestNoBrokerAnswers(t *testing.T) {
 	}
 	for _, command := range [][]string{{"cluster", "status"}, {"cluster", "members"}, {"stream", "list"}, {"stream", "describe", "orders"}} {
 		code, out, errs := runCLI(t, "", append(command, "--broker", strings.Join(addresses, ","))...)
-		if code != exitFailure || out != "" || strings.Count(errs, "\n") != 1 || strings.Count(errs, "connection refused") != 3 || !strings.Contains(errs, addresses[2]) {
+		if code != exitFailure || out != "" || strings.Count(errs, "\n") != 1 || strings.Count(errs, "connection refused") != 3 ||
+			!strings.Contains(errs, addresses[2]) {
 			t.Errorf("%v: status %d, stdout %q, stderr %q; want one line that names all three", command, code, out, errs)
 		}
 	}
@@ -162,7 +165,8 @@ func TestSilentNodeDelaysNobody(t *testing.T) {
 	fakes["node-2"].silent = true
 	defer func(d time.Duration) { admin.MaxSilence = d }(admin.MaxSilence)
 	admin.MaxSilence = time.Second
-	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time")
+	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure,
+		"broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time")
 }
 
 func TestAddressOfAnotherNode(t *testing.T) {
@@ -206,15 +210,21 @@ func TestClusterMembers(t *testing.T) {
 		t.Fatalf("status %d, stderr %q, %v", code, errs, err)
 	}
 	want := []memberRow{
-		{Node: "node-1", State: "live", Gossip: "alive", GRPCAddress: fakes["node-1"].address, GossipAddress: "10.0.0.1:7072", RaftRole: "leader"},
-		{Node: "node-2", State: "fenced", Gossip: "dead", Zone: "rack-b", GRPCAddress: fakes["node-2"].address, GossipAddress: "10.0.0.2:7072", RaftRole: "voter"},
+		{
+			Node: "node-1", State: "live", Gossip: "alive", GRPCAddress: fakes["node-1"].address, GossipAddress: "10.0.0.1:7072", RaftRole: "leader",
+		},
+		{
+			Node: "node-2", State: "fenced", Gossip: "dead", Zone: "rack-b", GRPCAddress: fakes["node-2"].address,
+			GossipAddress: "10.0.0.2:7072", RaftRole: "voter",
+		},
 		{Node: "node-3", State: "live", GRPCAddress: fakes["node-3"].address, RaftRole: "voter"},
 		{Node: "node-4", Gossip: "alive", Zone: "rack-d", GRPCAddress: "10.0.0.4:7070", GossipAddress: "10.0.0.4:7072"},
 	}
 	if report.Cluster != "cluster-1" || !slices.Equal(report.Members, want) {
 		t.Errorf("got %+v", report)
 	}
-	if code, out, _ := runCLI(t, "", "cluster", "members", "--broker", fakes["node-1"].address); code != exitOK || strings.Count(out, "\n") != 5 {
+	if code, out, _ := runCLI(t, "", "cluster", "members", "--broker", fakes["node-1"].address); code != exitOK ||
+		strings.Count(out, "\n") != 5 {
 		t.Errorf("status %d:\n%s", code, out)
 	}
 }
@@ -222,7 +232,10 @@ func TestClusterMembers(t *testing.T) {
 func TestStreamListAndDescribe(t *testing.T) {
 	v := healthtest.ThreeNodes(3)
 	v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Index: 101, Streams: []*pb.Stream{
-		{Id: 7, Name: "a-first", Status: pb.StreamStatus_STREAM_STATUS_CREATING, CreatedMs: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).UnixMilli()},
+		{
+			Id: 7, Name: "a-first", Status: pb.StreamStatus_STREAM_STATUS_CREATING,
+			CreatedMs: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC).UnixMilli(),
+		},
 	}}})
 	last := v.Meta.Stream(1).Shards[2]
 	last.Leader = 0
@@ -233,17 +246,22 @@ func TestStreamListAndDescribe(t *testing.T) {
 	v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{
 		Replica: &pb.ReplicaRef{StreamId: 1, ReplicaId: first.Leader}, Role: pb.ReplicaRole_REPLICA_ROLE_LEADER,
 		Start: 5, HighWatermark: 17, End: 20,
-		Followers: []*pb.FollowerStatus{{ReplicaId: 2, DurableEnd: 17}, {ReplicaId: 3, NodeId: "node-3", DurableEnd: 8, CatchingUp: true, RemainingBytes: 3 << 20, TotalBytes: 9 << 20}},
+		Followers: []*pb.FollowerStatus{
+			{ReplicaId: 2, DurableEnd: 17},
+			{ReplicaId: 3, NodeId: "node-3", DurableEnd: 8, CatchingUp: true, RemainingBytes: 3 << 20, TotalBytes: 9 << 20},
+		},
 	}}
 	fakes := serveView(t, v)
 	broker := "--broker=" + fakes["node-1"].address
 
 	code, out, errs := runCLI(t, "", "stream", "list", broker)
 	lines := strings.Split(out, "\n")
-	if code != exitOK || errs != "" || len(lines) != 4 || !strings.HasPrefix(lines[1], "a-first  CREATING") || !strings.HasPrefix(lines[2], "orders   ACTIVE    3            3           1        24h") {
+	if code != exitOK || errs != "" || len(lines) != 4 || !strings.HasPrefix(lines[1], "a-first  CREATING") ||
+		!strings.HasPrefix(lines[2], "orders   ACTIVE    3            3           1        24h") {
 		t.Errorf("status %d, stderr %q:\n%s", code, errs, out)
 	}
-	expectOutput(t, "stream describe orders "+broker, exitOK, "stream orders (id 1): ACTIVE, 3 of 3 shards open", "node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1", "node-3 (any two)")
+	expectOutput(t, "stream describe orders "+broker, exitOK, "stream orders (id 1): ACTIVE, 3 of 3 shards open",
+		"node-3 (3.0 MiB left)  5      17  20", "OFFLINE", "node-2   1", "node-3 (any two)")
 	code, out, errs = runCLI(t, "", "stream", "describe", "orders", "--json", broker)
 	var report struct {
 		Name      string
@@ -259,10 +277,12 @@ func TestStreamListAndDescribe(t *testing.T) {
 		t.Fatalf("status %d, stderr %q, %v", code, errs, err)
 	}
 	s := report.ShardList[0]
-	if report.Name != "orders" || s.Leader != "node-1" || *s.HW != 17 || !slices.Equal(s.InSync, []string{"node-1", "node-2"}) || s.Replicas[2].RemainingBytes != 3<<20 || s.Replicas[1].DurableEnd != 17 {
+	if report.Name != "orders" || s.Leader != "node-1" || *s.HW != 17 || !slices.Equal(s.InSync, []string{"node-1", "node-2"}) ||
+		s.Replicas[2].RemainingBytes != 3<<20 || s.Replicas[1].DurableEnd != 17 {
 		t.Errorf("%+v", report)
 	}
-	if s := report.ShardList[2]; s.Leader != "" || s.Acknowledge != "two" || s.HW != nil || s.HashRange != [2]string{"0", "18446744073709551616"} {
+	if s := report.ShardList[2]; s.Leader != "" || s.Acknowledge != "two" || s.HW != nil ||
+		s.HashRange != [2]string{"0", "18446744073709551616"} {
 		t.Errorf("%+v", s)
 	}
 	expectError(t, "stream describe none "+broker, exitFailure, "there is no stream none")

@@ -20,7 +20,8 @@ func TestConfigFileLosesNoSetting(t *testing.T) {
 		"# nothing\n":                         "",
 	} {
 		writeFile(t, file, text)
-		if status, _, stderr := runCLI(t, "", "version", "--config", file); (status == exitOK) != (want == "") || !strings.Contains(stderr, want) {
+		if status, _, stderr := runCLI(t, "", "version", "--config", file); (status == exitOK) != (want == "") ||
+			!strings.Contains(stderr, want) {
 			t.Errorf("%q: status %d, stderr %q; want %q", text, status, stderr, want)
 		}
 	}

@@ -119,7 +119,9 @@ func TestOneCommandReachesOneCluster(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_KINESIS", "")
 	t.Setenv("AWS_ENDPOINT_URL", second.endpoint)
 	t.Setenv("SHARDSTREAM_BROKER", first.broker)
-	for _, command := range []string{"create x", "list", "describe first", "delete second --yes", "protect first", "undelete x", "purge --all", "list --deleted"} {
+	for _, command := range []string{
+		"create x", "list", "describe first", "delete second --yes", "protect first", "undelete x", "purge --all", "list --deleted",
+	} {
 		expectCLI(t, "stream "+command, exitFailure, `\(from AWS_ENDPOINT_URL\) and .* \(from SHARDSTREAM_BROKER\) are different clusters`)
 	}
 	expectCLI(t, "stream retention second --broker "+second.broker, exitOK, "24 hours")
@@ -132,7 +134,9 @@ func TestOneCommandReachesOneCluster(t *testing.T) {
 func TestMalformedEndpointVariableFailsOnlyItsUsers(t *testing.T) {
 	n := startNode(t, "--stream=orders:1")
 	t.Setenv("AWS_ENDPOINT_URL", "::")
-	for _, command := range []string{"stream list", "stream list --deleted", "stream describe orders", "stream protect orders", "consumers list"} {
+	for _, command := range []string{
+		"stream list", "stream list --deleted", "stream describe orders", "stream protect orders", "consumers list",
+	} {
 		expectCLI(t, command+" --broker "+n.broker, exitOK)
 	}
 	for _, command := range []string{"stream create x --broker " + n.broker, "put orders", "queue list", "bench put"} {
@@ -161,7 +165,8 @@ kinesis =
 shardstream =
   broker = %[2]s
 `, n.endpoint, n.broker, other.endpoint))
-	writeFile(t, filepath.Join(dir, "credentials"), "[app]\naws_access_key_id=APP\naws_secret_access_key=s\n[ops]\naws_access_key_id=ADMIN\naws_secret_access_key=s\n")
+	writeFile(t, filepath.Join(dir, "credentials"),
+		"[app]\naws_access_key_id=APP\naws_secret_access_key=s\n[ops]\naws_access_key_id=ADMIN\naws_secret_access_key=s\n")
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "credentials"))
 	t.Setenv("AWS_ENDPOINT_URL", other.endpoint)

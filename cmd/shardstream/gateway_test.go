@@ -98,7 +98,8 @@ func callKinesis(t *testing.T, endpoint, op, body string) (int, string) {
 // and serves the broker's streams.
 func TestGatewayCommand(t *testing.T) {
 	grpc := closedPort(t)
-	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay", "0", "--shutdown-delay", "0")
+	g := startCommand(t, "gateway", "--brokers", grpc, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--transition-delay",
+		"0", "--shutdown-delay", "0")
 	admin := g.printed(`admin: +(http://\S+)/metrics`)
 	endpoint := g.printed(`endpoint: (\S+)`)
 	if code, why := statusOf(t, admin+"/readyz"); code != http.StatusServiceUnavailable {
@@ -108,19 +109,22 @@ func TestGatewayCommand(t *testing.T) {
 		t.Errorf("healthz: %d", code)
 	}
 
-	dev := startCommand(t, "dev", "--listen", "127.0.0.1:0", "--grpc-listen", grpc, "--ephemeral", "--stream", "s:2", "--transition-delay", "0")
+	dev := startCommand(t, "dev", "--listen", "127.0.0.1:0", "--grpc-listen", grpc, "--ephemeral", "--stream", "s:2",
+		"--transition-delay", "0")
 	dev.printed(`endpoint: (\S+)`) // the stream exists before this line is printed
 	g.printed(`(?m)^(ready)$`)
 	if code, why := statusOf(t, admin+"/readyz"); code != http.StatusOK {
 		t.Errorf("readyz: %d %s", code, why)
 	}
-	if code, body := callKinesis(t, endpoint, "PutRecord", `{"StreamName":"s","PartitionKey":"k","Data":"eA=="}`); code != 200 || !strings.Contains(body, "SequenceNumber") {
+	if code, body := callKinesis(t, endpoint, "PutRecord", `{"StreamName":"s","PartitionKey":"k","Data":"eA=="}`); code != 200 ||
+		!strings.Contains(body, "SequenceNumber") {
 		t.Errorf("%d %s", code, body)
 	}
 	if code, body := callKinesis(t, endpoint, "ListStreams", `{}`); code != 200 || !strings.Contains(body, `"s"`) {
 		t.Errorf("%d %s", code, body)
 	}
-	if _, metrics := statusOf(t, admin+"/metrics"); !regexp.MustCompile(`shardstream_build_info\{.*version="\d+\.\d+\.\d+[^"]*"\} 1`).MatchString(metrics) {
+	if _, metrics := statusOf(t,
+		admin+"/metrics"); !regexp.MustCompile(`shardstream_build_info\{.*version="\d+\.\d+\.\d+[^"]*"\} 1`).MatchString(metrics) {
 		t.Error("the metrics lack the build info")
 	}
 	g.stop()
@@ -155,8 +159,16 @@ func TestWrongGatewayFlags(t *testing.T) {
 		{[]string{"--brokers", "a:1", "--credentials", empty}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--auth-region", "x"}, exitUsage, "give --auth sigv4 too"},
 		{[]string{"--brokers", "a:1", "--kubernetes-audience", "x"}, exitUsage, "give --auth sigv4 too"},
-		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", empty}, exitUsage, "--credentials " + empty + ": there is no list \"keys\""},
-		{[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"}, exitUsage, "--credentials no/such: open no/such: no such file"},
+		{
+			[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", empty},
+			exitUsage,
+			"--credentials " + empty + ": there is no list \"keys\"",
+		},
+		{
+			[]string{"--brokers", "a:1", "--auth", "sigv4", "--credentials", "no/such"},
+			exitUsage,
+			"--credentials no/such: open no/such: no such file",
+		},
 	} {
 		status, _, errs := runCLI(t, "", append([]string{"gateway", "--listen", "127.0.0.1:0", "--http-listen", ""}, c.args...)...)
 		if status != c.status || !strings.Contains(errs, c.text) || strings.Count(errs, "\n") != 1 {

@@ -94,7 +94,10 @@ func serverGroups(own ...cli.Group) []cli.Group {
 		{Title: "Channels and mappings", Names: "function function-timeout delivery-* deliver* iceberg-* schemas"},
 		{Title: "Encryption of streams", Names: "kms-*"},
 		{Title: "Archive", Names: "archive*"},
-		{Title: "Storage and replication", Names: "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate"},
+		{
+			Title: "Storage and replication",
+			Names: "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate",
+		},
 		{Title: "Requests and shutdown", Names: "request-timeout max-in-flight shutdown-*"},
 		{Title: forTests, Names: testFlags},
 	}...)

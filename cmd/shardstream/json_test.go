@@ -24,7 +24,8 @@ func TestCertsAndKeyringPrintJSON(t *testing.T) {
 	expectJSON(t, "certs init", `"created":true`)
 	expectJSON(t, "certs init", `"created":false`)
 	expectJSON(t, "certs list", `^{"certificates":\[\]}$`)
-	if notes := expectJSON(t, "certs issue gateway g --host h", `"folder":"certs/g","role":"gateway","expires":"2.*"hosts":\["h"\]`); !strings.Contains(notes, "Copy each folder") {
+	if notes := expectJSON(t, "certs issue gateway g --host h",
+		`"folder":"certs/g","role":"gateway","expires":"2.*"hosts":\["h"\]`); !strings.Contains(notes, "Copy each folder") {
 		t.Errorf("stderr is %q", notes)
 	}
 	expectJSON(t, "certs renew", `"name":"g"`)
@@ -52,7 +53,8 @@ func TestFaultsAndSupportBundlePrintJSON(t *testing.T) {
 	expectJSON(t, "fault clear", `^{"ended":\[{"id":1`)
 	expectJSON(t, "fault clear", `^{"ended":\[\]}$`)
 	t.Chdir(t.TempDir())
-	expectJSON(t, "support-bundle -o b --duration 0 --broker "+hangUp(t)+" --gateway "+endpoint, `^{"file":"b","files":[1-9]\d*,"missing":\[".*metadata`)
+	expectJSON(t, "support-bundle -o b --duration 0 --broker "+hangUp(t)+" --gateway "+endpoint,
+		`^{"file":"b","files":[1-9]\d*,"missing":\[".*metadata`)
 	if status, stdout, _ := runCLI(t, "", "support-bundle", "-o", "-", "--json", "--broker", hangUp(t)); status != exitUsage || stdout != "" {
 		t.Errorf("an archive and JSON on stdout: status %d", status)
 	}

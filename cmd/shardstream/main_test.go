@@ -261,7 +261,8 @@ func TestVersionFlagIsNoSetting(t *testing.T) {
 		}
 	}
 	writeFile(t, file, "version: true\n")
-	if status, _, stderr := runCLI(t, "", "version", "--config", file); status != exitUsage || !strings.Contains(stderr, "unknown key version") {
+	if status, _, stderr := runCLI(t, "", "version", "--config", file); status != exitUsage ||
+		!strings.Contains(stderr, "unknown key version") {
 		t.Errorf("status %d, stderr %q", status, stderr)
 	}
 }

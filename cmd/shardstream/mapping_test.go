@@ -50,9 +50,13 @@ func TestMappingCommands(t *testing.T) {
 	cli("mapping create charge orders --max-age 5s", exitUsage, "--max-age 5s: want")
 	cli("mapping create charge orders --on-failure s3://b/prefix", exitUsage, "without a path")
 	cli("mapping create charge orders --filter nonsense", exitFailure, "Invalid filter pattern")
-	id := n.until(`mapping create charge orders --from 1h --retries 0 --bisect --partial-failures --on-failure other --filter {"partitionKey":["k","l"]}`, ".")
+	id := n.until(`mapping create charge orders --from 1h --retries 0 --bisect --partial-failures --on-failure other `+
+		`--filter {"partitionKey":["k","l"]}`, ".")
 	out := n.until("mapping describe charge", "failure record .*RetryAttemptsExhausted")
-	for _, want := range []string{"at most 0, with bisection, with partial failures", `{"partitionKey":["k","l"]}`, ":sqs:us-east-1:000000000000:other", "1 discarded", "boom"} {
+	for _, want := range []string{
+		"at most 0, with bisection, with partial failures", `{"partitionKey":["k","l"]}`, ":sqs:us-east-1:000000000000:other",
+		"1 discarded", "boom",
+	} {
 		if !strings.Contains(out, want) || strings.Contains(out, "\x1b") {
 			t.Errorf("want %q, and no control character: %q", want, out)
 		}

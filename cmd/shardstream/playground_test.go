@@ -18,7 +18,10 @@ func TestPlaygroundRefusesPortsInUse(t *testing.T) {
 	}{
 		// The port is the node's first, because other programs may use its neighbours.
 		{[]string{"--base-port", strconv.Itoa(port - 10), "--gateway-listen", ""}, "ports in use: 127.0.0.1:" + strconv.Itoa(port)},
-		{[]string{"--base-port", "21000", "--gateway-listen", l.Addr().String()}, "--gateway-listen " + l.Addr().String() + ": another process listens"},
+		{
+			[]string{"--base-port", "21000", "--gateway-listen", l.Addr().String()},
+			"--gateway-listen " + l.Addr().String() + ": another process listens",
+		},
 	} {
 		code, _, errs := runCLI(t, "", append([]string{"playground", "--dir", t.TempDir(), "--nodes", "1"}, c.args...)...)
 		if code != exitFailure || strings.Count(errs, "\n") != 1 || !strings.Contains(errs, c.want) {

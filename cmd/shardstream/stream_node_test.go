@@ -61,7 +61,8 @@ func (n *devNode) expect(key, call, body string, want ...string) {
 		r.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	}
 	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(body)))
-	must(n.t, v4.NewSigner().SignHTTP(r.Context(), aws.Credentials{AccessKeyID: key, SecretAccessKey: "s"}, r, hash, service, "us-east-1", time.Now()))
+	must(n.t, v4.NewSigner().SignHTTP(r.Context(), aws.Credentials{AccessKeyID: key, SecretAccessKey: "s"}, r, hash, service,
+		"us-east-1", time.Now()))
 	response, err := http.DefaultClient.Do(r)
 	must(n.t, err)
 	defer response.Body.Close()
@@ -81,8 +82,10 @@ func (n *devNode) fill() {
 	for range 3 {
 		n.expect("ADMIN", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"`+strings.Repeat("AAAA", 1000)+`"}`, "200")
 	}
-	n.expect("ADMIN", "CreateTable", `{"TableName":"billing","BillingMode":"PAY_PER_REQUEST","Tags":[{"Key":"shardstream:stream","Value":"orders"}],
-		"KeySchema":[{"AttributeName":"leaseKey","KeyType":"HASH"}],"AttributeDefinitions":[{"AttributeName":"leaseKey","AttributeType":"S"}]}`, "200")
+	n.expect("ADMIN", "CreateTable",
+		`{"TableName":"billing","BillingMode":"PAY_PER_REQUEST","Tags":[{"Key":"shardstream:stream","Value":"orders"}],
+		"KeySchema":[{"AttributeName":"leaseKey","KeyType":"HASH"}],
+		"AttributeDefinitions":[{"AttributeName":"leaseKey","AttributeType":"S"}]}`, "200")
 	n.expect("ADMIN", "PutItem", `{"TableName":"billing","Item":{"leaseKey":{"S":"shardId-000000000000"},"checkpoint":{"S":"TRIM_HORIZON"},
 		"leaseOwner":{"S":"worker-1"},"leaseCounter":{"N":"1"}}}`, "200")
 }
@@ -124,7 +127,8 @@ func TestRoutesForSizesRewindAndProtection(t *testing.T) {
 // The gateway in a broker calls that broker directly, so no certificate is checked on the way.
 func TestGatewayInBrokerCannotActAsOperator(t *testing.T) {
 	t.Parallel()
-	s := startCommand(t, "broker", "--node-id=b", "--bootstrap-expect=1", "--data-dir", t.TempDir(), "--disk-reserve=1MiB", "--shutdown-delay=0s",
+	s := startCommand(t, "broker", "--node-id=b", "--bootstrap-expect=1", "--data-dir", t.TempDir(), "--disk-reserve=1MiB",
+		"--shutdown-delay=0s",
 		"--certs", certs.New(t).Folder("b", mtls.Broker, time.Hour), "--advertise=127.0.0.1", "--http-listen=",
 		"--grpc-listen=127.0.0.1:0", "--raft-listen=127.0.0.1:0", "--gossip-listen=127.0.0.1:0", "--gateway-listen=127.0.0.1:0")
 	cli := (&devNode{started: s, endpoint: s.printed(`endpoint: (\S+)`)}).at(t)

@@ -63,7 +63,8 @@ func TestStreamSettingsAndShards(t *testing.T) {
 	cli("stream mode orders ON_DEMAND", exitOK, "is on-demand")
 	cli("stream scale orders 2", exitFailure, "stream mode orders provisioned")
 
-	cli("stream describe orders", exitOK, "mode: on-demand, record size: up to 2MiB, encryption: alias", "tags: a=1.2, b=x=y", "open +0-100 %", "note: sizes")
+	cli("stream describe orders", exitOK, "mode: on-demand, record size: up to 2MiB, encryption: alias", "tags: a=1.2, b=x=y",
+		"open +0-100 %", "note: sizes")
 	cli("stream encryption orders off", exitOK, "does not encrypt")
 	cli("stream list", exitOK, `orders +ACTIVE +1 +- +- +36h +\S+ +- +- +-\n`, "note: sizes")
 	cli("stream list --json", exitOK, `"protected": null`, `"a": "1.2"`)

@@ -70,7 +70,9 @@ func hangUp(t *testing.T) string {
 // for each.
 func TestSupportBundleHasNoSecrets(t *testing.T) {
 	expect := inEmptyDir(t)
-	for _, args := range []string{"certs init", "certs issue broker b", "certs issue gateway g", "certs issue operator alice", "keyring init keyring.yaml"} {
+	for _, args := range []string{
+		"certs init", "certs issue broker b", "certs issue gateway g", "certs issue operator alice", "keyring init keyring.yaml",
+	} {
 		expect(args, exitOK, "")
 	}
 	writeFile(t, "keys.yaml", `keys:
@@ -79,7 +81,8 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "ADMIN")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "planted-secret-key")
 	t.Setenv("AWS_SESSION_TOKEN", "planted-session-token")
-	b := startCommand(t, strings.Fields("broker --log-level debug --certs certs/b --node-id b --bootstrap-expect 1 --http-listen= --journal-budget 8388608 --disk-reserve 1 "+
+	b := startCommand(t, strings.Fields("broker --log-level debug --certs certs/b --node-id b --bootstrap-expect 1 --http-listen= "+
+		"--journal-budget 8388608 --disk-reserve 1 "+
 		"--grpc-listen 127.0.0.1:0 --raft-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 "+
 		"--kms-endpoint https://me:planted-password@kms.invalid/?token=planted-query")...)
 	address := b.printed(`(?s)grpc: +(\S+).*ready`)
@@ -92,12 +95,17 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	s := aws.String("s")
 	_, err = client.CreateStream(t.Context(), &kinesis.CreateStreamInput{StreamName: s, ShardCount: aws.Int32(1)})
 	must(t, err)
-	must(t, kinesis.NewStreamExistsWaiter(client).Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: s}, time.Hour, func(o *kinesis.StreamExistsWaiterOptions) {
-		o.MinDelay, o.MaxDelay = time.Millisecond, 10*time.Millisecond
-	}))
-	_, err = client.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{StreamName: s, EncryptionType: types.EncryptionTypeKms, KeyId: aws.String("alias/aws/kinesis")})
+	must(t, kinesis.NewStreamExistsWaiter(client).Wait(t.Context(), &kinesis.DescribeStreamInput{StreamName: s},
+		time.Hour, func(o *kinesis.StreamExistsWaiterOptions) {
+			o.MinDelay, o.MaxDelay = time.Millisecond, 10*time.Millisecond
+		}))
+	_, err = client.StartStreamEncryption(t.Context(), &kinesis.StartStreamEncryptionInput{
+		StreamName: s, EncryptionType: types.EncryptionTypeKms, KeyId: aws.String("alias/aws/kinesis"),
+	})
 	must(t, err)
-	_, err = client.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: s, PartitionKey: aws.String("planted-partition-key"), Data: []byte("planted-record")})
+	_, err = client.PutRecord(t.Context(), &kinesis.PutRecordInput{
+		StreamName: s, PartitionKey: aws.String("planted-partition-key"), Data: []byte("planted-record"),
+	})
 	must(t, err)
 	writeFile(t, "keys.yaml", "keys: [planted-typo]")
 	g.printed(`a changed file can't be used`)
@@ -107,10 +115,13 @@ func TestSupportBundleHasNoSecrets(t *testing.T) {
 	expect(bundle+" --certs certs/alice -o all.tar.gz --gateway http://"+down, exitOK, "missing: gateways/"+strings.Replace(down, ":", "_", 1))
 	files, gateway := unpack(t, "all.tar.gz"), "gateways/"+strings.Replace(strings.TrimPrefix(endpoint, "http://"), ":", "_", 1)
 	for name, want := range map[string]string{
-		"status.txt": "metadata: leader", "metadata.json": "alias/aws/kinesis", "brokers/b/node.json": "highWatermark", "brokers/b/log.txt": "broker is up",
-		"brokers/b/settings.json": "https://REDACTED@kms.invalid", "brokers/b/metrics-1.txt": "shardstream_fsync_seconds", "brokers/b/metrics-2.txt": "# read at",
-		"brokers/b/cpu.pprof": "nanoseconds", "brokers/b/heap.pprof": "inuse_space", "brokers/b/goroutines.txt": "recordlog",
-		gateway + "/log.txt": "a changed file can't be used", gateway + "/settings.json": `"credentials": "keys.yaml"`, gateway + "/cpu.pprof": "nanoseconds",
+		"status.txt": "metadata: leader", "metadata.json": "alias/aws/kinesis", "brokers/b/node.json": "highWatermark",
+		"brokers/b/log.txt":       "broker is up",
+		"brokers/b/settings.json": "https://REDACTED@kms.invalid", "brokers/b/metrics-1.txt": "shardstream_fsync_seconds",
+		"brokers/b/metrics-2.txt": "# read at",
+		"brokers/b/cpu.pprof":     "nanoseconds", "brokers/b/heap.pprof": "inuse_space", "brokers/b/goroutines.txt": "recordlog",
+		gateway + "/log.txt": "a changed file can't be used", gateway + "/settings.json": `"credentials": "keys.yaml"`,
+		gateway + "/cpu.pprof": "nanoseconds",
 	} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s lacks %q", name, want)
@@ -166,7 +177,8 @@ func TestSupportBundleOfABrokerThatWaits(t *testing.T) {
 		}
 	}
 	files := unpack(t, "b.tar.gz")
-	if !strings.Contains(files["brokers/"+strings.Replace(address, ":", "_", 1)+"/settings.json"], `"bootstrap-expect": "3"`) || !strings.Contains(files["missing.txt"], "metadata.json") {
+	if !strings.Contains(files["brokers/"+strings.Replace(address, ":", "_", 1)+"/settings.json"], `"bootstrap-expect": "3"`) ||
+		!strings.Contains(files["missing.txt"], "metadata.json") {
 		t.Errorf("%d files, and missing: %s", len(files), files["missing.txt"])
 	}
 	expect("support-bundle --duration 11s", exitUsage, "want 0s to 10s")

@@ -56,7 +56,8 @@ func TestTraceLeadsFromClientToBroker(t *testing.T) {
 	t.Setenv("OTEL_TRACES_SAMPLER", "parentbased_always_off")
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "10")
 
-	dev := startCommand(t, strings.Fields("dev --ephemeral --listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 --stream s --journal-budget 8388608 --disk-reserve 1")...)
+	dev := startCommand(t, strings.Fields("dev --ephemeral --listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 --stream s --journal-budget "+
+		"8388608 --disk-reserve 1")...)
 	g := startCommand(t, "gateway", "--listen", "127.0.0.1:0", "--http-listen=", "--brokers", dev.printed(`operator: (\S+)`))
 	endpoint := g.printed(`(?s)endpoint: (\S+).*ready`)
 	const put = `{"StreamName":"s","PartitionKey":"k","Data":"eA=="}`
@@ -64,7 +65,8 @@ func TestTraceLeadsFromClientToBroker(t *testing.T) {
 	r, err := http.NewRequest(http.MethodPost, endpoint, strings.NewReader(put))
 	must(t, err)
 	r.Header = http.Header{
-		"X-Amz-Target": {"Kinesis_20131202.PutRecord"}, "Content-Type": {"application/x-amz-json-1.1"}, "Traceparent": {"00-" + traceID + "-" + clientSpan + "-01"},
+		"X-Amz-Target": {"Kinesis_20131202.PutRecord"}, "Content-Type": {"application/x-amz-json-1.1"},
+		"Traceparent": {"00-" + traceID + "-" + clientSpan + "-01"},
 	}
 	answer, err := http.DefaultClient.Do(r)
 	must(t, err)
@@ -90,7 +92,9 @@ func TestTraceLeadsFromClientToBroker(t *testing.T) {
 }
 
 func TestTracesAreOffUnlessConfigured(t *testing.T) {
-	for _, variables := range []string{"", "ENDPOINT OTEL_SDK_DISABLED=true", "ENDPOINT OTEL_TRACES_EXPORTER=none", "ENDPOINT OTEL_EXPORTER_OTLP_PROTOCOL=grpc"} {
+	for _, variables := range []string{
+		"", "ENDPOINT OTEL_SDK_DISABLED=true", "ENDPOINT OTEL_TRACES_EXPORTER=none", "ENDPOINT OTEL_EXPORTER_OTLP_PROTOCOL=grpc",
+	} {
 		t.Run(variables, func(t *testing.T) {
 			t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "")
 			t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "")

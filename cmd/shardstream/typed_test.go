@@ -32,11 +32,15 @@ func formsOf(v *kong.Value) (good map[string]string, bad []string) {
 		}
 		return good, []string{"no-such-choice"}
 	case t == reflect.TypeFor[time.Duration]():
-		return map[string]string{"90m": "1h30m0s", "1H": "1h0m0s", "7d": "168h0m0s", "1w": "168h0m0s", "0": "0s"}, []string{"", "30", "soon", "1M"}
+		return map[string]string{
+			"90m": "1h30m0s", "1H": "1h0m0s", "7d": "168h0m0s", "1w": "168h0m0s", "0": "0s",
+		}, []string{"", "30", "soon", "1M"}
 	case t.Kind() == reflect.Bool:
 		return map[string]string{"on": "true", "YES": "true", "1": "true", "Off": "false", "false": "false"}, []string{"", "maybe"}
 	case placeholder == "BYTES", zero.CanInt() && named("size|bytes|cache|budget") && v.Name != "batch-size": // Lambda counts records
-		return map[string]string{"64MiB": "67108864", "1 GB": "1000000000", "1.5Ki": "1536", "1e6": "1000000", "0x10": "16"}, []string{"", "1.5", "big"}
+		return map[string]string{
+			"64MiB": "67108864", "1 GB": "1000000000", "1.5Ki": "1536", "1e6": "1000000", "0x10": "16",
+		}, []string{"", "1.5", "big"}
 	case zero.CanInt() || zero.CanUint():
 		return map[string]string{"7": "7", "010": "10", "0x10": "16", "1_000": "1000", "1e3": "1000"}, []string{"1.5", "many", "1e30"}
 	case zero.CanFloat():
@@ -118,7 +122,8 @@ func TestFormsWorkInFlagsVariablesAndKeys(t *testing.T) {
 		"--listen", "4567", "--disk-reserve=64B", "--no-deliver", "--stream", `a,b\,c`, "--stream", "d", "--transition-delay", "-1s")
 	must(t, err)
 	d := c.Dev
-	got := fmt.Sprintln(c.LogLevel, d.ArchiveAfter, d.TailCache, d.Console, d.TLS, d.Listen, d.DiskReserve, d.Deliver, d.Stream, d.TransitionDelay, log)
+	got := fmt.Sprintln(c.LogLevel, d.ArchiveAfter, d.TailCache, d.Console, d.TLS, d.Listen, d.DiskReserve, d.Deliver, d.Stream,
+		d.TransitionDelay, log)
 	if want := "warn 168h0m0s 1073741824 off true 127.0.0.1:4567 64 false [a b,c d] -1s \n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -136,7 +141,10 @@ func TestErrorsNameWhereAValueIsFrom(t *testing.T) {
 		{args: "tail s", variable: "AWS_ENDPOINT_URL=a b", want: `--endpoint "a b": want http://`},
 		{args: "dev", variable: "SHARDSTREAM_KEEP_DELETED=400d", want: "8760h; the value is from SHARDSTREAM_KEEP_DELETED"},
 		{args: "dev", config: "\ndev:\n  auth: maybe", want: "--auth maybe: want none or sigv4; the value is from dev.auth in line 3 of c.yaml"},
-		{args: "broker", variable: "SHARDSTREAM_ACKNOWLEDGE=2", want: "--acknowledge 2: want all or two; the value is from SHARDSTREAM_ACKNOWLEDGE"},
+		{
+			args: "broker", variable: "SHARDSTREAM_ACKNOWLEDGE=2",
+			want: "--acknowledge 2: want all or two; the value is from SHARDSTREAM_ACKNOWLEDGE",
+		},
 		{args: "playground", config: "acknowledge: one", want: "--acknowledge one: want all or two; the value is from acknowledge in line 1"},
 		{args: "dev", config: "listen: [a, b]", want: "--listen: want one value, not a list; the value is from listen in line 1"},
 		{args: "dev", config: "account-id: 12", want: "111122223333; the value is from account-id in line 1"},

@@ -94,7 +94,8 @@ func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning str
 	}
 	plain, err = convertWhole(t, strconv.FormatInt(n, 10))
 	if usual, _ := strconv.ParseInt(v.Default, 10, 64); word == plain && n > 0 && n < min(usual>>10, 64<<10) {
-		warning = fmt.Sprintf("this is a number of bytes, and the default is %s: write %dMiB if you meant that, or %[2]dB", values.FormatSize(usual), n)
+		warning = fmt.Sprintf("this is a number of bytes, and the default is %s: write %dMiB if you meant that, or %[2]dB",
+			values.FormatSize(usual), n)
 	}
 	return plain, warning, err
 }

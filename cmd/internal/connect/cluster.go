@@ -95,7 +95,8 @@ func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client,
 	case n == ToRead:
 		fmt.Fprintf(e.Stderr, "warning: this answer is from %s. %s may be another cluster: %v\n", f.brokerTitle(v), f.title(), doubt)
 	default:
-		return nil, nil, fmt.Errorf("can't tell whether %s and %s are the same cluster; to use that broker, add --broker %s. The check failed with: %w",
+		return nil, nil, fmt.Errorf("can't tell whether %s and %s are the same cluster; to use that broker, add --broker %s. "+
+			"The check failed with: %w",
 			f.title(), f.brokerTitle(v), v.AskedAt, doubt)
 	}
 	return v, nil, nil
@@ -119,7 +120,8 @@ func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client,
 		}
 	}
 	if doubt != nil && brokers > max(endpoint, mayIgnore) {
-		return nil, fmt.Errorf("this command calls a gateway, so name one with --endpoint. It can't tell whether %s belongs to these brokers: %w", f.title(), doubt)
+		return nil, fmt.Errorf("this command calls a gateway, so name one with --endpoint. "+
+			"It can't tell whether %s belongs to these brokers: %w", f.title(), doubt)
 	}
 	return f.Client(e.Ctx)
 }

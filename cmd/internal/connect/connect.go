@@ -121,7 +121,8 @@ func (f EndpointFlags) CallConsole(e *cli.Env, method, path string, in, out any)
 func (f EndpointFlags) advice() string {
 	advice := "the address is " + f.from.Text + ": check it, and that the gateway runs"
 	if name := os.Getenv("AWS_PROFILE"); f.from.Rank == cli.ByDefault && f.Profile == "" && name != "" {
-		advice = "the address is the default, because AWS_PROFILE gives only the key: add --profile " + name + ", or name a gateway with --endpoint"
+		advice = "the address is the default, because AWS_PROFILE gives only the key: add --profile " + name +
+			", or name a gateway with --endpoint"
 	} else if f.from.Rank == cli.ByDefault {
 		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
 	}

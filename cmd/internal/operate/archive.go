@@ -201,7 +201,9 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 	return report, nil
 }
 
-func (f *archiveCheckFlags) checkShard(ctx context.Context, client pb.DataClient, name string, shard *pb.Shard, report *archiveReport) error {
+func (f *archiveCheckFlags) checkShard(
+	ctx context.Context, client pb.DataClient, name string, shard *pb.Shard, report *archiveReport,
+) error {
 	request := &pb.CheckArchiveRequest{Shard: &pb.ShardRef{StreamId: shard.StreamId, Shard: shard.Number}, Read: f.Read}
 	for {
 		answer, err := client.CheckArchive(ctx, request) // the connection breaks if the broker stays silent

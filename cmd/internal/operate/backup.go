@@ -35,7 +35,8 @@ func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
 func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
 	var p backup.Progress
 	defer text.Progress(e.Progress(!f.JSON), func(since time.Duration) string {
-		return fmt.Sprintf("%s %s of %s, %s/s", verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), since)))
+		return fmt.Sprintf("%s %s of %s, %s/s",
+			verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), since)))
 	})()
 	err := run(&p)
 	if e.Ctx.Err() != nil { // a script must not take the command for done
@@ -244,7 +245,8 @@ func (c *BackupCmd) drop(e *cli.Env, b bucket.Bucket, id string) (backup.Deletio
 		if err != nil || d == (backup.Deletion{}) {
 			return d, err
 		}
-		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s for good, %s. Type yes to confirm: ", text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
+		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s for good, %s. Type yes to confirm: ",
+			text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
 		if cli.ExpectAnswer(e, "yes") != nil {
 			return backup.Deletion{}, fmt.Errorf("--drop-cluster %s was not confirmed; a script needs --yes", id)
 		}

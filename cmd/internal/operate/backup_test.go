@@ -46,7 +46,9 @@ func runCommand(t *testing.T, args ...string) (status int, stdout, stderr string
 func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	b, err := broker.Open(t.Context(), broker.Config{DataDir: t.TempDir(), DefaultNodeID: "n", Lone: true, GRPCListener: l, JournalBudget: 16 << 20, DiskReserve: 1})
+	b, err := broker.Open(t.Context(), broker.Config{
+		DataDir: t.TempDir(), DefaultNodeID: "n", Lone: true, GRPCListener: l, JournalBudget: 16 << 20, DiskReserve: 1,
+	})
 	must(t, err)
 	defer b.Close(context.Background())
 	must(t, b.EnsureStream(t.Context(), "s", 1))
@@ -74,7 +76,8 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 
 	drill := &backupReport{Result: backup.Result{Rival: made.Cluster}}
 	drill.FromCluster = made.Cluster
-	if err := (&BackupCmd{DropCluster: []string{made.Cluster}}).deleteOld(&cli.Env{Ctx: t.Context()}, bucket.Dir(dir), drill); err == nil || drill.DeletedBackups > 0 {
+	if err := (&BackupCmd{DropCluster: []string{made.Cluster}}).deleteOld(&cli.Env{Ctx: t.Context()}, bucket.Dir(dir),
+		drill); err == nil || drill.DeletedBackups > 0 {
 		t.Fatalf("a drill has deleted %d backups of the running cluster: %v", drill.DeletedBackups, err)
 	}
 
@@ -89,7 +92,8 @@ func TestBackupAndRestoreSayWhatIsWrong(t *testing.T) {
 	cluster := &backup.Cluster{Brokers: []string{l.Addr().String()}}
 	defer cluster.Close()
 	var r backupReport
-	if err := new(BackupCmd).backUp(&cli.Env{Ctx: t.Context(), Stderr: io.Discard}, bucket.Dir(dir), offlineShards{cluster}, dir, &r); err == nil || r.Name == "" {
+	if err := new(BackupCmd).backUp(&cli.Env{Ctx: t.Context(), Stderr: io.Discard}, bucket.Dir(dir), offlineShards{cluster}, dir,
+		&r); err == nil || r.Name == "" {
 		t.Fatalf("a backup with a gap: %+v, %v", r, err)
 	}
 	says(0, "INCOMPLETE: the backup lacks the records of s/shardId-000000000000 from offset 0 on", "restore", dir, "--dry-run")

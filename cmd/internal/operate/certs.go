@@ -72,7 +72,9 @@ func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*aut
 	report := certsReport{Certificates: []certificateRow{}}
 	for _, h := range holders {
 		if len(names) == 0 || slices.Contains(names, h.Name) {
-			report.Certificates = append(report.Certificates, certificateRow{h.Name, filepath.Join(c.Dir, h.Name), h.Role, h.Expiry, append([]string{}, h.Hosts...)})
+			report.Certificates = append(report.Certificates, certificateRow{
+				h.Name, filepath.Join(c.Dir, h.Name), h.Role, h.Expiry, append([]string{}, h.Hosts...),
+			})
 		}
 	}
 	if last := a.LastStep(); last != authority.Retire {
@@ -84,12 +86,14 @@ func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*aut
 	notes := c.Notes(e)
 	for _, h := range holders {
 		if time.Now().After(h.Expiry) {
-			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', or delete the folder.\n", h.Name)
+			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', "+
+				"or delete the folder.\n", h.Name)
 		}
 	}
 	fmt.Fprint(notes, advice)
 	if report.NextStep != "" {
-		fmt.Fprintf(notes, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n", report.NextStep)
+		fmt.Fprintf(notes, "A rotation is under way. When all machines have their new files, run 'shardstream certs rotate %s'.\n",
+			report.NextStep)
 	}
 	return nil
 }
@@ -131,7 +135,8 @@ func (certsInitCmd) Run(e *cli.Env, c *CertsCmd) error {
 	case err != nil:
 		return err
 	}
-	return c.Printf(e, authorityReport{secrets, true}, "Created %s. Whoever has this file can join the cluster: keep it safe, and away from the nodes.\n"+
+	return c.Printf(e, authorityReport{secrets, true}, "Created %s. Whoever has this file can join the cluster: keep it safe, "+
+		"and away from the nodes.\n"+
 		"Next: shardstream certs issue broker|gateway|operator NAME...", secrets)
 }
 

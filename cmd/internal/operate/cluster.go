@@ -65,7 +65,8 @@ func (c *clusterMembersCmd) Run(e *cli.Env) error {
 	return cli.JSONFlag{JSON: c.JSON}.Print(e, map[string]any{"cluster": v.Meta.Cluster.GetId(), "members": rows}, func(table io.Writer) {
 		fmt.Fprintln(table, "NODE\tSTATE\tGOSSIP\tRAFT\tZONE\tGRPC\tRAFT ADDRESS\tGOSSIP ADDRESS\tHTTP")
 		for _, r := range rows {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Node, cli.Dash(r.State), cli.Dash(r.Gossip), cli.Dash(r.Role), cli.Dash(r.Zone), cli.Dash(r.GRPC), cli.Dash(r.Raft), cli.Dash(r.GossipAt), cli.Dash(r.HTTP))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Node, cli.Dash(r.State), cli.Dash(r.Gossip), cli.Dash(r.Role),
+				cli.Dash(r.Zone), cli.Dash(r.GRPC), cli.Dash(r.Raft), cli.Dash(r.GossipAt), cli.Dash(r.HTTP))
 		}
 	})
 }

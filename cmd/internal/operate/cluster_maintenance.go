@@ -99,7 +99,8 @@ func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, e
 		return 0, err
 	}
 	if b := metadata.Lacking(v.Meta.Brokers, metadata.FeatureRecovery); b != nil { // an older broker's own refusal would not say what to do
-		return 0, fmt.Errorf("broker %s runs a release without maintenance: update one broker at a time, and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
+		return 0, fmt.Errorf("broker %s runs a release without maintenance: update one broker at a time, "+
+			"and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
 	}
 	for {
 		index, err := f.Propose(e.Ctx, cmd)

@@ -41,7 +41,8 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Lost
 		return errors.Join(cli.PrintJSON(e.Stdout, m), cli.ErrSaid)
 	}
 	if slices.ContainsFunc(silent, func(node string) bool { return !slices.Contains(c.Gone, node) }) {
-		return fmt.Errorf("nothing was changed: start %s; only if the disks are lost for good, run: %s", strings.Join(silent, " and "), health.RecoverCommand(silent))
+		return fmt.Errorf("nothing was changed: start %s; only if the disks are lost for good, run: %s",
+			strings.Join(silent, " and "), health.RecoverCommand(silent))
 	}
 	if !c.ForceMajority {
 		fmt.Fprintf(e.Stdout, "\nThis can't be undone. Type %s to confirm: ", m.Founder)

@@ -89,8 +89,9 @@ func (c *recoverCmd) Run(e *cli.Env) error {
 // ledgerLoss returns what clients notice if the ledger with this name loses entries.
 func ledgerLoss(name string) string {
 	if name == metadata.LeaseLedger {
-		return "This ledger stores the consumers' leases and checkpoints. If it loses some, they go back or vanish: consumers read records again, " +
-			"or restart at their initial position, which skips records if it is LATEST. Stop the consumers first, and check their checkpoints afterwards."
+		return "This ledger stores the consumers' leases and checkpoints. If it loses some, they go back or vanish: " +
+			"consumers read records again, or restart at their initial position, which skips records if it is LATEST. " +
+			"Stop the consumers first, and check their checkpoints afterwards."
 	}
 	return "A ledger stores receives and acknowledgements. If it loses some, the queue delivers those records again; the stream loses nothing."
 }
@@ -124,7 +125,8 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 	}
 	v.AskNodes(ctx, &pb.NodeStatusRequest{})
 	if offline := health.Losses(v, nil, nil); len(report.Damage) == 0 && len(offline) > 0 {
-		return cmp.Or(c.printJSON(e.Stdout, report), fmt.Errorf("%s is offline, but has no damage to give up: see the node's log", offline[0].Title))
+		return cmp.Or(c.printJSON(e.Stdout, report),
+			fmt.Errorf("%s is offline, but has no damage to give up: see the node's log", offline[0].Title))
 	}
 	if len(report.Damage) == 0 || c.JSON && !c.Yes {
 		return c.printJSON(e.Stdout, report)
@@ -267,7 +269,8 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		}
 	}
 	if len(ready) == 0 && len(report.Shards) > 0 {
-		return cmp.Or(c.printJSON(e.Stdout, report), fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
+		return cmp.Or(c.printJSON(e.Stdout, report),
+			fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))
 	}
 	if len(ready) == 0 || c.JSON && c.AcceptLoss == nil {
 		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
@@ -277,7 +280,8 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 			return err
 		}
 	} else if *c.AcceptLoss != report.Accepting {
-		return fmt.Errorf("--accept-loss %d, but this gives up %s%s for good; nothing was changed", *c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
+		return fmt.Errorf("--accept-loss %d, but this gives up %s%s for good; nothing was changed",
+			*c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
 	}
 	for _, l := range ready {
 		name := l.Stream + "/" + l.Shard
@@ -290,9 +294,11 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		}
 	}
 	if !c.JSON && ready[0].Refounded {
-		fmt.Fprintf(e.Stdout, "Recovered %s. Start the other brokers with empty data directories: puts continue once two brokers run.\n", text.Plural(len(ready), "shard"))
+		fmt.Fprintf(e.Stdout, "Recovered %s. Start the other brokers with empty data directories: puts continue once two brokers run.\n",
+			text.Plural(len(ready), "shard"))
 	} else if !c.JSON {
-		fmt.Fprintln(e.Stdout, "The shards accept puts again when enough other brokers have copied them. Those brokers keep their previous copies below trash/\n"+
+		fmt.Fprintln(e.Stdout, "The shards accept puts again when enough other brokers have copied them. "+
+			"Those brokers keep their previous copies below trash/\n"+
 			"in their data directories. Readers that were past these offsets must start again from them.")
 	}
 	return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
@@ -304,7 +310,8 @@ func unrecovered(v *health.View, offline int) error {
 		return fmt.Errorf("%s can't be recovered yet", text.Plural(offline, "offline shard"))
 	}
 	if last := v.LastCopies(); len(last) > 0 {
-		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'", last[0].Node, last[0].Title)
+		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'",
+			last[0].Node, last[0].Title)
 	}
 	for _, leader := range v.Leaders() {
 		for _, f := range leader.Followers {
@@ -324,7 +331,8 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		return err
 	}
 	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
-		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. Only if the disks are lost for good, run: %s\n",
+		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. "+
+			"Only if the disks are lost for good, run: %s\n",
 			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
 		return err
 	}
@@ -345,21 +353,25 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		fmt.Fprintf(w, "%s is offline", l.Title)
 		switch {
 		case len(l.Waits) > 0 && l.MayLag:
-			fmt.Fprintf(w, " and can't be recovered yet: the newest records may be only on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
+			fmt.Fprintf(w, " and can't be recovered yet: the newest records may be only on broker %s, which is down. Start it. "+
+				"If its disk is lost for good, use --gone %s\n",
 				strings.Join(l.Waits, " or on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Waits) > 0:
-			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. If its disk is lost for good, use --gone %s\n",
+			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. "+
+				"If its disk is lost for good, use --gone %s\n",
 				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
 		case len(l.Copies) == 0:
 			fmt.Fprintf(w, ", and no broker that answers has a copy of it; the metadata knows of %s\n", text.Plural(l.Most, "record"))
-			fmt.Fprintln(w, "  It can only continue with an empty copy. A running broker gets one when the shard's other brokers have been down for --replace-after\n"+
+			fmt.Fprintln(w, "  It can only continue with an empty copy. A running broker gets one when the shard's other brokers have been "+
+				"down for --replace-after\n"+
 				"  (default: 10 minutes), or at once if a broker whose disk is lost starts with a new disk. Then run this command again.")
 		case l.EndKnown:
 			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
 		case l.Most == 0:
 			fmt.Fprintln(w, ": the best copy has all records that can be counted; the shard's end is unknown")
 		default:
-			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n", text.Plural(l.Known, "record"), text.Count(l.Most))
+			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n",
+				text.Plural(l.Known, "record"), text.Count(l.Most))
 		}
 		table := cli.NewTable(w)
 		for i, c := range l.Copies {
@@ -368,7 +380,8 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 				mark = "best:"
 			}
 			fmt.Fprintf(table, "  %s\tbroker %s\t%s\toffsets %d to %d\thigh watermark %d\tepoch %d\tlast record %s\t%s damaged\tlacks %s\n",
-				mark, c.Node, cmp.Or(c.State, "removed before"), c.Start, c.End, c.HW, c.LastEpoch, cmp.Or(c.Last, "?"), text.Count(c.DamagedRecords()), text.Count(c.Lacks))
+				mark, c.Node, cmp.Or(c.State, "removed before"), c.Start, c.End, c.HW, c.LastEpoch, cmp.Or(c.Last, "?"),
+				text.Count(c.DamagedRecords()), text.Count(c.Lacks))
 		}
 		if err := table.Flush(); err != nil {
 			return err
@@ -388,30 +401,36 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
 			fmt.Fprintln(w, "  "+ledgerLoss(l.Stream))
 		} else if l.ReadOnly() {
-			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, or merge it with a neighbour: the new shards accept puts at once.")
+			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, "+
+				"or merge it with a neighbour: the new shards accept puts at once.")
 		}
 	}
 	if complete > 0 {
-		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n", text.Count(complete), text.Plural(len(report.Shards), "shard"))
+		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n",
+			text.Count(complete), text.Plural(len(report.Shards), "shard"))
 	}
 	if alone > 0 {
 		fmt.Fprintf(w, "%s of %s have only one copy that was in sync.\n%s\n", text.Count(alone), text.Plural(len(report.Shards), "shard"), mayLag)
 	}
 	if report.Shards[0].Refounded {
-		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", cli.Dash(newest))
+		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, "+
+			"THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", cli.Dash(newest))
 		return err
 	}
 	if len(report.Silent) > 0 {
-		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n", strings.Join(report.Silent, ", "))
+		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n",
+			strings.Join(report.Silent, ", "))
 	}
 	if len(report.Reading) > 0 {
 		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
 	}
 	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
-		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. Records that only lost disks had can't be counted.")
+		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. "+
+			"Records that only lost disks had can't be counted.")
 	}
 	for _, node := range unrestored {
-		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n", node, health.RestoreAgain(node, report.cluster))
+		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n",
+			node, health.RestoreAgain(node, report.cluster))
 	}
 	return nil
 }

@@ -56,7 +56,11 @@ func (c *clusterStatusCmd) Run(e *cli.Env) error {
 		fmt.Fprint(e.Stdout, clear)
 		switch {
 		case err != nil && c.JSON:
-			err = cli.PrintLine(e.Stdout, map[string]any{"healthy": false, "findings": []health.Finding{{Severity: health.Critical, What: err.Error(), Do: "name running brokers with --broker"}}})
+			err = cli.PrintLine(e.Stdout, map[string]any{
+				"healthy": false, "findings": []health.Finding{
+					{Severity: health.Critical, What: err.Error(), Do: "name running brokers with --broker"},
+				},
+			})
 		case err != nil:
 			_, err = fmt.Fprintf(e.Stdout, "%s  %v\n", time.Now().Format(time.TimeOnly), err)
 		case c.JSON:
@@ -121,7 +125,8 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 			fmt.Fprintf(w, "  %-8s  %s\n", "  do", f.Do)
 		}
 	}
-	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n", cli.Dash(r.Raft.Leader), r.Raft.Term, cli.Dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
+	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n",
+		cli.Dash(r.Raft.Leader), r.Raft.Term, cli.Dash(strings.Join(r.Raft.Voters, ", ")), nonvoters(r.Raft.Nonvoters))
 	fmt.Fprintf(w, "tls:      %s\n", tlsSummary(r.Nodes))
 	fmt.Fprintf(w, "puts:     %s\n", acknowledgeSummary(r.Nodes))
 	if r.Archive != "" {
@@ -185,7 +190,8 @@ func tlsSummary(nodes []health.NodeStatus) string {
 	}
 	summary := cli.Dash(strings.Join(modes, ", "))
 	if first.TLS != "" {
-		summary += fmt.Sprintf("; the certificate of %s expires first, on %s", first.Node, time.UnixMilli(first.ExpiryMs).UTC().Format(time.DateOnly))
+		summary += fmt.Sprintf("; the certificate of %s expires first, on %s",
+			first.Node, time.UnixMilli(first.ExpiryMs).UTC().Format(time.DateOnly))
 	}
 	return summary
 }

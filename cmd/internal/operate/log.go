@@ -58,7 +58,8 @@ func (c *logVerifyCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if !report.OK() {
-		return fmt.Errorf("%s is damaged: %s, %s", c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
+		return fmt.Errorf("%s is damaged: %s, %s",
+			c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
 	}
 	return nil
 }
@@ -95,7 +96,8 @@ func (out verifyReport) show(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s, %s with %s, %s in the journal alone\n", out.Directory, text.Plural(out.Replicas, "replica"),
 		text.Plural(out.Segments, "segment"), text.Bytes(out.Bytes), text.Plural(out.Batches, "batch"))
 	if out.TornTail > 0 {
-		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged, unless the disk damaged it\n", text.Bytes(out.TornTail))
+		fmt.Fprintf(w, "the journal ends with %s of an unfinished write, which was never acknowledged, unless the disk damaged it\n",
+			text.Bytes(out.TornTail))
 	}
 	if out.OK {
 		fmt.Fprintln(w, "nothing is wrong")

@@ -150,7 +150,8 @@ func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
 	}
 	at = at.UTC().Truncate(time.Millisecond)
 	if later, _ := values.Time(c.Until, now.AddDate(0, 0, 1)); later.Sub(at) > time.Second && (c.ClusterID != "" || c.Seed != uuid.Nil) {
-		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s", c.Until, at.Format(time.RFC3339))
+		return time.Time{}, cli.Usagef("--until %s: all brokers must restore up to the same time, so give a date, such as %s",
+			c.Until, at.Format(time.RFC3339))
 	}
 	return at, nil
 }

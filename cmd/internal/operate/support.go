@@ -156,7 +156,7 @@ func (c *SupportBundleCmd) addCluster(ctx context.Context, b *support.Bundle, id
 }
 
 func brokerProcess(id *mtls.Identity, name, address string) support.Process {
-	return support.Process{Dir: support.Dir("brokers", name), Collect: func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
+	collect := func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
 		conn, err := admin.Dial(id, address, admin.MaxSilence)
 		if err != nil {
 			return nil, err
@@ -169,7 +169,8 @@ func brokerProcess(id *mtls.Identity, name, address string) support.Process {
 			return nil, admin.BrokerError(address, err)
 		}
 		return answer.Gzip, nil
-	}}
+	}
+	return support.Process{Dir: support.Dir("brokers", name), Collect: collect}
 }
 
 func (c *SupportBundleCmd) gateways(ctx context.Context) (list []support.Process, err error) {
@@ -182,11 +183,12 @@ func (c *SupportBundleCmd) gateways(ctx context.Context) (list []support.Process
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, support.Process{Dir: support.Dir("gateways", u.Host), Collect: func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
+		collect := func(ctx context.Context, part support.Part, d time.Duration) ([]byte, error) {
 			var answer struct{ Gzip []byte }
 			err := sdk.CallConsole(ctx, client, http.MethodPost, "support/"+string(part), map[string]int64{"durationMs": d.Milliseconds()}, &answer)
 			return answer.Gzip, err
-		}})
+		}
+		list = append(list, support.Process{Dir: support.Dir("gateways", u.Host), Collect: collect})
 	}
 	return list, nil
 }

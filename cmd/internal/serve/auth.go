@@ -126,7 +126,8 @@ func (f *authFlags) AfterApply(ctx *kong.Context) error {
 		{"delivery-roles", "let channels use any role", ctx.Command() == "dev" && !given["delivery-endpoint"]},
 	} {
 		if empty[s.name] && s.matters {
-			return fmt.Errorf("%s is empty in the environment or the config file, which would %s: give it a value, remove it, or confirm that with --%[1]s=", s.name, s.effect)
+			return fmt.Errorf("%s is empty in the environment or the config file, which would %s: give it a value, remove it, "+
+				"or confirm that with --%[1]s=", s.name, s.effect)
 		}
 	}
 	return nil

@@ -208,7 +208,8 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 	}
 	if len(c.Join) == 0 && c.BootstrapExpect == 0 {
 		if _, err := os.Stat(c.DataDir); errors.Is(err, os.ErrNotExist) {
-			return cfg, errors.New("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; on one machine, try 'shardstream playground'")
+			return cfg, errors.New("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
+				"on one machine, try 'shardstream playground'")
 		}
 	}
 	return cfg, nil

@@ -90,7 +90,9 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 		})
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":
-		catalog := destination.Catalog{URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4}
+		catalog := destination.Catalog{
+			URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4,
+		}
 		if set, err = destination.ForAllRoles(e.Ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
 			return nil, cli.Usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
 		}

@@ -101,5 +101,6 @@ func (f *readyFile) unwritable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return cli.Usagef("--ready-file %s: %w: name a file in an existing directory that this user can write", f.path, cmp.Or(errors.Unwrap(err), err))
+	return cli.Usagef("--ready-file %s: %w: name a file in an existing directory that this user can write",
+		f.path, cmp.Or(errors.Unwrap(err), err))
 }

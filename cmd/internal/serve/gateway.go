@@ -40,7 +40,9 @@ Examples:
 // Run serves until e.Ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
 func (c *GatewayCmd) Run(e *cli.Env) (err error) {
-	p := &kinesisPort{flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout}
+	p := &kinesisPort{
+		flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout,
+	}
 	if p.identity, err = c.identity(e, mtls.Gateway, mtls.Require); err != nil {
 		return err
 	}

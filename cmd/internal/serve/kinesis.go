@@ -114,7 +114,8 @@ type kinesisPort struct {
 // fails before anything runs.
 func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	for _, origin := range f.CORSOrigin {
-		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") || origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
+		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || strings.Contains(origin, "*") ||
+			origin != strings.ToLower(u.Scheme+"://"+u.Host)) {
 			return cli.Usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] without a path", origin)
 		}
 	}
@@ -148,7 +149,8 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
 		QueuesOnProvisioned: f.QueuesOnProvisioned,
 		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
-		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials, SigningRegion: f.AuthRegion, Logger: e.Log,
+		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
+		SigningRegion: f.AuthRegion, Logger: e.Log,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer

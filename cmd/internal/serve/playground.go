@@ -58,7 +58,8 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 		return err
 	}
 	cfg := &playground.Config{
-		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart, Account: c.AccountID,
+		Nodes: c.Nodes, Dir: c.Dir, BasePort: c.BasePort, GatewayListen: c.GatewayListen, Insecure: c.Insecure, Restart: c.Restart,
+		Account:     c.AccountID,
 		Acknowledge: c.Acknowledge, Functions: c.Function, CallTimeout: c.FunctionTimeout,
 		Endpoint: "http://" + connect.Reachable(c.GatewayListen), Keyring: filepath.Join(c.Dir, "keyring.yaml"), Out: e.Stdout, Logger: e.Log,
 	}

@@ -282,7 +282,8 @@ func (c *benchCeiling) Run(e *cli.Env) error {
 		return cli.Usagef("--verify: the ceiling stores nothing that could be verified")
 	}
 	load := bench.Load(c.benchLoad)
-	ceiling, err := bench.Ceiling(e.Ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.Progress(!c.JSON)}, discard.Put, load, c.Batch)
+	ceiling, err := bench.Ceiling(e.Ctx, bench.Config{Name: c.StreamName, Auto: c.Auto, Progress: e.Progress(!c.JSON)},
+		discard.Put, load, c.Batch)
 	if err != nil {
 		return err
 	}

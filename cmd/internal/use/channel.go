@@ -124,7 +124,8 @@ func (c *channelCreateCmd) Run(e *cli.Env) error {
 	})
 	switch {
 	case err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Unable to assume"):
-		return fmt.Errorf("the gateway does not know the role %s: start it with --delivery-endpoint, or give --role with a role of its --delivery-roles", *in.ServiceExecutionRoleARN)
+		return fmt.Errorf("the gateway does not know the role %s: start it with --delivery-endpoint, "+
+			"or give --role with a role of its --delivery-roles", *in.ServiceExecutionRoleARN)
 	case err != nil:
 		return err
 	case made.ChannelStatus == types.ChannelStatusFailed:
@@ -163,7 +164,9 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 	// named returns the ARN of a resource in the stream's account, unless name is an ARN already.
 	named := func(service, region, kind, name string) *string {
 		if !arn.IsARN(name) {
-			name = arn.ARN{Partition: source.Partition, Service: service, Region: region, AccountID: source.AccountID, Resource: kind + "/" + name}.String()
+			name = arn.ARN{
+				Partition: source.Partition, Service: service, Region: region, AccountID: source.AccountID, Resource: kind + "/" + name,
+			}.String()
 		}
 		return &name
 	}
@@ -186,7 +189,8 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 			DataFreshnessInSeconds: sdk.Seconds(c.Freshness), DeadLetterQueueS3Configuration: dead,
 			StorageConfiguration: &types.S3StorageConfiguration{
 				BucketARN: bucket(c.Bucket), ExpectedBucketOwner: owner, OutputKeyTemplate: unlessEmpty(c.KeyTemplate),
-				CompressionType: types.S3CompressionType(apiWord(cmp.Or(c.Compression, "none"))), StorageClass: types.S3StorageClass(apiWord(c.StorageClass)),
+				CompressionType: types.S3CompressionType(apiWord(cmp.Or(c.Compression, "none"))),
+				StorageClass:    types.S3StorageClass(apiWord(c.StorageClass)),
 			},
 		}
 		return in
@@ -198,7 +202,9 @@ func (c *channelCreateCmd) input(source arn.ARN) *kinesis.CreateChannelInput {
 		S3TablesConfigurationList: []types.S3TablesConfiguration{{
 			TableBucketARN: named("s3tables", source.Region, "bucket", c.TableBucket), Namespace: &namespace, TableName: &name,
 			CompressionType: types.S3TablesCompressionType(apiWord(cmp.Or(c.Compression, "zstd"))),
-			PartitionSpec:   &types.PartitionSpec{PartitionFields: []types.PartitionField{{Transform: types.PartitionTransformTimeHour, SourceName: &c.PartitionColumn}}},
+			PartitionSpec: &types.PartitionSpec{
+				PartitionFields: []types.PartitionField{{Transform: types.PartitionTransformTimeHour, SourceName: &c.PartitionColumn}},
+			},
 		}},
 	}
 	return in

@@ -160,9 +160,11 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 	return cli.PrintList(e, c.JSON, "channels", rows, header, func(w io.Writer, r *channelRow) {
 		figures := "-\t-\t-\t-"
 		if p := r.Progress; p != nil {
-			figures = fmt.Sprintf("%s\t%s\t%s\t%v", text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
+			figures = fmt.Sprintf("%s\t%s\t%s\t%v",
+				text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
+			r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
 	})
 }
 

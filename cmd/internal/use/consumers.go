@@ -149,7 +149,8 @@ func printConsumers(table io.Writer, list []*lag.Consumer) {
 			} else if !s.Active && s.Owner != "" {
 				owner += " (expired)"
 			}
-			fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\n", s.Number, s.State, owner, cli.Dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cell(s.Checkpoint))
+			fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\n",
+				s.Number, s.State, owner, cli.Dash(text.Time(s.RenewedMs)), lagColumns(s.Lag), cell(s.Checkpoint))
 		}
 		if n.Mapping != nil && len(n.Shards) > 0 {
 			fmt.Fprintln(table)

@@ -57,7 +57,8 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 	case c.Insecure:
 		e.Log.Warn("--insecure: anyone who reaches this port can call the handler with any event", "address", c.Listen)
 	default:
-		return cli.Usagef("--listen %s would let anyone on the network call the handler, because calls are not authenticated: listen on 127.0.0.1, or accept that with --insecure", c.Listen)
+		return cli.Usagef("--listen %s would let anyone on the network call the handler, because calls are not authenticated: "+
+			"listen on 127.0.0.1, or accept that with --insecure", c.Listen)
 	}
 	if _, err := exec.LookPath(c.Command[0]); err != nil {
 		return cli.Usagef("%w; for a line of shell, use sh -c '...'", err)

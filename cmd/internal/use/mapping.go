@@ -115,7 +115,10 @@ func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source s
 	if c.Endpoint == "aws" || !cli.ValidName(source) {
 		return nil
 	}
-	absent := arn.ARN{Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000", Resource: "stream/" + source + "/consumer/rehearsal:1"}
+	absent := arn.ARN{
+		Partition: "aws", Service: "kinesis", Region: client.Options().Region, AccountID: "000000000000",
+		Resource: "stream/" + source + "/consumer/rehearsal:1",
+	}
 	_, err := sdk.CreateMapping(e.Ctx, client, c.Function, false, c.settings(absent, from))
 	if sdk.CallCode(err) != "InvalidParameterValueException" || strings.Contains(err.Error(), "Stream not found") {
 		return nil // rights differ for the real source
@@ -125,7 +128,8 @@ func (c *mappingCreateCmd) rehearse(e *cli.Env, client *kinesis.Client, source s
 
 func (c *mappingCreateCmd) explain(err error) error {
 	if c.Endpoint != "aws" && strings.Contains(err.Error(), "Function does not exist") {
-		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, or add the function to its --delivery-roles", c.Function)
+		return fmt.Errorf("the gateway does not know the function %s: start it with --function %[1]s=URL, "+
+			"or add the function to its --delivery-roles", c.Function)
 	}
 	return err
 }

@@ -116,7 +116,8 @@ func (c *mappingListCmd) Run(e *cli.Env) error {
 		if r.Lag != nil {
 			behind = lagColumns(r.Lag)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
 	})
 }
 
@@ -140,7 +141,8 @@ func (c *mappingDescribeCmd) Run(e *cli.Env) error {
 	}
 	n, err := m.Measure(e.Ctx)
 	if err != nil && c.Endpoint != "aws" {
-		fmt.Fprintf(e.Stderr, "note: lag and totals are unknown: %v. An operator can run 'shardstream consumers describe %s --broker HOST:PORT'\n", err, m.UUID)
+		fmt.Fprintf(e.Stderr, "note: lag and totals are unknown: %v. "+
+			"An operator can run 'shardstream consumers describe %s --broker HOST:PORT'\n", err, m.UUID)
 	}
 	r := mappingRowOf(m, n)
 	return c.Print(e, r, r.print)
@@ -220,7 +222,8 @@ func printMappingProgress(line func(name, value string), p *lag.MappingProgress)
 	if p == nil {
 		return
 	}
-	line("records", fmt.Sprintf("%s handled, %s filtered out, %s discarded", text.Count(p.Handled), text.Count(p.Filtered), text.Count(p.Discarded)))
+	line("records", fmt.Sprintf("%s handled, %s filtered out, %s discarded",
+		text.Count(p.Handled), text.Count(p.Filtered), text.Count(p.Discarded)))
 	if p.NotJSON > 0 {
 		line("not JSON", text.Count(p.NotJSON)+" of the records that were filtered out")
 	}

@@ -129,7 +129,9 @@ func (c *PutCmd) creation() *kinesis.CreateStreamInput {
 	case c.Create > 0:
 		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, ShardCount: new(int32(c.Create))}
 	case c.CreateStream:
-		return &kinesis.CreateStreamInput{StreamName: &c.StreamName, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand}}
+		return &kinesis.CreateStreamInput{
+			StreamName: &c.StreamName, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},
+		}
 	}
 	return nil
 }

@@ -98,7 +98,9 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 	}
 	rows := []*queueRow{}
 	for _, q := range all {
-		r := &queueRow{Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN}
+		r := &queueRow{
+			Name: *q.QueueName, Status: string(q.QueueStatus), Created: text.Time(q.QueueCreationTimestamp.UnixMilli()), ARN: *q.QueueARN,
+		}
 		for _, s := range q.Streams { // there is one
 			r.Stream = path.Base(*s.StreamARN)
 		}
@@ -184,7 +186,8 @@ func (d queueDetails) print(w io.Writer) {
 	line("visibility", ageOf(d.Visibility).String())
 	line("max receives", receives)
 	if b := d.Backlog; b != nil {
-		line("backlog", fmt.Sprintf("%s visible, %s in flight, %s", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter")))
+		line("backlog", fmt.Sprintf("%s visible, %s in flight, %s",
+			text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter")))
 		line("oldest record", b.oldest())
 		if b.Expired > 0 {
 			line("LOST", text.Plural(b.Expired, "record")+" expired without an acknowledgement")
@@ -237,7 +240,8 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 	})
 	switch {
 	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
-		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', or start the server with --queues-on-provisioned",
+		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', "+
+			"or start the server with --queues-on-provisioned",
 			path.Base(streamARN.Resource))
 	case err != nil:
 		return err

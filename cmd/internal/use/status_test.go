@@ -19,8 +19,10 @@ func TestChannelStatusNamesTheProblem(t *testing.T) {
 
 		"all records became dead letters: not JSON":                             {DeadLetters: 3, DeadLetterReason: "not JSON"},
 		"all records became dead letters: the reasons are in s3://lake/errors/": {DeadLetters: 3},
-		"the last delivery had only dead letters: not JSON":                     {Records: 1, DeadLetters: 3, DeadLetterReason: "not JSON", OnlyDeadLetters: true},
-		`1 failure in a row: \x1b[2J`:                                           {Failures: 1, Error: "\x1b[2J", DeadLetters: 3},
+		"the last delivery had only dead letters: not JSON": {
+			Records: 1, DeadLetters: 3, DeadLetterReason: "not JSON", OnlyDeadLetters: true,
+		},
+		`1 failure in a row: \x1b[2J`: {Failures: 1, Error: "\x1b[2J", DeadLetters: 3},
 	} {
 		var out strings.Builder
 		r := channelRow{Name: "raw", Status: "ACTIVE", DeadLetters: "s3://lake/errors/", Progress: p}
@@ -62,7 +64,8 @@ func TestDataKeysOfAStream(t *testing.T) {
 		{Id: 2, KeyId: "alias/a", CreatedMs: at, RetiredMs: at + 3_600_000},
 		{Id: 3, KeyId: "alias/b", CreatedMs: at + 3_600_000},
 	}}, now))
-	if got := out.String(); got != "data key 2, wrapped by alias/a: used until 2026-11-24T09:00:00.000Z, needed until 2026-12-08T09:00:00.000Z\n"+
+	if got := out.String(); got != "data key 2, wrapped by alias/a: used until 2026-11-24T09:00:00.000Z, "+
+		"needed until 2026-12-08T09:00:00.000Z\n"+
 		"data key 3, wrapped by alias/b: in use since 2026-11-24T09:00:00.000Z\n"+
 		"An outage or a longer retention postpones these dates. Backups need their keys for as long as they exist.\n\n" {
 		t.Errorf("%q", got)

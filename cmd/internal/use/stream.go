@@ -77,7 +77,8 @@ type streamRow struct {
 
 func rowOf(s *metadata.Stream) streamRow {
 	r := streamRow{
-		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"), Shards: new(int(metadata.NextNumber(s.Shards))),
+		Name: s.Name, ID: &s.Id, Status: strings.TrimPrefix(metadata.ClientStatus(s.Stream).String(), "STREAM_STATUS_"),
+		Shards:  new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
 	}
@@ -248,8 +249,10 @@ func shardRows(v *health.View, s *metadata.Stream) []shardRow {
 		keys := metadata.HashRange(shard)
 		r := shardRow{
 			HashRange: [2]string{keys.Start.String(), keys.End.String()},
-			Shard:     stream.ShardName(shard.Number), State: strings.ToLower(strings.TrimPrefix(shard.State.String(), "SHARD_STATE_")), Factor: shard.ReplicationFactor,
-			MinInSync: shard.MinInSync, Leader: metadata.LeaderNode(shard), Offline: metadata.IsOffline(shard), Epoch: shard.Epoch, InSync: []string{}, Parents: []string{}, Replicas: []replicaRow{},
+			Shard:     stream.ShardName(shard.Number), State: strings.ToLower(strings.TrimPrefix(shard.State.String(), "SHARD_STATE_")),
+			Factor:    shard.ReplicationFactor,
+			MinInSync: shard.MinInSync, Leader: metadata.LeaderNode(shard), Offline: metadata.IsOffline(shard), Epoch: shard.Epoch,
+			InSync: []string{}, Parents: []string{}, Replicas: []replicaRow{},
 			Acknowledge: health.Acknowledge(shard.Spare > 0),
 		}
 		for _, p := range shard.Parents {
@@ -293,7 +296,8 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	if records, bytes := s.sizeTexts(); s.Size != nil {
 		fmt.Fprintf(w, "records: %s, size: %s, ", records, bytes)
 	}
-	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n", s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
+	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n",
+		s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
 	if len(s.Tags) > 0 {
 		fmt.Fprintln(w, "tags:", strings.Join(tagTexts(s.Tags), ", "))
 	}

@@ -205,7 +205,9 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	}
 	for _, s := range found {
 		cmd := &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: s.Id}}}
-		if err := c.Brokers().Change(e, c.JSON, cmd, fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, and log when they have erased its last records", s.Deletion.Name, s.Id)); err != nil {
+		message := fmt.Sprintf("deleted stream %s (id %d) is purged: the brokers free its disk space now, "+
+			"and log when they have erased its last records", s.Deletion.Name, s.Id)
+		if err := c.Brokers().Change(e, c.JSON, cmd, message); err != nil {
 			return err
 		}
 	}

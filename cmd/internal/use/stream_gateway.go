@@ -18,8 +18,9 @@ import (
 
 func rowOfOverview(o sdk.StreamOverview) streamRow {
 	return streamRow{
-		Name: o.Name, ID: &o.ID, Status: o.Status, Open: o.OpenShards, Shards: &o.AllShards, Offline: &o.OfflineShards, Retention: o.RetentionHours,
-		Created: text.Time(o.CreatedMs), Tags: o.Tags, Protected: &o.Protected, Auto: o.Auto, Mode: modeName(o.OnDemand),
+		Name: o.Name, ID: &o.ID, Status: o.Status, Open: o.OpenShards, Shards: &o.AllShards, Offline: &o.OfflineShards,
+		Retention: o.RetentionHours,
+		Created:   text.Time(o.CreatedMs), Tags: o.Tags, Protected: &o.Protected, Auto: o.Auto, Mode: modeName(o.OnDemand),
 	}
 }
 

@@ -52,7 +52,8 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	t := &sdk.Tail{
-		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip, JSON: c.JSON || c.Format == "json",
+		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
+		JSON:  c.JSON || c.Format == "json",
 		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
 	}
 	var err error
@@ -68,7 +69,8 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	case t.Last > 0 && t.From.IsSequence():
 		return cli.Usagef("--last and --from with a sequence number can't be used together")
 	case t.Last == 0 && t.From == sdk.Latest && c.Until != "" && t.Until.Before(time.Now()):
-		return cli.Usagef("--until %s is in the past, but tail starts with new records: add --from or --last, or name a later time such as +10m", c.Until)
+		return cli.Usagef("--until %s is in the past, but tail starts with new records: add --from or --last, "+
+			"or name a later time such as +10m", c.Until)
 	}
 	if t.Client, err = c.Client(e.Ctx); err != nil {
 		return err

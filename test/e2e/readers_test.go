@@ -22,6 +22,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -97,9 +98,9 @@ type readersSite struct {
 }
 
 func startReadersSite(t *testing.T) *readersSite {
-	dir, address := t.TempDir(), proctest.Addresses(t, 1)[0]
+	dir := t.TempDir()
 	broker := start(t, "--ephemeral", "--no-deliver")
-	s := &readersSite{leader: startScriptedLeader(t, broker.operator), endpoint: "http://" + address, dir: dir}
+	s := &readersSite{leader: startScriptedLeader(t, broker.operator), dir: dir}
 	function := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var event struct {
 			Records [1]struct{ Kinesis struct{ Data []byte } }
@@ -112,10 +113,12 @@ func startReadersSite(t *testing.T) *readersSite {
 		}
 	}))
 	t.Cleanup(function.Close)
-	proctest.Start(t, "gateway", filepath.Join(dir, "log"), exec.Command(program, "gateway", "--brokers", s.leader.address,
-		"--listen", address, "--http-listen", "127.0.0.1:0", "--transition-delay", "0s", "--request-timeout", "2m", "--queues-on-provisioned",
-		"--delivery-endpoint", "file://"+dir, "--function", "handle="+function.URL,
-	)).AwaitReady(t, &http.Client{}, s.endpoint+"/_shardstream/readyz")
+	c := cluster.New(t, program)
+	c.Brokers = []*cluster.Node{{GRPC: s.leader.address}}
+	gateway := c.Add(cluster.Gateway, "gateway", "--transition-delay", "0s", "--request-timeout", "2m", "--queues-on-provisioned",
+		"--delivery-endpoint", "file://"+dir, "--function", "handle="+function.URL)
+	gateway.StartAndWait(t)
+	s.endpoint = gateway.Endpoint()
 	s.api = client(s.endpoint, wholeStreams)
 	return s
 }

@@ -41,9 +41,7 @@ func (f *freezable) Propose(ctx context.Context, in *pb.ProposeRequest, _ ...grp
 func newExplainEnv(t *testing.T) *denyEnv {
 	const role = "\n  - {arn: '" + roleARNs + "%[1]s', functions: [{name: %[1]s, url: 'http://127.0.0.1:1'}]}"
 	roles, err := destination.Parse(t.Context(), []byte("roles:"+fmt.Sprintf(role, "f")+fmt.Sprintf(role, "g")), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cluster := new(freezable)
 	d := newDenyEnv(t, func(c *Config, f *fakeBroker) {
 		cluster.fakeBroker, c.Cluster, c.Logger = f, cluster, slog.New(slog.DiscardHandler)

@@ -661,9 +661,7 @@ func runModel(t *testing.T, seed uint64, auto bool) {
 		set, err := credentials.Parse([]byte(`
 tenants: [{name: a, streams: [s], quotas: {write-bytes-per-second: 2KiB}}]
 keys: [{access-key: A, secret-key: s, tenant: a}]`))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		keys = func() *credentials.Set { return set }
 	}
 	w.broker = newFakeBroker(time.Now)
@@ -675,9 +673,7 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys, NoConsole: true,
 			Data: func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
 		}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		gateways = append(gateways, g)
 	}
 	w.broker.mu.Lock()

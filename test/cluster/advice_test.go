@@ -146,9 +146,7 @@ func TestAdviceContinuesWithOneCopy(t *testing.T) {
 	}
 	for _, n := range c.Brokers[:2] {
 		for _, folder := range []string{"journal", "shards"} {
-			if err := os.RemoveAll(filepath.Join(n.Dir, folder)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.RemoveAll(filepath.Join(n.Dir, folder)))
 		}
 	}
 	for _, n := range c.Brokers {

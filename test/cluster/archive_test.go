@@ -48,9 +48,7 @@ func TestArchiveGiveUp(t *testing.T) {
 	proctest.AwaitActive(t, k, stream)
 	put("kept")
 	d.awaitArchived()
-	if err := os.RemoveAll(filepath.Join(dir, "chunks")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(filepath.Join(dir, "chunks")))
 	queue := strings.TrimSpace(d.run("queue", "create", "q", stream, "--from", "trim-horizon", "--endpoint", d.endpoint))
 	iterator := succeed(t, k.GetShardIterator, &kinesis.GetShardIteratorInput{
 		StreamName: new(stream), ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
@@ -145,9 +143,7 @@ func playArchive(t *testing.T, dir string, long bool, flags ...string) {
 	d.run("backup", backups, "--broker", d.Addresses(), "--verify")
 	for _, flags := range restores {
 		d.lose(d.Brokers...)
-		if err := os.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.RemoveAll(dir))
 		d.restore(backups, flags...)
 		d.awaitArchived()
 		d.check(fmt.Sprint("a restore with ", flags))

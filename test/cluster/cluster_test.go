@@ -25,6 +25,7 @@ import (
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 // program is the path of the shardstream program, which TestMain builds.
@@ -50,12 +51,7 @@ type cluster struct {
 	endpoint string // http://HOST:PORT
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 // patientGateway holds the flags that keep a gateway from timing out on a slow machine.
 var patientGateway = []string{"--request-timeout", "60s"}

@@ -48,9 +48,7 @@ func TestDeletedStream(t *testing.T) {
 		iterator, err := k.GetShardIterator(ctx, &kinesis.GetShardIteratorInput{
 			StreamName: name, ShardId: new("shardId-000000000000"), ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		deleteAndWait(t, k)
 		l.Stop()
 		before, _ := h.Counts()

@@ -83,17 +83,13 @@ var disasters = []struct {
 			d.promised = d.load.History.Acknowledgements()
 			d.awaitReplicated(d.t)
 			n.Stop(d.t, syscall.SIGTERM)
-			if err := os.CopyFS(n.Dir+".copy", os.DirFS(n.Dir)); err != nil {
-				d.t.Fatal(err)
-			}
+			must(d.t, os.CopyFS(n.Dir+".copy", os.DirFS(n.Dir)))
 			n.StartAndWait(d.t)
 			d.load.History.AwaitMore(d.t, 200)
 		}
 		d.lose(d.Brokers...)
 		for _, n := range slices.Backward(d.Brokers) { // so that the older copies see the newest one
-			if err := os.Rename(n.Dir+".copy", n.Dir); err != nil {
-				d.t.Fatal(err)
-			}
+			must(d.t, os.Rename(n.Dir+".copy", n.Dir))
 			n.Start(d.t)
 			d.awaitDiagnosis("no majority")
 		}

@@ -11,9 +11,7 @@ import (
 // replicas (I8, I11). The cluster must then survive the loss of another node.
 func TestEmptiedDirectory(t *testing.T) {
 	lostDisk(t, func(t *testing.T, dir string) {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.RemoveAll(dir))
 	})
 }
 
@@ -23,15 +21,11 @@ func TestDamagedMetadata(t *testing.T) {
 	lostDisk(t, func(t *testing.T, dir string) {
 		name := filepath.Join(dir, "raft", "raft.mark")
 		raw, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range raw {
 			raw[i] ^= 1
 		}
-		if err := os.WriteFile(name, raw, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(name, raw, 0o644))
 	})
 }
 
@@ -70,9 +64,7 @@ func TestRefusedDirectories(t *testing.T) {
 	refusesToStart(t, "is in use by another shardstream", args)
 	n.Kill(t)
 	refusesToStart(t, `belongs to node "node-1", not to "node-2"`, args)
-	if err := os.Remove(filepath.Join(dir, "identity.json")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(filepath.Join(dir, "identity.json")))
 	refusesToStart(t, "holds data but no identity.json", args)
 }
 

@@ -28,9 +28,7 @@ func TestForwardingSurvivesACutLink(t *testing.T) {
 	}
 	write := func(text string) string {
 		path := filepath.Join(t.TempDir(), "file.yaml")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
 	const key = "access-key: AKIDEDGE, secret-key: 0123456789abcdef0123456789abcdef"
@@ -83,9 +81,7 @@ func TestForwardingSurvivesACutLink(t *testing.T) {
 
 	source := history.MustReadAll(t, edge.client(), stream)
 	consumer := history.NewConsumer(center.client(), "central")
-	if err := consumer.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, consumer.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
 	var arrived map[string][]string
 	for distinct := 0; distinct < len(source); {
 		proctest.Eventually(t, func() error { // each step of the progress has its own time limit

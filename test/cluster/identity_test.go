@@ -25,12 +25,8 @@ func identities(t *testing.T, path string, issuer *idp.Issuer, roles ...string) 
 	for _, role := range roles {
 		text += fmt.Sprintf("  - {role: %s, issuer: %q, subjects: ['system:serviceaccount:shop:*'], actions: [PutRecord], streams: [%s]}\n", role, issuer.URL, stream)
 	}
-	if err := os.WriteFile(path+"~", []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+"~", path); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path+"~", []byte(text), 0o600))
+	must(t, os.Rename(path+"~", path))
 }
 
 type webToken string
@@ -43,9 +39,7 @@ func assumeWriter(t *testing.T, endpoint string, issuer *idp.Issuer) aws.Credent
 	client := sts.New(sts.Options{Region: "us-east-1", BaseEndpoint: &endpoint})
 	token := webToken(issuer.Token("system:serviceaccount:shop:orders"))
 	got, err := stscreds.NewWebIdentityRoleProvider(client, "arn:aws:iam::000000000000:role/writer", token).Retrieve(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return credentials.StaticCredentialsProvider{Value: got}
 }
 
@@ -101,9 +95,7 @@ func TestTemporaryCredentials(t *testing.T) {
 	}
 	run("backup", backup, "--broker", node.GRPC, "--certs", a.copy(t, "backup"))
 	node.Kill(t)
-	if err := os.RemoveAll(data); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(data))
 	run("restore", backup, "--nodes", node.Name, "--node-id", node.Name, "--data-dir", data)
 	node.StartAndWait(t)
 	expect("after a restore", first, "<nil>")

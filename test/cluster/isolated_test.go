@@ -27,17 +27,13 @@ func TestIsolatedBroker(t *testing.T) {
 		t.Skip(err)
 	}
 	l, err := lab.New(t.Context(), lab.Config{Dir: t.TempDir(), Program: program, Brokers: 3, Gateways: 1, Seed: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	k := proctest.Client(l.Endpoint(0), l.HTTP(time.Minute))
 	proctest.CreateStream(t, k, stream, shards)
 	puts := startLoad(t, k, stream, history.New(), 0)
 	for _, b := range l.Brokers {
-		if err := l.Healthy(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Healthy(t.Context()))
 		t.Logf("%s is cut off", b.Name)
 		for _, other := range l.Brokers {
 			if other != b {

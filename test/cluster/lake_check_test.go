@@ -49,14 +49,10 @@ func readEvents(t *testing.T, k *kinesis.Client, acknowledged []int) events {
 	var all []int
 	for number, shard := range proctest.Shards(t, k, stream) {
 		first, err := k.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{StreamName: new(stream), ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for next := first.ShardIterator; next != nil; {
 			out, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: next})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, r := range out.Records {
 				id := idOf(t, r.Data)
 				if all = append(all, id); isBad(id) {
@@ -128,9 +124,7 @@ func eachObject(t *testing.T, dir string, f func(key string, content []byte)) {
 		f(path, content)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 }
 
 // checkObjects requires that each shard's objects, one after the other, have the shard's records in order.

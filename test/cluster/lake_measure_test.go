@@ -152,9 +152,7 @@ func (n lakeNode) reader(t *testing.T, total *atomic.Int64, done *atomic.Bool) f
 	var iterators []string
 	for _, shard := range proctest.Shards(t, n.sdk, stream) {
 		out, err := n.sdk.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{StreamName: new(stream), ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		iterators = append(iterators, *out.ShardIterator)
 	}
 	var answer bytes.Buffer
@@ -204,9 +202,7 @@ func TestMeasureLakeDelivery(t *testing.T) {
 	const role = "- {arn: 'arn:aws:iam::000000000000:role/%s', endpoint: '%s', aws-credentials: true, buckets: [lake]}\n"
 	text := fmt.Appendf(nil, "roles:\n"+role+role+role, "discard-crc32c", elsewhere.URL, "discard-md5", elsewhere.URL+"/md5", "versitygw", s3.URL)
 	roles := filepath.Join(t.TempDir(), "roles.yaml")
-	if err := os.WriteFile(roles, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(roles, text, 0o600))
 	n, store := startLakeNode(t, t.TempDir(), 4, "--delivery-roles", roles), s3
 	n.bench(t, "put-batch", "--batch", "500") // creates the journal's files
 	stores := []string{"none", "discard-crc32c", "discard-md5", "versitygw"}

@@ -31,9 +31,7 @@ func TestLakeWithSpark(t *testing.T) {
 		text += fmt.Sprintf(`  - {arn: "arn:aws:iam::000000000000:role/%s", endpoint: %q, access-key: %s, secret-key: %s, buckets: ["*"], catalog: {url: "%s}}`+"\n",
 			name, s3.URL, lake.AccessKey, lake.SecretKey, catalog)
 	}
-	if err := os.WriteFile(roles, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(roles, []byte(text), 0o600))
 	n := startLakeNode(t, t.TempDir(), 20, "--delivery-roles", roles, "--schemas", "testdata/schemas")
 	create := func(role, schema string) []string {
 		return []string{

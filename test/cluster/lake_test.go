@@ -62,9 +62,7 @@ func startLakeLab(t *testing.T, seed uint64) *lakeLab {
 	prepare := func(clients *network.Host, cfg *lab.Config) {
 		for _, server := range []*lake.Server{l.s3, l.catalog} {
 			var listener net.Listener
-			if err := clients.Inside(func() (err error) { listener, err = net.Listen("tcp", clients.Address+":0"); return err }); err != nil {
-				t.Fatal(err)
-			}
+			must(t, clients.Inside(func() (err error) { listener, err = net.Listen("tcp", clients.Address+":0"); return err }))
 			l.proxies = append(l.proxies, lake.NewProxyOn(t, listener, server.URL))
 		}
 		cfg.Args = []string{"--archive", "s3://archive/cluster", "--archive-endpoint", l.proxies[0].URL, "--archive-after", "2s"}
@@ -120,9 +118,7 @@ func TestLakeUnderFaults(t *testing.T) {
 		heal := f.begin()
 		_ = wait.For(t.Context(), f.lasts) // this is the fault's duration, not a wait for a result
 		heal()
-		if err := l.Healthy(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Healthy(t.Context()))
 		t.Logf("%9d records acknowledged after: %s", w.count.Load(), f.name)
 	}
 	w.awaitAcknowledged(t, total)
@@ -157,14 +153,10 @@ func (l *lakeLab) faults(t *testing.T, random *rand.Rand) []lakeFault {
 		}
 		return func() {
 			for _, p := range ps {
-				if err := p.Start(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, p.Start())
 			}
 			for _, p := range ps {
-				if err := p.Ready(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				must(t, p.Ready(t.Context()))
 			}
 		}
 	}

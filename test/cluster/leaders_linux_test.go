@@ -31,9 +31,7 @@ func limitProcessor(t *testing.T, p *process, cores float64) {
 		}
 	})
 	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0) }
-	if err := errors.Join(write(file, quota), write("cgroup.procs", strconv.Itoa(p.Cmd.Process.Pid))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(write(file, quota), write("cgroup.procs", strconv.Itoa(p.Cmd.Process.Pid))))
 }
 
 // TestMeasureBurstOnLimitedBrokers gives each broker a quota, which stands for a small machine of its own. It

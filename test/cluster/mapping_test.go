@@ -103,9 +103,7 @@ func createMapping(t *testing.T, endpoint, stream, members string) {
 	t.Helper()
 	answer, err := http.Post(endpoint+"/2015-03-31/event-source-mappings", "application/json", strings.NewReader(
 		`{"EventSourceArn":"arn:aws:kinesis:us-east-1:000000000000:stream/`+stream+`","StartingPosition":"TRIM_HORIZON",`+members+`}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusAccepted {
 		t.Fatalf("%s: %s", answer.Status, text)
@@ -203,9 +201,7 @@ func TestMappingsUnderFaults(t *testing.T) {
 			return nil
 		})
 		faults[i%len(faults)]()
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
+		must(t, <-done)
 	}
 	proctest.Eventually(t, func() error {
 		h.mu.Lock()

@@ -262,9 +262,7 @@ func TestTwoReleases(t *testing.T) {
 		t.Fatal(errs)
 	}
 	buckets := t.TempDir()
-	if err := os.Mkdir(filepath.Join(buckets, "lake"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(buckets, "lake"), 0o700))
 	flags := append([]string{"--kms-keyring", keyring, "--delivery-endpoint", "file://" + buckets, "--function", "charge=http://" + proctest.Addresses(t, 1)[0]}, patientGateway...)
 	r := &rollout{cluster: startClusterFrom(t, before, 3, []string{"--on-demand-interval", "1s", "--leaders", "spread"}, flags...), before: before}
 	newer, endpoint := r.startGateway(t, "newer-gateway", program, flags...)
@@ -448,9 +446,7 @@ func (r *run) call(t *testing.T, d *releaseGateway, c apiCall) string {
 func (r *run) send(t *testing.T, d *releaseGateway, c apiCall) (status int, answer any) {
 	t.Helper()
 	in, err := json.Marshal(c.in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	names := []string{`\u003c`, "<", `\u003e`, ">", "<S>", r.stream, "<ARN>", "arn:aws:kinesis:us-east-1:000000000000:stream/" + r.stream}
 	for name, value := range r.values {
 		names = append(names, "<"+name+">", value)
@@ -462,9 +458,7 @@ func (r *run) send(t *testing.T, d *releaseGateway, c apiCall) (status int, answ
 		method = http.MethodPost
 	}
 	request, err := http.NewRequestWithContext(t.Context(), method, d.endpoint+fill(path), strings.NewReader(fill(body)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if !lambda {
 		request.Header.Set("Content-Type", "application/x-amz-json-1.1")
 		request.Header.Set("X-Amz-Target", "Kinesis_20131202."+c.op)

@@ -34,9 +34,7 @@ func TestPlayground(t *testing.T) {
 	pids := make(map[string]int)
 	for _, name := range []string{"node-1", "node-2", "node-3", "gateway"} {
 		text, err := os.ReadFile(filepath.Join(dir, name, "pid"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if pids[name], err = strconv.Atoi(strings.TrimSpace(string(text))); err != nil {
 			t.Fatal(err)
 		}

@@ -44,9 +44,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		return nil
 	}
 	const kept, lost = 60, 40
-	if err := put(0, kept); err != nil {
-		t.Fatal(err)
-	}
+	must(t, put(0, kept))
 	c.awaitReplicated(t)
 	shard := c.describe(t, stream)[0]
 	var nodes []string
@@ -61,9 +59,7 @@ func TestBothInSyncDisksLost(t *testing.T) {
 		}
 		return nil
 	})
-	if err := put(kept, kept+lost); err != nil {
-		t.Fatal(err)
-	}
+	must(t, put(kept, kept+lost))
 	burnt := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == third })
 	c.Named(burnt[0]).Kill(t)
 	c.Named(burnt[1]).Kill(t)

@@ -307,9 +307,7 @@ func (r *reshards) merge(t *testing.T) {
 func (r *reshards) latest(t *testing.T) []types.Shard {
 	t.Helper()
 	shards, err := history.Covering(t, r.k, r.stream, types.ShardFilter{Type: types.ShardFilterTypeAtLatest})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return shards
 }
 

@@ -22,9 +22,7 @@ import (
 // documentedPolicy returns the first IAM policy of a page, and its rights.
 func documentedPolicy(t *testing.T, page string) (policy string, rights []string) {
 	text, err := os.ReadFile(filepath.Join("../../docs", page))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	policy = regexp.MustCompile(`(?s)\{"Version".*?\n\]\}`).FindString(string(text))
 	if rights = regexp.MustCompile(`s3:[A-Z]\w+`).FindAllString(policy, -1); len(rights) == 0 {
 		t.Fatalf("%s has no policy", page)
@@ -71,17 +69,13 @@ func (d *keyedDev) run(t *testing.T, stdin, line string) string {
 func storedBelow(t *testing.T, s3 lake.MinIO, location string) (all string) {
 	t.Helper()
 	b, err := bucket.S3Config{Endpoint: s3.URL, AccessKey: lake.AccessKey, SecretKey: lake.SecretKey}.Open(t.Context(), location)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	objects, err := b.List(t.Context(), "")
 	for _, o := range objects {
 		content, failed := b.Get(t.Context(), o.Key)
 		all, err = all+string(content), cmp.Or(err, failed)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return all
 }
 

@@ -71,9 +71,7 @@ func salvage(t *testing.T, damaged bool) {
 	}
 	older.Kill(t)
 	intact.Kill(t)
-	if err := errors.Join(os.RemoveAll(older.Dir), os.Rename(filepath.Join(dir, older.Name), older.Dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.RemoveAll(older.Dir), os.Rename(filepath.Join(dir, older.Name), older.Dir)))
 	older.Start(t)
 	late.StartAndWait(t)
 	put("new")
@@ -120,9 +118,7 @@ func flipInJournal(t *testing.T, dir, text string) {
 		raw, _ := os.ReadFile(name)
 		if i := bytes.Index(raw, []byte(text)); i >= 0 {
 			raw[i] ^= 1
-			if err := os.WriteFile(name, raw, 0o644); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(name, raw, 0o644))
 			return
 		}
 	}

@@ -93,9 +93,7 @@ func restart(t *testing.T, b *broker, binary string) {
 func awaitHealthyCluster(t *testing.T, b *broker) {
 	t.Helper()
 	proctest.Eventually(t, func() error {
-		if err := b.Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, b.Err())
 		if out, errs, code := proctest.Command(program, nil, "cluster", "status", "--broker", b.GRPC); code != 0 {
 			return fmt.Errorf("cluster status: status %d\n%s%s", code, out, errs)
 		}

@@ -69,10 +69,10 @@ func (s *site) open(t *testing.T, r request) (*http.Response, error) {
 func (s *site) send(t *testing.T, r request) (int, []byte) {
 	t.Helper()
 	answer, err := s.open(t, r)
-	check(t, err)
+	must(t, err)
 	defer answer.Body.Close()
 	body, err := io.ReadAll(answer.Body)
-	check(t, err)
+	must(t, err)
 	return answer.StatusCode, body
 }
 
@@ -161,7 +161,7 @@ func dataOf(t *testing.T, records []any) (data []string) {
 	t.Helper()
 	for _, r := range records {
 		decoded, err := base64.StdEncoding.DecodeString(text(r, "Data"))
-		check(t, err)
+		must(t, err)
 		data = append(data, string(decoded))
 	}
 	return data

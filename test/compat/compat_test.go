@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 // repository is the root of the tree under test.
@@ -66,7 +67,7 @@ func (p program) features(t *testing.T) features {
 	t.Helper()
 	help := func(args ...string) string {
 		out, err := p.run(t, nil, append(args, "--help")...)
-		check(t, err)
+		must(t, err)
 		return string(out)
 	}
 	commands, dev := help(), help("dev")
@@ -77,9 +78,4 @@ func (p program) features(t *testing.T) features {
 	}
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

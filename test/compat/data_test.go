@@ -98,7 +98,7 @@ func (s *site) provokeSnapshots(t *testing.T) {
 			return err
 		})
 	}
-	check(t, calls.Wait())
+	must(t, calls.Wait())
 	s.await(t, func() error {
 		for _, n := range s.Brokers {
 			if found, _ := filepath.Glob(s.path(n.Name, "raft", "snapshots", "*.snap")); len(found) == 0 {
@@ -146,10 +146,10 @@ func restoreBackups(t *testing.T, s *site) {
 		f.archive = archive
 		r := newSite(t, today, f, nodes...)
 		keyring, err := os.ReadFile(s.path("keyring.yaml"))
-		check(t, err)
-		check(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
+		must(t, err)
+		must(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
 		for _, dir := range []string{"backups", "buckets"} {
-			check(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
+			must(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
 		}
 		args := []string{"restore", r.path("backups"), "--backup", name}
 		if archive {

@@ -17,11 +17,11 @@ func (f facts) addCommandLine(t *testing.T, src *source) {
 	t.Helper()
 	call := []byte("kong.New(")
 	probe, err := os.ReadFile("testdata/probe.go")
-	check(t, err)
+	must(t, err)
 	dir, overlay := t.TempDir(), make(map[string]string)
 	replace := func(path string, content []byte) {
 		overlay[path] = filepath.Join(dir, filepath.Base(path))
-		check(t, os.WriteFile(overlay[path], content, 0o600))
+		must(t, os.WriteFile(overlay[path], content, 0o600))
 	}
 	for _, file := range src.files {
 		if bytes.Contains(file.text, call) {
@@ -34,15 +34,15 @@ func (f facts) addCommandLine(t *testing.T, src *source) {
 		t.Fatalf("want one file with %s, and found %d", call, len(overlay)/2)
 	}
 	text, err := json.Marshal(m{"Replace": overlay})
-	check(t, err)
-	check(t, os.WriteFile(filepath.Join(dir, "overlay.json"), text, 0o600))
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(dir, "overlay.json"), text, 0o600))
 	binary := filepath.Join(dir, "probe")
 	build := exec.CommandContext(t.Context(), "go", "build", "-C", src.root, "-buildvcs=false", "-ldflags=-s", "-overlay", filepath.Join(dir, "overlay.json"), "-o", binary, "./cmd/shardstream")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("building the probe: %v\n%s", err, out)
 	}
 	out, err := program(binary).run(t, nil)
-	check(t, err)
+	must(t, err)
 	f.parse(out)
 }
 
@@ -94,8 +94,8 @@ func checkAccepted(t *testing.T, p program, list facts) {
 	}
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	text, err := json.Marshal(config) // JSON is YAML
-	check(t, err)
-	check(t, os.WriteFile(path, text, 0o600))
+	must(t, err)
+	must(t, os.WriteFile(path, text, 0o600))
 	if _, err := p.run(t, nil, "--config", path, "version"); err != nil {
 		t.Error(err)
 	}

@@ -71,7 +71,7 @@ func TestListsOfReleases(t *testing.T) {
 	lists, all := make(map[string]facts), facts{}
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
-		check(t, err)
+		must(t, err)
 		lists[path] = facts{}
 		lists[path].parse(text)
 		all.parse(text)
@@ -177,5 +177,5 @@ func TestWriteList(t *testing.T) {
 	for _, subject := range slices.Sorted(maps.Keys(f)) {
 		text += strings.Join(append([]string{subject}, f[subject]...), "\t") + "\n"
 	}
-	check(t, os.WriteFile(path, []byte(text), 0o644))
+	must(t, os.WriteFile(path, []byte(text), 0o644))
 }

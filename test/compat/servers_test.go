@@ -207,11 +207,11 @@ func (f facts) addMetrics(t *testing.T, s *site, w *work) {
 	subscription, err := s.open(t, s.operation(admin, kinesis+"SubscribeToShard", m{
 		"ConsumerARN": w.consumer, "ShardId": shardID(0), "StartingPosition": m{"Type": "TRIM_HORIZON"},
 	}))
-	check(t, err)
+	must(t, err)
 	defer subscription.Body.Close()
 	for range 2 { // the initial response, and an event
 		_, err = eventstream.NewDecoder().Decode(subscription.Body, nil)
-		check(t, err)
+		must(t, err)
 	}
 	awaited := "shardstream_gateway_subscribe_behind_seconds"
 	if s.leases {
@@ -272,7 +272,7 @@ func (f facts) scrape(t *testing.T, s *site) {
 		_, body := s.send(t, request{method: http.MethodGet, url: "http://" + n.Admin + "/metrics"})
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err := parser.TextToMetricFamilies(bytes.NewReader(body))
-		check(t, err)
+		must(t, err)
 		for name, family := range families {
 			if !strings.HasPrefix(name, "shardstream_") && name != "go_goroutines" && name != "process_start_time_seconds" {
 				continue
@@ -300,7 +300,7 @@ func (f facts) addBehaviour(t *testing.T, s *site) {
 		f.add("behaviour signature with UNSIGNED-PAYLOAD")
 	}
 	info, err := os.Stat(s.path("dev"))
-	check(t, err)
+	must(t, err)
 	if info.Mode().Perm() != 0o700 {
 		f.add("behaviour mode of the data directory", "open to others")
 	}

@@ -55,8 +55,8 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	if f.tenants {
 		credentials += tenants
 	}
-	check(t, os.WriteFile(s.path("keys.yaml"), []byte(credentials), 0o600))
-	check(t, os.WriteFile(s.path("config.yaml"), fmt.Appendf(nil,
+	must(t, os.WriteFile(s.path("keys.yaml"), []byte(credentials), 0o600))
+	must(t, os.WriteFile(s.path("config.yaml"), fmt.Appendf(nil,
 		"auth: sigv4\ncredentials: %q\nkms-keyring: %q\ntransition-delay: 0s\nrequest-timeout: 2m\ndisk-reserve: 67108864\nbroker: {journal-budget: 67108864}\n",
 		s.path("keys.yaml"), s.path("keyring.yaml")), 0o600))
 	s.run(t, "keyring", "init", s.path("keyring.yaml"))
@@ -65,7 +65,7 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	// A release ignores the variables that it does not know.
 	s.Env = append(p.command(t.Context(), nil).Env, "SHARDSTREAM_CONFIG="+s.path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
 	if f.channels {
-		check(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
+		must(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
 		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ENDPOINT=file://"+s.path("buckets"))
 	}
 	if f.mappings {
@@ -74,7 +74,7 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 		s.Env = append(s.Env, "SHARDSTREAM_FUNCTION=charge="+function.URL)
 	}
 	if f.archive {
-		check(t, os.Mkdir(s.path("archive"), 0o700))
+		must(t, os.Mkdir(s.path("archive"), 0o700))
 		s.Env = append(s.Env, "SHARDSTREAM_ARCHIVE="+s.path("archive"), "SHARDSTREAM_ARCHIVE_AFTER=1s")
 	}
 
@@ -127,9 +127,9 @@ func (s *site) awaitHealthy(t *testing.T) {
 // await is proctest.Eventually for checks that are expensive. It fails at once if a server ends.
 func (s *site) await(t *testing.T, done func() error) {
 	t.Helper()
-	check(t, cluster.Poll(t.Context(), 2*cluster.CommandPause, func(context.Context) error {
+	must(t, cluster.Poll(t.Context(), 2*cluster.CommandPause, func(context.Context) error {
 		for _, n := range s.Nodes() {
-			check(t, n.Err())
+			must(t, n.Err())
 		}
 		return done()
 	}))
@@ -151,7 +151,7 @@ func (s *site) stop(t *testing.T, signal syscall.Signal) {
 func (s *site) run(t *testing.T, args ...string) []byte {
 	t.Helper()
 	out, err := s.program.run(t, s.operator, args...)
-	check(t, err)
+	must(t, err)
 	return out
 }
 

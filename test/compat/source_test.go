@@ -35,10 +35,10 @@ type sourceFile struct {
 func readSource(t *testing.T, root string) *source {
 	t.Helper()
 	root, err := filepath.Abs(root)
-	check(t, err)
+	must(t, err)
 	src := &source{root: root}
 	skipped := regexp.MustCompile(`^(\..*|test|testdata|tools|node_modules)$`)
-	check(t, filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+	must(t, filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -83,8 +83,8 @@ func (f facts) addFiles(t *testing.T, src *source) {
 	read := func(path string) (v any) {
 		text, err := os.ReadFile(filepath.Join(src.root, "deploy", path))
 		if !os.IsNotExist(err) { // the first release has no chart
-			check(t, err)
-			check(t, yaml.Unmarshal(text, &v))
+			must(t, err)
+			must(t, yaml.Unmarshal(text, &v))
 		}
 		return v
 	}

@@ -273,7 +273,7 @@ func (w *work) goOn(t *testing.T, s *site) {
 // linesBelow returns the lines of all files below a directory. No line may contain white space.
 func linesBelow(t *testing.T, dir string) (lines []string) {
 	t.Helper()
-	check(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+	must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}

@@ -83,17 +83,13 @@ func TestTour(t *testing.T) {
 func followPage(t *testing.T, path string, moreEnv ...string) {
 	t.Helper()
 	text, err := os.ReadFile(proctest.Repository(path))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	programs := []string{filepath.Dir(program), filepath.Dir(pythonTool(t, "aws")), os.Getenv("PATH")}
 	dir := t.TempDir()
 	n := startIn(t, filepath.Join(dir, "shardstream-data"), "--transition-delay", "0")
 	page := strings.ReplaceAll(string(text), "http://127.0.0.1:4567", n.endpoint)
 	for _, listing := range regexp.MustCompile("(?s)```python\n# (\\w+\\.py)\n(.*?)```").FindAllStringSubmatch(page, -1) {
-		if err := os.WriteFile(filepath.Join(dir, listing[1]), []byte(listing[2]), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, listing[1]), []byte(listing[2]), 0o600))
 	}
 	env := clientEnv("PATH="+strings.Join(programs, string(os.PathListSeparator)), "SHARDSTREAM_ENDPOINT="+n.endpoint)
 	env = append(env, moreEnv...)

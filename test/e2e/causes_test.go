@@ -58,9 +58,7 @@ func TestCommandsNameWhyAShardIsOffline(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	j.restart(t)
 	j.expectCause("unreadable", map[string]bool{"tail s --from trim-horizon --no-follow": true}) // a read finds the damage
 	j.expectCause("unreadable", map[string]bool{

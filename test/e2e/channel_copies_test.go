@@ -38,9 +38,7 @@ func TestChannelBesideCopyOfItsNode(t *testing.T) {
 	run(original, "", "channel", "create", "raw", "--stream", "s", "--bucket", "lake", "--key-template", "part", "--freshness", "1h")
 	run(original, "1\n", "put", "s")
 	original.Stop(t, syscall.SIGTERM)
-	if err := os.CopyFS(copied, os.DirFS(original.dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(copied, os.DirFS(original.dir)))
 	original.restart(t)
 	deliver(original, "2", false)
 	twin := startIn(t, copied, flags...)

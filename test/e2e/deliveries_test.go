@@ -105,16 +105,12 @@ func TestSchemasAsEditorsSaveThem(t *testing.T) {
 	}
 	dir := t.TempDir()
 	files := map[string][]byte{"bom": []byte("\ufeff" + schema), "wide": wide}
-	if err := os.Mkdir(filepath.Join(dir, "web"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(dir, "web"), 0o700))
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	j := &jobs{t: t, node: startIn(t, t.TempDir(), "--stream", "s:1", "--schemas", dir, "--iceberg-catalog", server.URL, "--delivery-endpoint", server.URL)}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(dir, "web", name+".json"), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, "web", name+".json"), content, 0o600))
 		// Only a gateway that has read the schema knows the column's type. The refusal comes before any call to the catalog.
 		j.expect(1, `"page" must have the type "string" and the format "date-time"`,
 			"channel create c s --bucket lake --table web.clicks --partition-column page --schema web/"+name)

@@ -42,9 +42,7 @@ func TestDiskFull(t *testing.T) {
 	})
 	// The journal may use the last free bytes, so hold back some room for the restart.
 	ballast := filepath.Join(dir, "ballast")
-	if err := os.WriteFile(ballast, make([]byte, 32<<20), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(ballast, make([]byte, 32<<20), 0o600))
 	n := startIn(t, filepath.Join(dir, "data"), "--transition-delay", "0s",
 		"--journal-budget", strconv.Itoa(16<<20), "--disk-reserve", strconv.Itoa(16<<20))
 	c := client(n.endpoint, once)
@@ -74,9 +72,7 @@ func TestDiskFull(t *testing.T) {
 
 	// A restart after a full disk must not lose anything.
 	n.Stop(t, syscall.SIGTERM)
-	if err := os.Remove(ballast); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(ballast))
 	n.restart(t)
 	h.Verify(t, client(n.endpoint), "full")
 
@@ -145,17 +141,13 @@ func largest(t *testing.T, n *node, folder, prefix string) string {
 func flip(t *testing.T, path, value string) {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := bytes.Index(text, []byte(value))
 	if at < 0 {
 		t.Fatalf("%s does not contain the record %s", path, value)
 	}
 	text[at] ^= 0x10
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, text, 0o600))
 	t.Logf("flipped a bit of byte %d of %s", at, path)
 }
 
@@ -304,19 +296,13 @@ func TestFlippedBitInRaft(t *testing.T) {
 	n.Stop(t, syscall.SIGTERM)
 	raft := filepath.Join(n.dir, "raft")
 	sound := t.TempDir()
-	if err := os.CopyFS(sound, os.DirFS(raft)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(sound, os.DirFS(raft)))
 	restore := func() { // restores the whole directory, because a start also changes files beside the store
-		if err := errors.Join(os.RemoveAll(raft), os.CopyFS(raft, os.DirFS(sound))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.RemoveAll(raft), os.CopyFS(raft, os.DirFS(sound))))
 	}
 	store := largest(t, n, "raft", "")
 	text, err := os.ReadFile(store)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	refused := 0
 	for at := range text {
 		if !bytes.HasPrefix(text[at:], []byte("two")) {
@@ -325,9 +311,7 @@ func TestFlippedBitInRaft(t *testing.T) {
 		restore()
 		changed := slices.Clone(text)
 		changed[at] ^= 0x01
-		if err := os.WriteFile(store, changed, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(store, changed, 0o600))
 		n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
 		if !n.Serves(t) {
 			refused++
@@ -358,9 +342,7 @@ func TestFlippedBitInRaft(t *testing.T) {
 func TestLostMetadata(t *testing.T) {
 	n := startIn(t, t.TempDir(), "--transition-delay", "0s", "--stream", "lost:1")
 	n.Stop(t, syscall.SIGTERM)
-	if err := os.RemoveAll(filepath.Join(n.dir, "raft")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(filepath.Join(n.dir, "raft")))
 	for range 2 {
 		n.spawn(t, strings.TrimPrefix(n.endpoint, "http://"))
 		if n.Serves(t) {

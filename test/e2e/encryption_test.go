@@ -33,9 +33,7 @@ func holds(t *testing.T, dir, text string) bool {
 		found = found || bytes.Contains(content, []byte(text))
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return found
 }
 
@@ -160,9 +158,7 @@ func TestEncryptionAtRest(t *testing.T) {
 	proctest.Eventually(t, func() error { _, err := read(); return err })
 	mustRead("enabled again")
 	aside := filepath.Join(t.TempDir(), "keyring.yaml")
-	if err := os.Rename(keyring, aside); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(keyring, aside))
 	proctest.Eventually(t, func() error {
 		var gone *types.KMSNotFoundException
 		if _, err := read(); !errors.As(err, &gone) {
@@ -170,9 +166,7 @@ func TestEncryptionAtRest(t *testing.T) {
 		}
 		return nil
 	})
-	if err := os.Rename(aside, keyring); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(aside, keyring))
 	proctest.Eventually(t, func() error { _, err := read(); return err })
 	mustRead("with its keyring")
 	if text := n.Output(); strings.Contains(text, "hidden-data") {

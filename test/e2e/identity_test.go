@@ -20,9 +20,7 @@ func TestCommandsAssumeRoles(t *testing.T) {
 	t.Parallel()
 	issuer, dir := idp.New("https://idp.example.org"), t.TempDir()
 	write := func(name, text string) string {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		return filepath.Join(dir, name)
 	}
 	const role = "arn:aws:iam::000000000000:role/app"
@@ -61,9 +59,7 @@ func TestRunningCommandsOutlastAFailedRenewal(t *testing.T) {
 	issuer, dir := idp.Start(t), t.TempDir()
 	token, keys := filepath.Join(dir, "token"), filepath.Join(dir, "keys.yaml")
 	write := func(path, text string) {
-		if err := errors.Join(os.WriteFile(path+"~", []byte(text), 0o600), os.Rename(path+"~", path)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.WriteFile(path+"~", []byte(text), 0o600), os.Rename(path+"~", path)))
 	}
 	write(token, issuer.Token("shop"))
 	write(keys, fmt.Sprintf("issuers: [{url: %q, audience: shardstream}]\nidentities: [{role: app, issuer: %[1]q, subjects: [shop], max-session: 1s}]", issuer.URL))
@@ -76,17 +72,13 @@ func TestRunningCommandsOutlastAFailedRenewal(t *testing.T) {
 		return proctest.Start(t, args[0], filepath.Join(dir, args[0]), cmd)
 	}
 	lines, producer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer producer.Close()
 	put, tail := run(lines, "put", "orders"), run(nil, "tail", "orders", "--from", "trim-horizon")
 	await := func(path, want string) {
 		t.Helper()
 		proctest.Eventually(t, func() error {
-			if err := errors.Join(put.Err(), tail.Err()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(put.Err(), tail.Err()))
 			if text, _ := os.ReadFile(path); !strings.Contains(string(text), want) {
 				return fmt.Errorf("want %s in %s", want, text)
 			}

@@ -37,9 +37,7 @@ func realLines(t *testing.T, want int) []string {
 		take(log)
 	}
 	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	source := filepath.Join(strings.TrimSpace(string(root)), "src")
 	err = filepath.WalkDir(source, func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -52,9 +50,7 @@ func realLines(t *testing.T, want int) []string {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if len(lines) < want/2 {
 		t.Skipf("SKIPPED: this machine has only %d lines", len(lines))
 	}
@@ -133,9 +129,7 @@ func TestPutLoadsFiles(t *testing.T) {
 	t.Parallel()
 	n, dir := startIn(t, t.TempDir(), "--transition-delay", "0s"), t.TempDir()
 	table := filepath.Join(dir, "a, b.csv")
-	if err := os.WriteFile(table, []byte("\ufeffuser;n\r\nada;1\r\n;2\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(table, []byte("\ufeffuser;n\r\nada;1\r\n;2\r\n"), 0o600))
 	put := func(wantStatus int, stdin string, args ...string) string {
 		t.Helper()
 		stdout, stderr, status := proctest.Command(program, strings.NewReader(stdin), append([]string{"put", "--endpoint", n.endpoint}, args...)...)

@@ -29,9 +29,7 @@ func TestOnlyAMappingOnAConsumerUnpacksAggregates(t *testing.T) {
 	c, err := k.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{
 		StreamARN: new(streamARNs + "orders"), ConsumerName: new("c"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l.expect(l.create(""), "202 ")
 	l.expect(l.create(`,"EventSourceArn":"`+*c.Consumer.ConsumerARN+`"`), "202 ")
 	aggregate := []byte(pack.Aggregate("k=part"))

@@ -50,9 +50,7 @@ func (l lambda) call(method, path, body string, fields ...string) string {
 	sum := sha256.Sum256([]byte(body))
 	_ = v4.NewSigner().SignHTTP(r.Context(), aws.Credentials{AccessKeyID: l.key, SecretAccessKey: "s"}, r, hex.EncodeToString(sum[:]), "lambda", "us-east-1", time.Now())
 	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must(l.t, err)
 	defer answer.Body.Close()
 	text, _ := io.ReadAll(answer.Body)
 	return fmt.Sprint(answer.StatusCode, " ", answer.Header.Get("X-Amzn-ErrorType"), " ", string(text))
@@ -189,9 +187,7 @@ roles:
   - {arn: "arn:aws:iam::000000000000:role/team", functions: [{name: f, url: "http://127.0.0.1:1"}]}
   - {arn: "arn:aws:iam::000000000000:role/other", functions: [{name: g, url: "http://127.0.0.1:1"}]}
 `} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	n := start(t, "--ephemeral", "--stream", "orders", "--stream", "other", "--auth", "sigv4", "--credentials", filepath.Join(dir, "keys"), "--delivery-roles", filepath.Join(dir, "roles"),
 		"--transition-delay", "0s")

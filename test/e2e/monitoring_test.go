@@ -19,9 +19,7 @@ import (
 func shardMetrics(t *testing.T, admin string) map[string]string {
 	t.Helper()
 	resp, err := http.Get("http://" + admin + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	found := make(map[string]string)
 	lines := bufio.NewScanner(resp.Body)
@@ -38,18 +36,14 @@ func shardMetrics(t *testing.T, admin string) map[string]string {
 		}
 		found[name+" "+shard] = value
 	}
-	if err := lines.Err(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, lines.Err())
 	return found
 }
 
 // TestEnhancedMonitoring checks that a scrape shows only the enabled shard-level metrics.
 func TestEnhancedMonitoring(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	admin := l.Addr().String()
 	l.Close() // so that dev can use the port
 	n := start(t, "--ephemeral", "--transition-delay", "0", "--http-listen", admin, "--stream", "s:2", "--stream", "other")

@@ -78,10 +78,10 @@ type scriptedLeader struct {
 
 func startScriptedLeader(t *testing.T, broker string) *scriptedLeader {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	must(t, err)
 	l := &scriptedLeader{address: listener.Addr().String()}
 	l.broker, err = admin.Dial(nil, broker, proctest.MaxWait)
-	check(t, err)
+	must(t, err)
 	server := grpc.NewServer(grpc.UnknownServiceHandler(l.relay))
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Stop(); l.broker.Close() })

@@ -136,13 +136,13 @@ func (r *reading) put(letters string) {
 		_, err := r.api.PutRecord(r.t.Context(), &kinesis.PutRecordInput{
 			StreamName: &r.name, PartitionKey: new("k"), ExplicitHashKey: new("0"), Data: []byte{letter},
 		})
-		check(r.t, err)
+		must(r.t, err)
 	}
 }
 
 func (r *reading) view() *metadata.View {
 	v, err := health.Look(r.t.Context(), nil, []string{r.leader.address})
-	check(r.t, err)
+	must(r.t, err)
 	return v.Meta
 }
 
@@ -215,7 +215,7 @@ func (r *reading) create(kind, name string, flags ...string) {
 // print starts a command whose output goes to the pair's file.
 func (r *reading) print(command string, args ...string) {
 	out, err := os.Create(filepath.Join(r.dir, r.name))
-	check(r.t, err)
+	must(r.t, err)
 	defer out.Close()
 	cmd := exec.Command(program, append([]string{command, r.name, "--endpoint", r.endpoint}, args...)...)
 	cmd.Stdout, cmd.Env = out, clientEnv()
@@ -245,10 +245,10 @@ func (r *reading) channel() {
 
 func (r *reading) getRecords() {
 	c := history.NewConsumer(r.api, r.name)
-	check(r.t, c.Begin(r.t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
+	must(r.t, c.Begin(r.t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
 	r.until(func() bool { // MillisBehindLatest must not be 0 before the end
 		idle, err := c.Round(r.t.Context())
-		check(r.t, err)
+		must(r.t, err)
 		return idle
 	})
 	for _, read := range c.Reads {
@@ -265,7 +265,7 @@ func (r *reading) subscribe() {
 			r.got = earlier + strings.Join(records, "")
 			return r.hasLast()
 		})
-		check(r.t, err)
+		must(r.t, err)
 	}
 }
 

@@ -19,9 +19,7 @@ func TestTailAndSearch(t *testing.T) {
 	k := proctest.Client(n.endpoint, http.DefaultClient)
 	put := func(data string) string {
 		out, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("s"), PartitionKey: new("k"), Data: []byte(data)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return *out.SequenceNumber
 	}
 	proctest.CreateStream(t, k, "s", 1)

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 // readyNote is the content of the file of --ready-file.
@@ -32,21 +33,16 @@ func awaitReadyFile(t *testing.T, p *proctest.Process, path string) (note readyN
 	proctest.Eventually(t, func() error {
 		text, err := os.ReadFile(path)
 		if err == nil {
-			check(t, json.Unmarshal(text, &note))
+			must(t, json.Unmarshal(text, &note))
 		} else {
-			check(t, p.Err())
+			must(t, p.Err())
 		}
 		return err
 	})
 	return note
 }
 
-func check(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must
 
 func isAbsent(path string) bool {
 	_, err := os.Lstat(path)
@@ -66,13 +62,13 @@ func TestReadyFileHasUsableAddresses(t *testing.T) {
 		t.Errorf("%+v", note)
 	}
 	pem, err := os.ReadFile(note.Certificate)
-	check(t, err)
+	must(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(pem)
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
 	for _, url := range []string{note.Endpoint + "/_shardstream/readyz", note.Console, note.Admin + "/readyz"} {
 		resp, err := c.Get(url)
-		check(t, err)
+		must(t, err)
 		if resp.Body.Close(); resp.StatusCode != http.StatusOK || !strings.Contains(url, "://127.0.0.1:") {
 			t.Errorf("%s: %s", url, resp.Status)
 		}
@@ -89,7 +85,7 @@ func TestReadyFileReplacesOnlyReadyFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	stale, empty, notes := filepath.Join(dir, "stale"), filepath.Join(dir, "empty"), filepath.Join(dir, "notes")
-	check(t, os.WriteFile(stale, []byte(`{"endpoint":"http://127.0.0.1:1","pid":1}`), 0o644), os.WriteFile(empty, nil, 0o644), os.WriteFile(notes, []byte("{}"), 0o644))
+	must(t, os.WriteFile(stale, []byte(`{"endpoint":"http://127.0.0.1:1","pid":1}`), 0o644), os.WriteFile(empty, nil, 0o644), os.WriteFile(notes, []byte("{}"), 0o644))
 	for path, want := range map[string]string{
 		stale: "--stream", empty: "--stream", notes: "is not the ready file", dir: "is not the ready file",
 		filepath.Join(dir, "absent", "ready"): "existing directory", filepath.Join(notes, "ready"): "existing directory",
@@ -120,19 +116,19 @@ func TestExitWithParent(t *testing.T) {
 		staying, err = proctest.Launch("dev", filepath.Join(stayingDir, "log"), cmd)
 		launched <- err
 	}()
-	check(t, <-launched)
+	must(t, <-launched)
 	t.Cleanup(staying.End)
 	endpoint := awaitReadyFile(t, staying, filepath.Join(stayingDir, "ready")).Endpoint
 
 	// This node's parent is killed, and nobody reads the node's output any more.
 	dir := t.TempDir()
 	output, pipe, err := os.Pipe()
-	check(t, err)
+	must(t, err)
 	shell := exec.Command("sh", append([]string{"-c", `"$@" 2>&1 & wait`, "sh"}, args(dir)...)...)
 	shell.Env, shell.Stdout = append(os.Environ(), "TMPDIR="+dir), pipe
 	parent := proctest.Start(t, "sh", filepath.Join(t.TempDir(), "log"), shell)
 	orphan, err := os.FindProcess(awaitReadyFile(t, parent, filepath.Join(dir, "ready")).PID)
-	check(t, err, pipe.Close(), output.Close())
+	must(t, err, pipe.Close(), output.Close())
 	t.Cleanup(func() { _ = orphan.Kill() }) // fails if the process has ended
 	parent.Kill(t)
 	proctest.Eventually(t, func() error {
@@ -142,6 +138,6 @@ func TestExitWithParent(t *testing.T) {
 		return nil
 	})
 
-	check(t, staying.Err())
+	must(t, staying.Err())
 	proctest.CreateStream(t, client(endpoint), "s", 1)
 }

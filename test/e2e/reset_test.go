@@ -79,11 +79,11 @@ func useStream(t *testing.T, k *kinesis.Client, data string) (iterator string) {
 	name, key := "s", "k"
 	proctest.CreateStream(t, k, name, 1)
 	put, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: &name, PartitionKey: &key, Data: []byte(data)})
-	check(t, err)
+	must(t, err)
 	from, err := k.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{StreamName: &name, ShardId: put.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon})
-	check(t, err)
+	must(t, err)
 	got, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: from.ShardIterator})
-	check(t, err)
+	must(t, err)
 	if len(got.Records) != 1 || string(got.Records[0].Data) != data {
 		t.Fatalf("want the record %q, got %v", data, got.Records)
 	}
@@ -131,13 +131,13 @@ func TestResetEmptiesTheNode(t *testing.T) {
 	}
 	newCaller(t, n.endpoint).expect("POST faults", `{"kind":"internal-error","stream":"s","rate":1}`, "200 ")
 	object, foreign := filepath.Join(n.dir, "buckets", "bucket", "object"), filepath.Join(n.dir, "notes")
-	check(t, os.MkdirAll(filepath.Dir(object), 0o700), os.WriteFile(object, nil, 0o600), os.WriteFile(foreign, nil, 0o600))
+	must(t, os.MkdirAll(filepath.Dir(object), 0o700), os.WriteFile(object, nil, 0o600), os.WriteFile(foreign, nil, 0o600))
 
 	newCaller(t, n.endpoint).reset()
 
 	for range events.Events() {
 	}
-	check(t, events.Err(), events.Close())
+	must(t, events.Err(), events.Close())
 	c.expect("GetRecords", `{"ShardIterator":"`+iterator+`"}`, "InvalidArgumentException")
 	for i, l := range lists {
 		if got := c.call(l[0], l[1]); l[0] != "ListStreams" && got != fresh[i] {
@@ -157,9 +157,9 @@ func TestResetEmptiesTheNode(t *testing.T) {
 		t.Error(kept)
 	}
 	resp, err := c.http.Get("http://" + admin + "/metrics")
-	check(t, err)
+	must(t, err)
 	metrics, err := io.ReadAll(resp.Body)
-	check(t, err, resp.Body.Close())
+	must(t, err, resp.Body.Close())
 	if text := string(metrics); strings.Contains(text, `stream="s"`) || !strings.Contains(text, "\nshardstream_shards_leading 2\n") {
 		t.Errorf("the metrics are not those of the new node:\n%s", text)
 	}
@@ -198,13 +198,13 @@ func TestResetKeepsFilesThatAreNotItsOwn(t *testing.T) {
 		"archive":     func(buckets string) []string { return []string{"--archive", filepath.Join(buckets, "b")} },
 		"destination": func(buckets string) []string { return []string{"--delivery-endpoint", "file://" + buckets} },
 		"link": func(buckets string) []string {
-			check(t, os.Rename(buckets, buckets+"2"), os.Symlink(buckets+"2", buckets))
+			must(t, os.Rename(buckets, buckets+"2"), os.Symlink(buckets+"2", buckets))
 			return nil
 		},
 	} {
 		dir := t.TempDir()
 		object := filepath.Join(dir, "buckets", "b", "object")
-		check(t, os.MkdirAll(filepath.Dir(object), 0o700), os.WriteFile(object, nil, 0o600))
+		must(t, os.MkdirAll(filepath.Dir(object), 0o700), os.WriteFile(object, nil, 0o600))
 		newCaller(t, startIn(t, dir, append(flags(filepath.Join(dir, "buckets")), "--allow-reset")...).endpoint).reset()
 		if isAbsent(object) {
 			t.Errorf("the reset has deleted from the %s", name)
@@ -247,7 +247,7 @@ func TestConcurrentResets(t *testing.T) {
 func TestFailedResetStopsTheNode(t *testing.T) {
 	t.Parallel()
 	n := startIn(t, t.TempDir(), "--allow-reset")
-	check(t, os.WriteFile(filepath.Join(n.dir, "identity.json"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(n.dir, "identity.json"), nil, 0o600))
 	newCaller(t, n.endpoint).expect("POST reset", "", `503 {"code":"ServiceUnavailable`)
 	if status := n.Wait(t); status != 1 || !strings.Contains(n.Output(), "a reset has failed") {
 		t.Error(n.Err())

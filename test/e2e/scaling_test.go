@@ -26,9 +26,7 @@ func TestScalingAfterAnyReshards(t *testing.T) {
 		proctest.AwaitShards(t, c, name, count)
 		l.History.AwaitMore(t, 100)
 		open, err := history.Covering(t, c, name, types.ShardFilter{Type: types.ShardFilterTypeAtLatest})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return open
 	}
 	for range 2 { // each reshard takes a second

@@ -59,9 +59,7 @@ func TestGoSDK(t *testing.T) {
 	one, err := c.PutRecord(ctx, &kinesis.PutRecordInput{
 		StreamName: aws.String(name), Data: []byte("routed"), PartitionKey: aws.String("x"), ExplicitHashKey: aws.String("0"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if *one.ShardId != "shardId-000000000000" {
 		t.Errorf("hash key 0 went to %s", *one.ShardId)
 	}
@@ -78,9 +76,7 @@ func TestGoSDK(t *testing.T) {
 		StreamName: aws.String(name), ShardId: one.ShardId, ShardIteratorType: types.ShardIteratorTypeAtSequenceNumber,
 		StartingSequenceNumber: one.SequenceNumber,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	got, err := c.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: it.ShardIterator})
 	if err != nil || len(got.Records) != 1 || string(got.Records[0].Data) != "routed" {
 		t.Fatalf("at the sequence number: %v, %+v", err, got)

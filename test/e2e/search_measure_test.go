@@ -78,7 +78,7 @@ func TestMeasureSearch(t *testing.T) {
 	c := newCaller(t, n.endpoint)
 	putOrders(t, n.endpoint, count)
 	measure := func(args ...string) (r bench.Result) {
-		check(t, json.Unmarshal([]byte(succeeds(t, append(append([]string{"bench"}, args...), "--json", "--endpoint", n.endpoint)...)), &r))
+		must(t, json.Unmarshal([]byte(succeeds(t, append(append([]string{"bench"}, args...), "--json", "--endpoint", n.endpoint)...)), &r))
 		return r
 	}
 	wanted := count * 9 / 10

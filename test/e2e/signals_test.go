@@ -15,9 +15,7 @@ import (
 func startUnread(t *testing.T, cmd *exec.Cmd) *proctest.Process {
 	t.Helper()
 	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Close()
 	defer w.Close()
 	cmd.Stdout = w

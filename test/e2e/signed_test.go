@@ -36,12 +36,8 @@ func startSigned(t *testing.T, args ...string) (n *node, write func(text string)
 	path := filepath.Join(t.TempDir(), "keys.yaml")
 	write = func(text string) {
 		t.Helper()
-		if err := os.WriteFile(path+"~", []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(path+"~", path); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path+"~", []byte(text), 0o600))
+		must(t, os.Rename(path+"~", path))
 	}
 	write(signedKeys)
 	return start(t, append([]string{"--ephemeral", "--auth", "sigv4", "--credentials", path}, args...)...), write

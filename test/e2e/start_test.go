@@ -50,7 +50,7 @@ func TestMeasureStart(t *testing.T) {
 	// launch waits for the banner, because every release has one. It follows the ready file.
 	launch := func() (p *proctest.Process, endpoint string, took time.Duration) {
 		output, pipe, err := os.Pipe()
-		check(t, err)
+		must(t, err)
 		t.Cleanup(func() { output.Close() })
 		cmd := exec.Command(cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program), append([]string{"dev", "--ephemeral", "--transition-delay=0s"}, freePorts...)...)
 		cmd.Stdout = pipe

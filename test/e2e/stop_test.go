@@ -47,14 +47,10 @@ func TestSignalsEndCleanly(t *testing.T) {
 func TestStartErrorsAreClear(t *testing.T) {
 	n := startIn(t, t.TempDir())
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer taken.Close()
 	file := t.TempDir() + "/file"
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, nil, 0o600))
 	for _, c := range []struct {
 		name   string
 		args   []string

@@ -78,9 +78,7 @@ func TestGoSDKSubscribes(t *testing.T) {
 		}
 		return false
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if len(records) != 50 || !slices.IsSorted(records) || len(children) != 2 {
 		t.Fatalf("%d records, %d children: %v", len(records), len(children), records)
 	}
@@ -98,9 +96,7 @@ func TestGoSDKSubscribes(t *testing.T) {
 			}
 		}
 		records, _, err := follow(t.Context(), c, arn, *child.ShardId, func(records []string) bool { return len(records) >= want })
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all = append(all, records...)
 	}
 	slices.Sort(all)
@@ -134,9 +130,7 @@ func TestSecondSubscription(t *testing.T) {
 	second := proctest.Subscribe(t, c, arn, types.ShardIteratorTypeLatest)
 	<-second.Events()
 	refused(first)
-	if err := second.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, second.Close())
 	_ = first.Close()
 	if log := n.Output(); strings.Contains(log, "level=ERROR") {
 		t.Error(log)

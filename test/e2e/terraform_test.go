@@ -267,9 +267,7 @@ func (tf *terraform) consumer(t *testing.T) {
 	registered, err := tf.c.RegisterStreamConsumer(t.Context(), &kinesis.RegisterStreamConsumerInput{
 		StreamARN: &tf.arn, ConsumerName: aws.String("reader"), Tags: map[string]string{"Team": "a"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	arn := registered.Consumer.ConsumerARN
 	describe := func() (*types.ConsumerDescription, error) {
 		out, err := tf.c.DescribeStreamConsumer(t.Context(), &kinesis.DescribeStreamConsumerInput{ConsumerARN: arn})

@@ -21,9 +21,7 @@ func TestMissingShardsFolder_I27(t *testing.T) {
 	n.Stop(t, syscall.SIGTERM)
 	segment, away := largest(t, n, "shards", ""), filepath.Join(t.TempDir(), "away")
 	folder := filepath.Dir(filepath.Dir(segment))
-	if err := os.Rename(folder, away); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(folder, away))
 	if out := succeeds(t, "log", "give-up", n.dir); !strings.Contains(out, "1 damaged range") {
 		t.Errorf("log give-up: %s", out)
 	}
@@ -38,9 +36,7 @@ func TestMissingShardsFolder_I27(t *testing.T) {
 		})
 	}
 	awaitStatus(true)
-	if err := os.CopyFS(folder, os.DirFS(away)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(folder, os.DirFS(away)))
 	awaitStatus(false)
 	onlyLost(t, h, history.MustReadAll(t, client(n.endpoint), "flipped"), 0)
 }
@@ -50,9 +46,7 @@ func TestVerifyEmptyJournal_I27(t *testing.T) {
 	n, _ := filled(t, 1, 1, 100)
 	n.Stop(t, syscall.SIGTERM)
 	journal := filepath.Join(n.dir, "journal")
-	if err := errors.Join(os.RemoveAll(journal), os.Mkdir(journal, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.RemoveAll(journal), os.Mkdir(journal, 0o700)))
 	if out, stderr, status := proctest.Command(program, nil, "log", "verify", n.dir); status != 1 || !strings.Contains(out, "mounts") {
 		t.Errorf("log verify: %d: %s%s", status, out, stderr)
 	}

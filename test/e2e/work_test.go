@@ -130,9 +130,7 @@ func TestWorkStops(t *testing.T) {
 	j.restart(t)
 	w.Signal(t, syscall.SIGINT)
 	j.awaitOutput(w, "stopping")
-	if err := os.WriteFile(filepath.Join(j.workDir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(j.workDir, "go"), nil, 0o600))
 	j.awaitOutput(w, "finished")
 	w.Signal(t, syscall.SIGINT)
 	w.Wait(t)
@@ -144,9 +142,7 @@ func TestWorkUntilEmptyFailsIfInterrupted(t *testing.T) {
 	j := startJobs(t, 1)
 	w := j.work(`kill $PPID; until [ -e go ]; do sleep 0.05; done`, "--until-empty")
 	j.awaitOutput(w, "stopping")
-	if err := os.WriteFile(filepath.Join(j.workDir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(j.workDir, "go"), nil, 0o600))
 	if status := w.Wait(t); status != 1 || !strings.Contains(w.Output(), "may still have records") {
 		t.Errorf("status %d:\n%s", status, w.Output())
 	}

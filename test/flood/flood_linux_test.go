@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 var (
@@ -195,9 +196,4 @@ func peakMemory(t *testing.T, p *proctest.Process) (n int) {
 	return n >> 10
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

@@ -27,9 +27,7 @@ func TestClicksPage(t *testing.T) {
 		link = filepath.Join(dir, link)
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(link), 0o700), os.Symlink(target, link))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	page := strings.NewReplacer("127.0.0.1:4567", at[0], "127.0.0.1:9100", at[1], "127.0.0.1:9101", at[2], "\\\n", "").Replace(string(text))
 	env := proctest.ClientEnv("", "", "PYTHONDONTWRITEBYTECODE=1", "SHARDSTREAM_GRPC_LISTEN=127.0.0.1:0")
 	prelude := "cd '" + dir + "'\n"
@@ -68,9 +66,7 @@ func TestClicksPage(t *testing.T) {
 		case inBackground:
 			launch(t, fmt.Sprint("function-", i), env, nil, "sh", "-c", prelude+"exec "+line)
 		default:
-			if err := check(line, s[2]); err != nil {
-				t.Fatal(err)
-			}
+			must(t, check(line, s[2]))
 		}
 	}
 	for _, s := range looks {

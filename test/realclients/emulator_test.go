@@ -39,9 +39,7 @@ func TestLambdaEmulator(t *testing.T) {
 			hopeless := []string{h.put(t, "a", "always-error"), h.put(t, "b", "always-crash")}
 			h.command(t, "mapping create "+name+" orders --from trim-horizon --batch-size 1 --retries 3 --on-failure failed")
 			proctest.Eventually(t, func() error {
-				if err := h.process.Err(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, h.process.Err())
 				got := h.printed("handled ")
 				if missing := slices.DeleteFunc(slices.Clone(want), func(d string) bool { return slices.Contains(got, d) }); len(missing) > 0 {
 					return fmt.Errorf("the handler has not handled %q", missing)

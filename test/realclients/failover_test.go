@@ -51,9 +51,7 @@ func TestKCLFailover(t *testing.T) {
 
 			began := time.Now()
 			// The process group includes the JVM and the processors of the MultiLangDaemon.
-			if err := syscall.Kill(-a.workers["w1"].Cmd.Process.Pid, syscall.SIGKILL); err != nil {
-				t.Fatal(err)
-			}
+			must(t, syscall.Kill(-a.workers["w1"].Cmd.Process.Pid, syscall.SIGKILL))
 			delete(a.workers, "w1")
 			s.killLeader(t, "leases/store")
 			l.History.AwaitMore(t, 3*batchSize)

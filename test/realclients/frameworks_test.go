@@ -119,17 +119,11 @@ func writeEndpoints(t *testing.T, s *server) string {
   "defaults": {"hostname": %q}
 }]}`
 	endpoint, err := url.Parse(s.endpoint)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	root := t.TempDir()
 	dir := filepath.Join(root, "com", "amazonaws", "partitions", "override")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "endpoints.json"), fmt.Appendf(nil, text, endpoint.Host), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(dir, 0o755))
+	must(t, os.WriteFile(filepath.Join(dir, "endpoints.json"), fmt.Appendf(nil, text, endpoint.Host), 0o644))
 	return root
 }
 
@@ -213,9 +207,7 @@ func (a *application) awaitCopies(t *testing.T, c *kinesis.Client, l *history.Lo
 		missing[put.Value] = true
 	}
 	reader := history.NewConsumer(c, copyStream)
-	if err := reader.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, reader.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
 	proctest.Eventually(t, func() error {
 		a.checkAlive(t)
 		before := len(reader.Reads)

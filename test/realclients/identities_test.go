@@ -184,13 +184,9 @@ func TestIdentityRenewedByGoSDK(t *testing.T) {
 	// AWS_ENDPOINT_URL_STS, that client sends the token to AWS.
 	setAWSEnv(t, ro.podEnv(s, "AWS_ENDPOINT_URL_STS="+s.endpoint))
 	cfg, err := config.LoadDefaultConfig(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	reader := history.NewConsumer(kinesis.NewFromConfig(cfg), "go")
-	if err := reader.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, reader.Begin(t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
 	readUntil := func(done func() error) {
 		proctest.Eventually(t, func() error {
 			if _, err := reader.Round(t.Context()); err != nil || len(reader.Failed) > 0 {

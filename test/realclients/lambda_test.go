@@ -62,9 +62,7 @@ func (h *handler) command(t *testing.T, line string) string {
 func (h *handler) put(t *testing.T, key, data string) (sequenceNumber string) {
 	t.Helper()
 	out, err := h.client(t).PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: &key, Data: []byte(data)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return *out.SequenceNumber
 }
 

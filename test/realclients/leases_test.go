@@ -46,9 +46,7 @@ type leaseHistory struct {
 // Host header, so signatures stay valid.
 func (h *leaseHistory) proxy(t *testing.T, worker, endpoint string) string {
 	target, err := url.Parse(endpoint)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	forward := httputil.NewSingleHostReverseProxy(target)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		request, err := io.ReadAll(r.Body)

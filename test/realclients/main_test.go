@@ -17,7 +17,10 @@ import (
 	"testing"
 
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
+
+var must = testkit.Must
 
 // program is the path of the shardstream program, which TestMain builds.
 var program string

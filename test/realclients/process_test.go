@@ -32,9 +32,7 @@ func launch(t *testing.T, name string, env []string, line func(string), argv ...
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a client may have children
 	}
 	stdin, err := cmd.StdinPipe()
-	if err := errors.Join(err, os.MkdirAll(filepath.Dir(log), 0o755), os.RemoveAll(log)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, os.MkdirAll(filepath.Dir(log), 0o755), os.RemoveAll(log)))
 	p := &process{proctest.Start(t, name, log, cmd), stdin}
 	t.Cleanup(func() {
 		if line != nil && p.Err() == nil {

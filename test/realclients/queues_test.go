@@ -131,9 +131,7 @@ func queuesInGo(t *testing.T, c *kinesis.Client) {
 func call[In, Out any](t *testing.T, operation func(context.Context, In, ...func(*kinesis.Options)) (Out, error), in In) Out {
 	t.Helper()
 	out, err := operation(t.Context(), in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return out
 }
 

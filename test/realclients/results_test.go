@@ -121,9 +121,7 @@ func versionIn(file, prefix string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
 		text, err := os.ReadFile(proctest.Repository(file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for line := range strings.Lines(string(text)) {
 			if rest, ok := strings.CutPrefix(strings.TrimSpace(line), prefix); ok {
 				return strings.Fields(rest)[0]
@@ -147,13 +145,9 @@ func packageVersion(folder, name string) func(*testing.T) string {
 	return func(t *testing.T) string {
 		t.Helper()
 		text, err := os.ReadFile(proctest.Repository("test", "clients", folder, "node_modules", name, "package.json"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		var p struct{ Version string }
-		if err := json.Unmarshal(text, &p); err != nil {
-			t.Fatal(err)
-		}
+		must(t, json.Unmarshal(text, &p))
 		return p.Version
 	}
 }

@@ -57,9 +57,7 @@ identities:
 func writeFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -86,9 +84,7 @@ type auditLine struct {
 func (ro *role) lines(t *testing.T) (lines []auditLine) {
 	t.Helper()
 	text, err := os.ReadFile(ro.audit)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for line := range strings.Lines(string(text)) {
 		if !strings.HasSuffix(line, "\n") { // the server is writing it
 			break

@@ -50,9 +50,7 @@ func writeKeys(t *testing.T) string {
   - {access-key: %s, secret-key: %s}
   - {access-key: %s, secret-key: %[2]s, streams: [kcl], leases: [application, "application-*"]}
 `
-	if err := os.WriteFile(keys, fmt.Appendf(nil, text, accessKey, secretKey, workerKey), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(keys, fmt.Appendf(nil, text, accessKey, secretKey, workerKey), 0o600))
 	return keys
 }
 
@@ -64,9 +62,7 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 	}
 	if s.trust != "" {
 		certificate, err := os.ReadFile(s.trust)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(certificate)
 		options.HTTPClient = awshttp.NewBuildableClient().WithTransportOptions(func(tr *http.Transport) {
@@ -80,14 +76,10 @@ func (s *server) client(t *testing.T) *kinesis.Client {
 func (s *server) metrics(t *testing.T) string {
 	t.Helper()
 	resp, err := (&http.Client{Timeout: proctest.MaxWait}).Get("http://" + s.admin + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(text)
 }
 

@@ -44,9 +44,7 @@ func TestTerraform(t *testing.T) {
 
 	second.run(t, "Resources: 6 destroyed", "destroy", "-auto-approve")
 	streams, err := s.client(t).ListStreams(t.Context(), &kinesis.ListStreamsInput{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var tables struct{ TableNames []string }
 	s.call(t, "ListTables", struct{}{}, &tables)
 	if left := slices.Concat(streams.StreamNames, tables.TableNames); !slices.Equal(left, []string{"failed"}) {
@@ -68,9 +66,7 @@ func startProvider(t *testing.T, s *server) []string {
 	env = append(env, "TF_CLI_CONFIG_FILE="+os.DevNull, "TF_LOG_SDK=error", "TMPDIR="+t.TempDir())
 	p := launch(t, "provider", env, nil, programs[0], "-debug")
 	proctest.Eventually(t, func() error {
-		if err := p.Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.Err())
 		_, rest, _ := strings.Cut(p.Output(), "TF_REATTACH_PROVIDERS='")
 		address, _, printed := strings.Cut(rest, "'")
 		if !printed {
@@ -92,9 +88,7 @@ type workspace struct {
 func newWorkspace(t *testing.T, env []string) *workspace {
 	t.Helper()
 	configuration, err := os.ReadFile(proctest.Repository("test", "clients", "terraform", "main.tf"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := &workspace{dir: t.TempDir(), env: env}
 	w.write(t, "main.tf", configuration)
 	return w
@@ -102,9 +96,7 @@ func newWorkspace(t *testing.T, env []string) *workspace {
 
 func (w *workspace) write(t *testing.T, name string, text []byte) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(w.dir, name), text, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(w.dir, name), text, 0o644))
 }
 
 // run runs a command of OpenTofu, which must succeed and print want.
@@ -129,16 +121,12 @@ func (w *workspace) apply(t *testing.T, summary string) {
 func (w *workspace) ids(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(w.dir, "terraform.tfstate"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var state struct {
 		Outputs struct {
 			IDs struct{ Value map[string]string }
 		}
 	}
-	if err := json.Unmarshal(text, &state); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(text, &state))
 	return state.Outputs.IDs.Value
 }

@@ -22,9 +22,7 @@ func TestTutorialKCL(t *testing.T) {
 	r.needs(t, "kcl3")
 	r.version = jarVersion(t, "kcl3", "amazon-kinesis-client")
 	page, err := os.ReadFile(proctest.Repository("docs", "tutorial.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if !strings.Contains(string(page), "amazon-kinesis-client</artifactId> <version>"+r.version+"<") {
 		t.Errorf("the tutorial's pom.xml does not name the tested KCL, %s", r.version)
 	}
@@ -35,9 +33,7 @@ func TestTutorialKCL(t *testing.T) {
 
 	s := startServer(t)
 	source := filepath.Join(t.TempDir(), "Billing.java")
-	if err := os.WriteFile(source, []byte(strings.ReplaceAll(listing[1], "http://127.0.0.1:4567", s.endpoint)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(source, []byte(strings.ReplaceAll(listing[1], "http://127.0.0.1:4567", s.endpoint)), 0o600))
 	c := s.client(t)
 	proctest.CreateStream(t, c, "orders", 1)
 	want := []string{"ada tea", "ada cake", "bob coffee"}
@@ -45,9 +41,7 @@ func TestTutorialKCL(t *testing.T) {
 	for _, line := range want {
 		key, data, _ := strings.Cut(line, " ")
 		out, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: &key, Data: []byte(data)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		last = *out.SequenceNumber
 	}
 
@@ -61,9 +55,7 @@ func TestTutorialKCL(t *testing.T) {
 		}
 	}, java("kcl3", source)...)
 	proctest.Eventually(t, func() error {
-		if err := p.Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.Err())
 		mu.Lock()
 		defer mu.Unlock()
 		if !slices.Equal(printed, want) {

@@ -19,6 +19,7 @@ import (
 	"shardstream/test/harness/fileerrors"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
+	"shardstream/test/harness/testkit"
 )
 
 // cluster is a `dev` node or a group of brokers. The faults hit the first node, and the client calls its gateway.
@@ -159,9 +160,4 @@ func (c *cluster) restartAndCount() (o fileerrors.Outcome) {
 	return o
 }
 
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testkit.Must

@@ -2,7 +2,6 @@ package realclients
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -28,23 +27,7 @@ func TestRestore(t *testing.T) {
 }
 
 func runRestore(t *testing.T, module, retrieval string) {
-	var s *server
-	var broker string
-	start := func(dir string) {
-		node := launch(t, "shardstream", clientEnv(), nil, program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
-			"--auth", "sigv4", "--credentials", writeKeys(t))
-		s, broker = &server{endpoint: node.Banner(t, "endpoint")}, node.Banner(t, "operator")
-	}
-	await := func(want string, args ...string) {
-		t.Helper()
-		proctest.Eventually(t, func() error {
-			if out, _ := exec.Command(program, args...).CombinedOutput(); !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
-				time.Sleep(500 * time.Millisecond) // each attempt starts a process
-				return fmt.Errorf("%v: want %q in:\n%s", args, want, out)
-			}
-			return nil
-		})
-	}
+	s, broker := startWithOperator(t, t.TempDir())
 	put := func(value string) {
 		if _, err := s.client(t).PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String("orders"), PartitionKey: aws.String("k"), Data: []byte(value)}); err != nil {
 			t.Fatal(err)
@@ -53,7 +36,7 @@ func runRestore(t *testing.T, module, retrieval string) {
 	work := func(worker, want string) {
 		a := newApplication()
 		a.startWorker(t, worker, module, clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM=orders", "RETRIEVAL="+retrieval))
-		await("kcl orders 1 0 0s", "consumers", "describe", a.name, "--broker", broker)
+		awaitOutput(t, "kcl orders 1 0 0s", "consumers", "describe", a.name, "--broker", broker)
 		a.workers[worker].finish(t)
 		var got []string
 		for _, r := range a.processed() {
@@ -63,21 +46,20 @@ func runRestore(t *testing.T, module, retrieval string) {
 			t.Fatalf("%s processed %v, want %s", worker, got, want)
 		}
 	}
-	start(t.TempDir())
 	proctest.CreateStream(t, s.client(t), "orders", 1)
 	put("done")
 	work("w1", "done")
 	put("waiting")
 	backups, dir := t.TempDir(), t.TempDir()
-	await("2 records", "backup", backups, "--broker", broker)
-	await("restored", "restore", backups, "--data-dir", dir)
-	start(dir)
+	awaitOutput(t, "2 records", "backup", backups, "--broker", broker)
+	awaitOutput(t, "restored", "restore", backups, "--data-dir", dir)
+	s, broker = startWithOperator(t, dir)
 	restored := time.Now().Format(time.RFC3339Nano)
 	put("new")
 	work("w2", "waiting new")
 	// The two shards between the closed shard and its replacement never had a leader.
 	for i, c := range []struct{ to, want string }{{"trim-horizon", "done waiting new"}, {restored, "new"}} {
-		await("Set 4 checkpoints", "consumers", "rewind", "application", "--to", c.to, "--idle", "1s", "--yes", "--broker", broker)
+		awaitOutput(t, "Set 4 checkpoints", "consumers", "rewind", "application", "--to", c.to, "--idle", "1s", "--yes", "--broker", broker)
 		work(fmt.Sprint("w", 3+i), c.want)
 	}
 }

@@ -3,6 +3,7 @@ package realclients
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,21 +29,11 @@ func TestRewind(t *testing.T) {
 }
 
 func runRewind(t *testing.T, module, retrieval string) {
-	node := launch(t, "shardstream", clientEnv(), nil, program, "dev", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0",
-		"--auth", "sigv4", "--credentials", writeKeys(t))
-	s := &server{endpoint: node.Banner(t, "endpoint")}
+	s, broker := startWithOperator(t, t.TempDir())
 	c := s.client(t)
 	await := func(want string, args ...string) {
 		t.Helper()
-		proctest.Eventually(t, func() error {
-			out, _ := exec.Command(program, append(append([]string{"consumers"}, args...), "--broker", node.Banner(t, "operator"))...).CombinedOutput()
-			if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
-				time.Sleep(500 * time.Millisecond) // each attempt starts a process
-				return fmt.Errorf("%v: want %q in:\n%s", args, want, out)
-			}
-			t.Logf("%v:\n%s", args, out)
-			return nil
-		})
+		awaitOutput(t, want, slices.Concat([]string{"consumers"}, args, []string{"--broker", broker})...)
 	}
 	put := func(value string) {
 		for i := range 10 {
@@ -82,4 +73,23 @@ func runRewind(t *testing.T, module, retrieval string) {
 	await("Set 3 checkpoints", append(rewind, "--yes")...)
 	await("kcl orders 0 20", "list")
 	work("w2", "map[child:10 late:10]")
+}
+
+// startWithOperator starts a node on a directory, and also returns its address for operators.
+func startWithOperator(t *testing.T, dir string) (*server, string) {
+	node := launch(t, "shardstream", clientEnv(), nil, program, "dev", "--data-dir", dir, "--listen", "127.0.0.1:0",
+		"--grpc-listen", "127.0.0.1:0", "--auth", "sigv4", "--credentials", writeKeys(t))
+	return &server{endpoint: node.Banner(t, "endpoint")}, node.Banner(t, "operator")
+}
+
+// awaitOutput repeats a command until it prints want.
+func awaitOutput(t *testing.T, want string, args ...string) {
+	t.Helper()
+	proctest.Eventually(t, func() error {
+		if out, _ := exec.Command(program, args...).CombinedOutput(); !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
+			time.Sleep(500 * time.Millisecond) // each attempt starts a process
+			return fmt.Errorf("%v: want %q in:\n%s", args, want, out)
+		}
+		return nil
+	})
 }

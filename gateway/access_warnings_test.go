@@ -26,16 +26,7 @@ func (e *env) policyWarnings() string {
 
 func expectAccessWarnings(t *testing.T, registry *prometheus.Registry, source string, want float64) {
 	t.Helper()
-	families, _ := registry.Gather()
-	got := -1.0
-	for _, f := range families {
-		for _, s := range f.Metric {
-			if f.GetName() == "shardstream_gateway_access_warnings" && s.Label[0].GetValue() == source {
-				got = s.Gauge.GetValue()
-			}
-		}
-	}
-	if got != want {
+	if got, found := shown(t, registry, "shardstream_gateway_access_warnings")["{"+source+"}"]; !found || got != want {
 		t.Fatalf("the metric of %s is %v, want %v", source, got, want)
 	}
 }

@@ -242,6 +242,19 @@ func TestSearchAccountsForEveryRecord(t *testing.T) {
 	}
 }
 
+// A cursor of 1.0.0 names no era, so only the leader's answer shows the loss.
+func TestSearchEndsWhereTheShardNowEnds(t *testing.T) {
+	e := newEnv(t)
+	log := e.broker.logs[stream.ShardID{Stream: stream.StreamID(e.create("s", 1))}]
+	e.put("s", "k", "kept")
+	e.put("s", "k", "lost")
+	in := search.Request{Cursor: e.searchStep("s", search.Request{Limit: 1}).Cursor}
+	log.batches, log.end = log.batches[:1], 1
+	if out := e.searchOn(&in); !out.Done || out.Expired != 1 {
+		t.Errorf("got %+v", out)
+	}
+}
+
 func TestSearchDecrypts(t *testing.T) {
 	keys := &testProvider{}
 	e := newEnv(t, withProvider(keys))

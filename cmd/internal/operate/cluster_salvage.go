@@ -17,6 +17,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/gateway/kms"
 	"shardstream/internal/mtls"
+	"shardstream/internal/shardread"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -190,19 +191,20 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 		if len(answer.Batches) == 0 {
 			break
 		}
-		for _, raw := range answer.Batches {
-			b, err := stream.CheckBatch(raw)
-			if err != nil {
+		page, err := shardread.Answer{RawBatches: answer.Batches}.Open(next, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
+			return s.decrypt(ctx, l, b)
+		})
+		for _, b := range page.Batches {
+			if err := s.write(l, b); err != nil {
 				return err
 			}
-			if uint64(b.End()) <= next {
-				return fmt.Errorf("the copy lacks offset %d", next)
-			}
-			if err := s.write(ctx, l, b); err != nil {
-				return err
-			}
-			next = uint64(b.End())
 		}
+		if err != nil {
+			return err
+		} else if page.End == next {
+			return fmt.Errorf("the copy lacks offset %d", next)
+		}
+		next = page.End
 	}
 	if saved := s.saved - before; saved < l.Records {
 		return fmt.Errorf("the copy is damaged, and lacks %s; to give them up, run --release without --to", text.Plural(l.Records-saved, "record"))
@@ -210,21 +212,20 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 	return nil
 }
 
-func (s *salvager) write(ctx context.Context, l health.LastCopy, b stream.Batch) error {
+func (s *salvager) decrypt(ctx context.Context, l health.LastCopy, b stream.Batch) (stream.Batch, error) {
 	of := s.view.Meta.Stream(l.Ref.StreamId)
-	if b.Encrypted() {
-		k := of.FindDataKey(b.DataKey())
-		key, err := s.keys.Get(func() context.Context { return ctx }, kms.DataKey{
-			KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(), Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: of.Name},
-		})
-		if err != nil {
-			return fmt.Errorf("the records are encrypted, so this command needs the gateways' --kms-keyring or --kms-endpoint: %w", err)
-		}
-		if b, err = b.Decrypt(nil, key); err != nil {
-			return err
-		}
+	k := of.FindDataKey(b.DataKey())
+	key, err := s.keys.Get(func() context.Context { return ctx }, kms.DataKey{
+		KeyID: k.GetKeyId(), Wrapped: k.GetWrapped(), Context: kms.Context{Cluster: metadata.OriginID(s.view.Meta.Cluster), Stream: of.Name},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the records are encrypted, so this command needs the gateways' --kms-keyring or --kms-endpoint: %w", err)
 	}
-	created := metadata.CreatedSecond(of.Shard(l.Ref.Shard))
+	return b.Decrypt(nil, key)
+}
+
+func (s *salvager) write(l health.LastCopy, b stream.Batch) error {
+	created := metadata.CreatedSecond(s.view.Meta.Stream(l.Ref.StreamId).Shard(l.Ref.Shard))
 	for o, r := range b.Records() {
 		if err := cli.PrintLine(s.out, salvagedRecord{
 			Stream: l.Stream, Shard: l.Shard, Sequence: stream.RecordSequence(l.Ref.Shard, created, o, b.Arrival()/1000).String(),

@@ -3,7 +3,6 @@ package gateway
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,17 +30,9 @@ func TestAuditLog(t *testing.T) {
 		e.recorded(true, false).call("DeleteStream", m{"StreamName": "s"})
 	}
 
-	families, _ := registry.Gather()
-	var ages []string
-	for _, f := range families {
-		if f.GetName() == "shardstream_gateway_access_key_last_used_timestamp_seconds" {
-			for _, s := range f.Metric {
-				ages = append(ages, fmt.Sprint(s.Label[0].GetValue(), "=", e.clock.now().Unix()-int64(s.Gauge.GetValue())))
-			}
-		}
-	}
-	if !slices.Equal(ages, []string{"ADMIN=0", "WRITER=600"}) {
-		t.Errorf("seconds since the last use: %v", ages)
+	used, now := shown(t, registry, "shardstream_gateway_access_key_last_used_timestamp_seconds"), e.clock.now().Unix()
+	if len(used) != 2 || int64(used["{ADMIN}"]) != now || int64(used["{WRITER}"]) != now-600 {
+		t.Errorf("at %d, the last uses are %v", now, used)
 	}
 
 	must(t, e.g.Shutdown(t.Context()))

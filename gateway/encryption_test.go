@@ -374,28 +374,17 @@ func TestPutsAskForAKeyOnce(t *testing.T) {
 	e.encrypt("s", "k")
 	calls := func(want string) {
 		t.Helper()
-		families, err := registry.Gather()
-		must(t, err)
-		var got []string
-		for _, f := range families {
-			if f.GetName() != "shardstream_gateway_key_service_calls_total" {
-				continue
-			}
-			for _, m := range f.GetMetric() {
-				got = append(got, fmt.Sprintf("%s %s %v", m.GetLabel()[0].GetValue(), m.GetLabel()[1].GetValue(), m.GetCounter().GetValue()))
-			}
-		}
-		if got := strings.Join(got, ", "); got != want {
+		if got := fmt.Sprint(shown(t, registry, "shardstream_gateway_key_service_calls_total")); got != want {
 			t.Errorf("calls: %s; want %s", got, want)
 		}
 	}
 	for range 5 {
 		e.put("s", "k", "x")
 	}
-	calls("generate ok 1, unwrap ok 1")
+	calls("map[{generate,ok}:1 {unwrap,ok}:1]")
 	e.clock.advance(kms.KeyLife + time.Second)
 	e.put("s", "k", "x")
-	calls("generate ok 1, unwrap ok 2")
+	calls("map[{generate,ok}:1 {unwrap,ok}:2]")
 }
 
 // TestSubscriptionsDecrypt checks that events contain decrypted records with their EncryptionType. A

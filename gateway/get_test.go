@@ -18,16 +18,7 @@ const shard0 = "shardId-000000000000"
 func TestIteratorTypes(t *testing.T) {
 	e := newEnv(t)
 	e.create("s", 1)
-	var numbers []string
-	var times []time.Time
-	for i := range 4 {
-		e.clock.advance(10 * time.Second)
-		times = append(times, e.clock.now())
-		numbers = append(numbers, e.put("s", "k", fmt.Sprint(i))["SequenceNumber"].(string))
-	}
-	at := func(x time.Time) m {
-		return m{"Timestamp": json.Number(fmt.Sprintf("%d.%03d", x.Unix(), x.UnixMilli()%1000))}
-	}
+	numbers, times := e.putSpaced(4)
 	number := func(n string) m { return m{"StartingSequenceNumber": n} }
 	for _, c := range []struct {
 		name, kind string
@@ -43,10 +34,10 @@ func TestIteratorTypes(t *testing.T) {
 		{"after the start of the shard", "AFTER_SEQUENCE_NUMBER", number(stream.StartSequence(0, 1795507200).String()), "0 1 2 3"},
 		{"at a future number", "AT_SEQUENCE_NUMBER", number(stream.RecordSequence(0, 1795507200, 4, 1795507200).String()), ""},
 		{"another arrival second", "AT_SEQUENCE_NUMBER", number(stream.RecordSequence(0, 1795507200, 2, 1).String()), "2 3"},
-		{"time of a record", "AT_TIMESTAMP", at(times[2]), "2 3"},
-		{"time between", "AT_TIMESTAMP", at(times[2].Add(-time.Millisecond)), "2 3"},
+		{"time of a record", "AT_TIMESTAMP", timestampOf(times[2]), "2 3"},
+		{"time between", "AT_TIMESTAMP", timestampOf(times[2].Add(-time.Millisecond)), "2 3"},
 		{"time before all", "AT_TIMESTAMP", m{"Timestamp": 1}, "0 1 2 3"},
-		{"current time", "AT_TIMESTAMP", at(times[3]), "3"},
+		{"current time", "AT_TIMESTAMP", timestampOf(times[3]), "3"},
 		{"lenient shard id", "TRIM_HORIZON", m{"ShardId": "foo-0"}, "0 1 2 3"},
 	} {
 		if got := dataOf(t, e.read(e.iterator("s", shard0, c.kind, c.more), nil)); got != c.want {
@@ -61,7 +52,7 @@ func TestIteratorTypes(t *testing.T) {
 	}
 	// A time after the last record points to the next new record.
 	e.clock.advance(time.Minute)
-	later := e.iterator("s", shard0, "AT_TIMESTAMP", at(e.clock.now()))
+	later := e.iterator("s", shard0, "AT_TIMESTAMP", timestampOf(e.clock.now()))
 	e.put("s", "k", "5")
 	if got := dataOf(t, e.read(later, nil)); got != "5" {
 		t.Errorf("from a later time: %q", got)
@@ -424,3 +415,17 @@ func TestIteratorOfAnotherStream(t *testing.T) {
 }
 
 const damagedMessage = "Stored records are damaged, or their data key is missing. The gateway's log has the details."
+
+// putSpaced puts the records 0, 1 and so on into the stream s, 10 seconds apart.
+func (e *env) putSpaced(n int) (numbers []string, times []time.Time) {
+	for i := range n {
+		e.clock.advance(10 * time.Second)
+		times = append(times, e.clock.now())
+		numbers = append(numbers, e.put("s", "k", fmt.Sprint(i))["SequenceNumber"].(string))
+	}
+	return numbers, times
+}
+
+func timestampOf(x time.Time) m {
+	return m{"Timestamp": json.Number(fmt.Sprintf("%d.%03d", x.Unix(), x.UnixMilli()%1000))}
+}

@@ -210,16 +210,7 @@ func TestStartingPositions(t *testing.T) {
 		id := e.create("s", 1)
 		arn := e.consumer("c", id)
 		created := e.clock.now().Unix()
-		var numbers []string
-		var times []time.Time
-		for i := range 4 {
-			e.clock.advance(10 * time.Second)
-			times = append(times, e.clock.now())
-			numbers = append(numbers, e.put("s", "k", fmt.Sprint(i))["SequenceNumber"].(string))
-		}
-		at := func(x time.Time) m {
-			return m{"Timestamp": json.Number(fmt.Sprintf("%d.%03d", x.Unix(), x.UnixMilli()%1000))}
-		}
+		numbers, times := e.putSpaced(4)
 		number := func(n string) m { return m{"SequenceNumber": n} }
 		for _, c := range []struct {
 			name, kind string
@@ -232,7 +223,7 @@ func TestStartingPositions(t *testing.T) {
 			{"after", "AFTER_SEQUENCE_NUMBER", number(numbers[1]), "2 3"},
 			{"after the last", "AFTER_SEQUENCE_NUMBER", number(numbers[3]), ""},
 			{"at the start of the shard", "AT_SEQUENCE_NUMBER", number(stream.StartSequence(0, created).String()), "0 1 2 3"},
-			{"time of a record", "AT_TIMESTAMP", at(times[2]), "2 3"},
+			{"time of a record", "AT_TIMESTAMP", timestampOf(times[2]), "2 3"},
 			{"time long past", "AT_TIMESTAMP", m{"Timestamp": 1}, "0 1 2 3"},
 		} {
 			s := e.subscribe(arn, "0", c.kind, c.more)

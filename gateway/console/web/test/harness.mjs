@@ -66,8 +66,19 @@ export async function startPlayground(t, ...flags) {
   return start(t, (dir) => ["playground", "--dir", dir, ...ports, ...flags]);
 }
 
+/** Starts Chromium without the popups of its address bar, which cost a second of processor time for each page. */
+async function launch() {
+  const executablePath = env.SHARDSTREAM_BROWSER ?? "/usr/bin/chromium";
+  // Only the last --disable-features counts, and Playwright shows its own only in the arguments of a process.
+  const probe = await chromium.launchServer({ executablePath, host: "127.0.0.1" });
+  const disabled = probe.process().spawnargs.find((arg) => arg.startsWith("--disable-features="));
+  await probe.kill();
+  const unused = "WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess";
+  return chromium.launch({ executablePath, args: [`${disabled},${unused}`] });
+}
+
 async function start(t, argumentsFor) {
-  browser ??= chromium.launch({ executablePath: env.SHARDSTREAM_BROWSER ?? "/usr/bin/chromium" });
+  browser ??= launch();
   const dir = await mkdtemp(join(tmpdir(), "shardstream-console-"));
   // The program reads its settings from such variables too.
   const ownEnv = Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHARDSTREAM_")));

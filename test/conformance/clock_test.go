@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,13 @@ import (
 
 // ahead is the offset of the clocked node's gateway clock from real time, in nanoseconds.
 var ahead atomic.Int64
+
+// stoppedAt replaces real time in that clock, unless it is nil. A row with a margin of seconds sets it.
+var stoppedAt atomic.Pointer[time.Time]
+
+func clockedNow() time.Time {
+	return cmp.Or(stoppedAt.Load(), new(time.Now())).Add(time.Duration(ahead.Load()))
+}
 
 // timeless is a cluster that does not report its time, like older releases.
 type timeless struct{ pb.ClusterClient }
@@ -50,7 +58,7 @@ func (c *caller) forward(d time.Duration) {
 var (
 	clocked = &node{name: "clocked", run: func(dir string) (string, func(), error) {
 		return runClocked(dir, func(c pb.ClusterClient) gateway.Config {
-			return gateway.Config{Cluster: timeless{c}, TransitionDelay: time.Millisecond, Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}
+			return gateway.Config{Cluster: timeless{c}, TransitionDelay: time.Millisecond, Now: clockedNow}
 		})
 	}}
 	// The gateways of these nodes have wrong clocks, which clients must not notice.
@@ -118,10 +126,12 @@ var clockRows = []row{
 		c.create(2)
 		c.s += "-b"
 		c.create(2)
-		shards := c.ok("ListShards", m{"StreamName": "<S>", "MaxResults": 1})["NextToken"]
-		streams := c.ok("ListStreams", m{"Limit": 1})["NextToken"]
 		c.ok("RegisterStreamConsumer", m{"StreamARN": "<ARN>", "ConsumerName": "a"})
 		c.ok("RegisterStreamConsumer", m{"StreamARN": "<ARN>", "ConsumerName": "b"})
+		stoppedAt.Store(new(time.Now()))
+		defer stoppedAt.Store(nil)
+		shards := c.ok("ListShards", m{"StreamName": "<S>", "MaxResults": 1})["NextToken"]
+		streams := c.ok("ListStreams", m{"Limit": 1})["NextToken"]
 		consumers := c.ok("ListStreamConsumers", m{"StreamARN": "<ARN>", "MaxResults": 1})["NextToken"]
 		c.forward(299 * time.Second)
 		c.ok("ListShards", m{"NextToken": shards})

@@ -30,7 +30,8 @@ SIMULATIONS := Bubble|Mutants|Sweep|Slips|Schedules|EachRecordOnce|PutsAreStored
 
 ## For the edit loop: the fast tests of the product's packages. It repeats only what a change affects.
 test-quick: $(GOTESTSUM)
-	@GOGC=400 $(GOTEST) -short -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) -skip '$(SIMULATIONS)' $$($(UNITS) | grep -vE '/test(/|$$)')
+	@GOGC=400 $(GOTEST) -short -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) -skip '$(SIMULATIONS)' \
+	  $$($(UNITS) | grep -vE '/(test|cmd/shardstream)(/|$$)')
 
 # The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
 ## * Run all tests in their short form, and list what was skipped.
@@ -45,7 +46,7 @@ test:
 test.unit: build $(GOTESTSUM)
 	@GOGC=400 $(GOTEST) $(SHORT) $$($(UNITS))
 
-# The suites below copy bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
+# The suites below share bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
 # Their tests mostly wait, so -parallel does not follow the number of cores.
 
 ## Compare the binary with the Kinesis API row by row, in JSON and CBOR.

@@ -35,5 +35,5 @@ func (p profile) overrides(flag, value string) (_ cli.Origin, replaces bool) {
 	if value == "" || own.Rank > named {
 		return own, false
 	}
-	return cli.Origin{named, "from profile " + p.name}, true
+	return cli.Origin{Rank: named, Text: "from profile " + p.name}, true
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -283,7 +285,7 @@ func (r *Replica) Fill(to stream.NodeID, lane Lane, f *pb.PushFrame, budget int)
 			continue
 		}
 		if lane == Recent {
-			r.fillHandshake(c, f)
+			used += r.fillHandshake(c, f)
 		}
 		if c.state == pushing && c.lane == lane {
 			n, m := r.fillAppends(c, f, budget-used)
@@ -293,7 +295,8 @@ func (r *Replica) Fill(to stream.NodeID, lane Lane, f *pb.PushFrame, budget int)
 	return used, more
 }
 
-func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) {
+// fillHandshake returns about the size of the table of epochs that it has added.
+func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) (used int) {
 	id := r.key.Shard
 	if c.sendHand {
 		c.sendHand = false
@@ -314,7 +317,9 @@ func (r *Replica) fillHandshake(c *cursor, f *pb.PushFrame) {
 			StreamId: uint64(id.Stream), Shard: id.Number, Epoch: uint32(r.epoch), Target: uint64(c.replica),
 			Session: c.session, To: uint64(c.next), Restart: c.restart, Epochs: epochMessages(r.log.EpochTable()),
 		})
+		used = proto.Size(f.Cuts[len(f.Cuts)-1])
 	}
+	return used
 }
 
 // fillAppends adds the next batches for a follower, or a newer high watermark. Batches that are

@@ -3,7 +3,6 @@ package replica
 import (
 	"slices"
 
-	"shardstream/broker/recordlog"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -25,18 +24,16 @@ func lacked(leader, other logSummary) *pb.LastCopy {
 }
 
 // parting returns the offset from which the other log's records are not in the leader's history. Where the
-// leader has trimmed its records, its epochs still tell: it had begun a later one than the other's record has.
+// leader has trimmed its records, its epochs still tell, as far back as both tables reach.
 // Before the end of a common epoch, tables differ only because damage has hidden the first batches of an epoch (I5).
 func parting(leader, other logSummary) stream.Offset {
 	to, _, _ := reconcile(leader, other, false)
+	if len(leader.epochs) == 0 || len(other.epochs) == 0 {
+		return to
+	}
 	equal, _ := agreement(leader, other)
-	for _, theirs := range other.epochs {
-		end, _ := other.endOf(theirs.Epoch)
-		if i := slices.IndexFunc(leader.epochs, func(e recordlog.EpochStart) bool { return e.Epoch > theirs.Epoch }); i >= 0 {
-			if from := max(leader.epochs[i].First, theirs.First, other.start, equal); from < end {
-				return min(to, from)
-			}
-		}
+	if from := max(equal, leader.epochs[0].First, other.epochs[0].First, other.start); from < other.end {
+		return min(to, from)
 	}
 	return to
 }

@@ -22,3 +22,14 @@ func TestEpochThatBeginsInAHoleIsNoProof_I29(t *testing.T) {
 		}
 	}
 }
+
+// An older disk can bring back uncommitted records of an earlier epoch than that of the lost ones.
+func TestSkippedEpochIsProof_I29(t *testing.T) {
+	leader := logSummary{end: 20, epochs: []recordlog.EpochStart{{Epoch: 1}, {Epoch: 3, First: 10}}}
+	other := logSummary{end: 8, hw: 8, epochs: []recordlog.EpochStart{{Epoch: 1}, {Epoch: 2, First: 5}}}
+	for _, leader.start = range []stream.Offset{0, 12} {
+		if proof := lacked(leader, other); proof.GetStart() != 5 {
+			t.Errorf("leader from %d: got the proof %v, want it from 5", leader.start, proof)
+		}
+	}
+}

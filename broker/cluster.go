@@ -109,7 +109,7 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 			e.SessionKeys, sent = sessionKeys(secrets), secrets
 		}
 		if !mayRead(ctx) {
-			e.Streams = withholdInChannels(e.Streams)
+			withholdInEvent(e)
 		}
 		e.ClusterMs, e.Leaderless = s.control.Clock.ClusterMs(), s.leaderless()
 		return out.Send(e)

@@ -38,14 +38,14 @@ func (d withholdingData) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.L
 	return response, err
 }
 
-// withholdInChannels returns the streams without their channels' errors. It changes none of them.
-func withholdInChannels(streams []*pb.Stream) []*pb.Stream {
-	streams = slices.Clone(streams)
-	for i, s := range streams {
+// withholdInEvent removes the errors of channels and backups. It changes no message that e shares with the metadata.
+func withholdInEvent(e *pb.MetadataEvent) {
+	e.Cluster, e.Streams = proto.CloneOf(e.Cluster), slices.Clone(e.Streams)
+	support.Withhold(e.Cluster)
+	for i, s := range e.Streams {
 		if len(s.Channels) > 0 {
-			streams[i] = proto.CloneOf(s)
-			support.Withhold(streams[i])
+			e.Streams[i] = proto.CloneOf(s)
+			support.Withhold(e.Streams[i])
 		}
 	}
-	return streams
 }

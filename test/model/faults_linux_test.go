@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
@@ -18,6 +19,7 @@ import (
 func (w *world) onFaultyDisks(f func([]*powerfs.Mount)) {
 	if err := powerfs.Available(); err != nil {
 		w.note("omitted: %v", err)
+		w.t.Run("faulty disks", func(t *testing.T) { t.Skip(err) }) // so that `make test` lists the omission
 		return
 	}
 	w.endBrokers()

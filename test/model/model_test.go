@@ -36,12 +36,12 @@ var features = []func(*world){
 	verdicts,
 }
 
-// fixedSeeds has the number of steps for each seed that CI runs. Together they draw most operations.
+// shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-var fixedSeeds = map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101])}
-
-// shortSeeds is the part for -short. It still checks each promise, and has each fault of files.
-var shortSeeds = map[uint64]int{58: 36, 13: 15, 100: len(scripts[100]), 101: 2}
+// With -short, seed 101 stops before it repeats the faults of seed 100.
+func shortSeeds() map[uint64]int {
+	return map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: form.Size(2, len(scripts[101]))}
+}
 
 // program is the path of the shardstream program.
 var program = os.Getenv("SHARDSTREAM_PROGRAM")
@@ -54,7 +54,7 @@ func TestMain(m *testing.M) {
 }
 
 // TestModel runs the seed in SHARDSTREAM_SEED, or with SHARDSTREAM_LONG new seeds for
-// SHARDSTREAM_MINUTES, or else fixed seeds.
+// SHARDSTREAM_MINUTES, or else shortSeeds.
 func TestModel(t *testing.T) {
 	var ran tally
 	t.Cleanup(func() { t.Log(ran.String()) })
@@ -81,7 +81,7 @@ func TestModel(t *testing.T) {
 			})
 		}
 	default:
-		for seed, steps := range form.Size(shortSeeds, fixedSeeds) {
+		for seed, steps := range shortSeeds() {
 			players.Go(func() { play(seed, steps) })
 		}
 	}

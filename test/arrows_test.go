@@ -20,7 +20,7 @@ var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"
 
 // arrows lists the packages of this module that each package may import outside its tests.
 var arrows = map[string][]string{
-	"cmd/internal/cli":        {"admin/support", "internal/foreign", "internal/text", "internal/tracing", "internal/values", "internal/yamlfile"},
+	"cmd/internal/cli":        {"admin/support", "internal/foreign", "internal/text", "internal/tracing", "internal/typo", "internal/values", "internal/yamlfile"},
 	"cmd/internal/connect":    {"admin", "admin/health", "cmd/internal/cli", "cmd/internal/sdk", "gateway/kms", "internal/bucket", "internal/mtls", "internal/values", "proto/shardstream/v1"},
 	"cmd/internal/discard":    {"gateway/kinesis", "stream"},
 	"cmd/internal/function":   {"cmd/internal/work", "internal/wait"},
@@ -28,9 +28,9 @@ var arrows = map[string][]string{
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
 	"cmd/internal/operate":    {"admin", "admin/health", "admin/lag", "admin/support", "broker/backup", "broker/datadir", "broker/recordlog", "cmd/internal/cli", "cmd/internal/connect", "cmd/internal/kubernetes", "cmd/internal/sdk", "gateway/access/credentials", "gateway/access/policy", "gateway/kms", "gateway/operation", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/shardread", "internal/text", "internal/values", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"cmd/internal/playground": {"admin/health", "cmd/internal/work", "gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
-	"cmd/internal/sdk":        {"admin/lag", "cmd/internal/input", "internal/payload", "internal/text", "internal/values", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"cmd/internal/sdk":        {"admin/lag", "cmd/internal/input", "internal/payload", "internal/recordfilter", "internal/text", "internal/values", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"cmd/internal/serve":      {"broker", "broker/archive", "broker/member", "broker/restart", "cmd/internal/cli", "cmd/internal/connect", "cmd/internal/playground", "cmd/internal/work", "gateway", "gateway/access/audit", "gateway/access/credentials", "gateway/brokers", "gateway/channels/destination", "gateway/console", "gateway/faults", "gateway/kms", "internal/durable", "internal/mtls", "internal/mtls/authority", "internal/reload", "internal/tcp", "internal/values", "internal/wait", "placement/ondemand", "proto/shardstream/v1", "stream"},
-	"cmd/internal/use":        {"admin/health", "admin/lag", "cmd/internal/cli", "cmd/internal/connect", "cmd/internal/discard", "cmd/internal/function", "cmd/internal/input", "cmd/internal/sdk", "cmd/internal/work", "gateway/channels/delivery", "gateway/faults", "gateway/mappings/function", "gateway/mappings/pump", "internal/bench", "internal/bench/client", "internal/jsonmatch", "internal/parallel", "internal/text", "internal/values", "metadata", "proto/shardstream/v1", "stream"},
+	"cmd/internal/use":        {"admin/health", "admin/lag", "cmd/internal/cli", "cmd/internal/connect", "cmd/internal/discard", "cmd/internal/function", "cmd/internal/input", "cmd/internal/sdk", "cmd/internal/work", "gateway/channels/delivery", "gateway/faults", "gateway/mappings/function", "gateway/mappings/pump", "internal/bench", "internal/bench/client", "internal/jsonmatch", "internal/parallel", "internal/recordfilter", "internal/text", "internal/values", "metadata", "proto/shardstream/v1", "stream"},
 	"cmd/internal/work":       {"cmd/internal/sdk", "internal/wait"},
 	"cmd/shardstream":         {"admin/support", "broker", "cmd/internal/cli", "cmd/internal/operate", "cmd/internal/serve", "cmd/internal/use", "internal/tracing"},
 
@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"gateway/cloudwatch":                {"gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport"},
 	"gateway/console":                   {"admin/lag", "admin/support", "gateway/console/overview", "gateway/console/search", "gateway/console/tail", "gateway/console/traffic", "gateway/faults", "gateway/kinesis", "gateway/operation", "gateway/transport", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1"},
 	"gateway/console/overview":          {"admin/health", "admin/lag", "internal/memo", "metadata", "proto/shardstream/v1"},
-	"gateway/console/search":            {"gateway/console/tail", "gateway/kinesis", "gateway/operation", "gateway/records", "internal/jsonmatch", "internal/jsonscan", "internal/parallel", "internal/payload", "internal/rpc", "internal/shardread", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/console/search":            {"gateway/console/tail", "gateway/kinesis", "gateway/operation", "gateway/records", "internal/parallel", "internal/payload", "internal/recordfilter", "internal/rpc", "internal/shardread", "internal/text", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/console/tail":              {"gateway/kinesis", "gateway/operation", "internal/payload", "internal/shardread", "internal/throttle", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/console/traffic":           {"gateway/metrics", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/consumers":                 {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "internal/shardread", "metadata", "proto/shardstream/v1", "stream"},
@@ -123,7 +123,9 @@ var arrows = map[string][]string{
 	"internal/durable":        {},
 	"internal/foreign":        {},
 	"internal/jsonscan":       {},
-	"internal/jsonmatch":      {"internal/jsonscan"},
+	"internal/jsonmatch":      {"internal/jsonscan", "internal/typo"},
+	"internal/recordfilter":   {"internal/jsonmatch", "internal/jsonscan", "internal/text"},
+	"internal/typo":           {},
 	"internal/leasestore":     {"proto/shardstream/v1"},
 	"internal/memo":           {},
 	"internal/mtls":           {"internal/reload", "internal/tcp", "internal/values"},

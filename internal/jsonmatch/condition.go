@@ -27,11 +27,11 @@ var (
 // the path passes the comparison. A path alone tests that a value exists. "and" and "or" join tests, and "and" binds
 // more tightly.
 //
-// Numbers compare by value, and everything else as text. If < or > has a number as its operand, only numbers pass, also
-// those in quotes, because cells of CSV files are text. Quotes around the operand are optional. The console's live
-// tail has this grammar too. gateway/console/search/testdata/filters.txt has the cases for both.
+// If the operand is a number, a test compares by value, also with a string such as "250.00", because cells of CSV files
+// are text. Everything else compares as text. So does a string if = or != has its operand in quotes: zip = "01234".
+// The console's live tail has this grammar too. gateway/console/search/testdata/filters.txt has the cases for both.
 func ParseCondition(s string) (Matcher, error) {
-	var alternatives condition
+	var alternatives Condition
 	for _, alternative := range splitAt(orWord, s) {
 		var all []pathTest
 		for _, part := range splitAt(andWord, alternative) {
@@ -46,15 +46,17 @@ func ParseCondition(s string) (Matcher, error) {
 	return alternatives, nil
 }
 
-// A condition holds if all tests of one of its alternatives pass.
-type condition [][]pathTest
+// A Condition holds if all tests of one of its alternatives pass.
+type Condition [][]pathTest
 
 type pathTest struct {
 	Path
-	passes test
+	passes    test
+	isNumeric bool // passes reads strings as numbers
 }
 
-func (c condition) Match(ctx context.Context, doc []byte) (bool, error) {
+// Match implements Matcher.
+func (c Condition) Match(ctx context.Context, doc []byte) (bool, error) {
 	m, doc := meter{ctx: ctx}, jsonscan.Trim(doc)
 	holds := slices.ContainsFunc(c, func(all []pathTest) bool {
 		return !slices.ContainsFunc(all, func(t pathTest) bool { return !walk(&m, doc, t.steps, t.passes) })
@@ -79,29 +81,37 @@ func splitAt(word *regexp.Regexp, s string) (parts []string) {
 func parseTest(s string, joined bool) (pathTest, error) {
 	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
-	passes := func([]byte) bool { return true }
+	passes, isNumeric := func([]byte) bool { return true }, false
 	switch m := comparisonSyntax.FindStringSubmatch(rest); {
 	case strings.HasPrefix(s, "("):
 		return pathTest{}, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)
 	case m != nil && secondOperator.MatchString(hideQuoted(rest)):
 		return pathTest{}, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
 	case m != nil:
-		passes = comparison(m[1], m[2])
+		passes, isNumeric = comparison(m[1], m[2])
 	case rest != "":
 		return pathTest{}, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; the operators are =, !=, <, <=, > and >=", s)
 	case joined && !strings.HasPrefix(s, "$"):
 		return pathTest{}, fmt.Errorf(`%q has no operator: if "and" or "or" is part of a value, put the value in quotes; $.NAME tests that a member exists`, s)
 	}
-	return pathTest{path, passes}, nil
+	return pathTest{path, passes, isNumeric}, nil
 }
 
-func comparison(operator, operand string) test {
-	if last := len(operand) - 1; last > 0 && operand[0] == operand[last] && (operand[0] == '"' || operand[0] == '\'') {
+// comparison returns a test, and whether the test reads strings as numbers.
+func comparison(operator, operand string) (_ test, readsNumbers bool) {
+	last := len(operand) - 1
+	isQuoted := last > 0 && operand[0] == operand[last] && (operand[0] == '"' || operand[0] == '\'')
+	if isQuoted {
 		operand = operand[1:last]
 	}
 	text := []byte(operand)
-	wanted, isNumeric := parseNumber(text)
-	ordersNumbers := isNumeric && strings.ContainsAny(operator, "<>")
+	wanted, isDecimal := parseDecimal(text)
+	isNumeric := isDecimal
+	if !isDecimal {
+		wanted, isNumeric = parseNumber(text)
+	}
+	// An id such as 12e45678 is too large for a number, and must not equal all other such ids.
+	readsNumbers = isNumeric && strings.ContainsAny(operator, "<>") || isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
 	return func(value []byte) bool {
 		switch {
 		case jsonscan.IsNumber(value):
@@ -117,15 +127,15 @@ func comparison(operator, operand string) test {
 			if operand == "null" {
 				return holds(operator, 0)
 			}
-		default:
-			if ordersNumbers {
-				n, ok := parseNumber(jsonscan.Text(value))
-				return ok && holds(operator, n.compare(wanted))
+		case readsNumbers:
+			if n, ok := numberIn(value); ok {
+				return holds(operator, n.compare(wanted))
 			}
+		default:
 			return holds(operator, bytes.Compare(jsonscan.Text(value), text))
 		}
 		return operator == "!=" // the two differ, and have no order
-	}
+	}, readsNumbers
 }
 
 // holds reports whether an operator accepts the result of a comparison.
@@ -145,6 +155,22 @@ type number struct {
 func parseNumber(text []byte) (number, bool) {
 	value, err := strconv.ParseFloat(string(text), 64)
 	return number{text, value}, (err == nil || math.IsInf(value, 0)) && !math.IsNaN(value)
+}
+
+// numberIn returns a value that is a number, or a string with a number.
+func numberIn(value []byte) (number, bool) { return parseDecimal(jsonscan.Text(value)) }
+
+// parseDecimal is like parseNumber for text that people have written. It allows spaces around the number, and no words
+// such as "inf". It drops a fraction of zeros, so that a large integer stays exact.
+func parseDecimal(text []byte) (number, bool) {
+	if text = bytes.TrimSpace(text); len(text) == 0 || len(bytes.TrimLeft(text, "0123456789+-.eE")) > 0 {
+		return number{}, false
+	}
+	n, ok := parseNumber(text)
+	if whole, isWhole := bytes.CutSuffix(bytes.TrimRight(text, "0"), []byte(".")); isWhole && len(whole) > 0 {
+		n.text = whole
+	}
+	return n, ok
 }
 
 func (n number) compare(other number) int {

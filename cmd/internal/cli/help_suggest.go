@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"shardstream/internal/typo"
 )
 
 // synonyms has the words that other tools use for a command.
@@ -63,9 +65,9 @@ func similarCommands(root, n *kong.Node, word string) []*kong.Node {
 		func(c *kong.Node) bool { return c.Parent == n && means(word, c) },
 		func(c *kong.Node) bool { return (n == root || c.Parent == root) && word == c.Name },
 		func(c *kong.Node) bool {
-			return c.Parent == n && (isTypo(word, c.Name) || len(word) > 1 && strings.HasPrefix(c.Name, word))
+			return c.Parent == n && (typo.Between(word, c.Name) || len(word) > 1 && strings.HasPrefix(c.Name, word))
 		},
-		func(c *kong.Node) bool { return n == root && means(verb, c) && isTypo(noun, c.Parent.Name) },
+		func(c *kong.Node) bool { return n == root && means(verb, c) && typo.Between(noun, c.Parent.Name) },
 		func(c *kong.Node) bool { return c.Parent == n && means(verb, c) },
 	} {
 		if found := slices.DeleteFunc(withSubcommands(root)[1:], func(c *kong.Node) bool { return !matches(c) }); len(found) > 0 {
@@ -73,15 +75,4 @@ func similarCommands(root, n *kong.Node, word string) []*kong.Node {
 		}
 	}
 	return nil
-}
-
-// isTypo reports whether two words differ in at most one letter, or in the order of two neighbouring letters.
-func isTypo(a, b string) bool {
-	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
-	}
-	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	return len(a) <= 1 && len(b) <= 1 || len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
 }

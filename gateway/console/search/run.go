@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/internal/parallel"
+	"shardstream/internal/recordfilter"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -62,9 +63,9 @@ func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *sha
 	}()
 	switch err := f(ctx, sh); {
 	case err == nil || ctx.Err() == context.Canceled:
-	case err == errSlowRegexp:
+	case err == recordfilter.ErrSlowRegexp:
 		sh.problem = "The regular expression needs too long for a large record. Use a simpler one, or add a text that the record must contain."
-	case err == errSlowJSON:
+	case err == recordfilter.ErrSlowJSON:
 		sh.problem = "The JSON condition or pattern needs too long for a large record. " +
 			"Use a shorter one, or add a text that the record must contain."
 	case ctx.Err() != nil:

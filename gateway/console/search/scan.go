@@ -35,6 +35,8 @@ type scanner struct {
 	space   rpc.Space // has those from this process
 	counted Totals    // what the scanner adds to the totals
 	expired uint64
+
+	skippedKey *string // the first partition key that did not match
 }
 
 // scan advances in a shard until its range ends or the step is stopped.
@@ -59,6 +61,7 @@ func (w *scanner) close() {
 	w.answer.ScannedBytes += w.counted.ScannedBytes
 	w.answer.Undecoded += w.counted.Undecoded
 	w.answer.Expired += w.expired
+	w.otherKey = cmp.Or(w.otherKey, w.skippedKey)
 }
 
 // advance makes one read, and examines its records.
@@ -172,13 +175,17 @@ func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.R
 // if a later step must examine it again.
 func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []byte, part int) (done bool, err error) {
 	if w.turn.spend(len(stored)); !w.filter.key.Matches(key) {
+		if w.skippedKey == nil {
+			w.skippedKey = new(string(key))
+		}
 		return true, nil
 	}
 	data, isGzip := payload.Gunzip(stored, payload.MaxSearched)
 	if isGzip {
 		w.turn.spend(len(data))
 	}
-	matches, err := w.filter.matchesData(ctx, data, &w.scratch)
+	w.sample.Add(data)
+	matches, err := w.filter.Match(ctx, data, &w.scratch)
 	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {
 		return false, err
 	}

@@ -15,6 +15,7 @@ import (
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/internal/recordfilter"
 	"shardstream/metadata"
 )
 
@@ -73,6 +74,10 @@ type Answer struct {
 	Unreadable []uint32 `json:"unreadable"` // shards that a later step tries again
 	Problem    string   `json:"problem"`    // why the first unreadable shard failed
 	PauseMs    int      `json:"pauseMs"`    // the advised pause before the next step
+	// Saw has sentences about why this step has no match, and Warnings about values that the query probably
+	// misjudges. Only the step that examines the first records has them. They quote records, so they must not be logged.
+	Saw      []string `json:"saw,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // step is the state of one call.
@@ -85,12 +90,15 @@ type step struct {
 	stream  *metadata.Stream
 	shards  []*shard // the unfinished shards, in the order of their turns
 
+	sample *recordfilter.Sample // of the records with the wanted key; nil if an earlier step has examined records
+
 	stopped atomic.Bool // the workers must return
 	linger  *time.Timer // starts with the first match
 
-	mu     sync.Mutex // protects answer and weight while workers run
-	answer Answer
-	weight int // about the size of answer.Records in bytes
+	mu       sync.Mutex // protects the fields below while workers run
+	answer   Answer
+	weight   int     // about the size of answer.Records in bytes
+	otherKey *string // a partition key that did not match
 }
 
 // Step authorizes the caller, and runs one step of a search.
@@ -104,8 +112,12 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *
 		return nil, failure
 	}
 	budget.searchers.audit(c, s.stream.Name, len(r.Cursor) == 0)
+	if s.answer.Scanned == 0 {
+		s.sample = new(recordfilter.Sample)
+	}
 	s.run()
 	s.finish()
+	s.explain()
 	return &s.answer, nil
 }
 

@@ -58,16 +58,19 @@ function descend(values: unknown[], step: string): unknown[] {
 
 /** Integers stay exact. */
 function toNumber(text: string) {
-  if (/^-?\d+$/.test(text)) return BigInt(text);
-  return /^[-+.\de]+$/i.test(text) ? Number(text) : NaN;
+  const whole = /^([-+]?\d+)(\.0*)?$/.exec(text.trim());
+  if (whole) return BigInt(whole[1]);
+  return /^[-+.\de]+$/i.test(text.trim()) ? Number(text) : NaN;
 }
 
-/** Compares as internal/jsonmatch does. Quotes around the operand are optional. */
+/** Compares as internal/jsonmatch does. With = and !=, an operand in quotes compares with a string as text. */
 function compare(value: unknown, operator: string, operand: string) {
   const wanted = operand.replace(/^(["'])(.*)\1$/, "$2");
   const text = typeof value === "string" ? value : JSON.stringify(value);
-  const ordersNumbers = /[<>]/.test(operator) && !Number.isNaN(toNumber(wanted));
-  const [left, right] = isNumber(value) || ordersNumbers ? [text, wanted].map(toNumber) : [text, wanted];
+  const readsNumbers = /[<>]/.test(operator)
+    ? !Number.isNaN(toNumber(wanted))
+    : Number.isFinite(Number(toNumber(operand)));
+  const [left, right] = isNumber(value) || readsNumbers ? [text, wanted].map(toNumber) : [text, wanted];
   const equal = left == right; // a bigint can equal a number
   if (operator === "!=") return !equal;
   if (equal) return operator.endsWith("=");

@@ -1,4 +1,4 @@
-package search
+package recordfilter
 
 import (
 	"bytes"
@@ -18,8 +18,6 @@ const (
 	quickMatch      = 1 << 24
 	maxHints        = 16
 )
-
-var errSlowRegexp = errors.New("the regular expression needs too long")
 
 // expression is a regular expression.
 type expression struct {
@@ -107,7 +105,7 @@ func (e *expression) matches(ctx context.Context, data []byte, scratch *[]byte) 
 	if matches := e.regexp.MatchReader(runes); !runes.interrupted {
 		return matches, nil
 	}
-	return false, errSlowRegexp
+	return false, ErrSlowRegexp
 }
 
 // interruptible is an io.RuneReader that ends early if its context ends.

@@ -1,0 +1,87 @@
+package recordfilter
+
+import (
+	"context"
+	"strings"
+	"testing"
+)
+
+func explain(ctx context.Context, t *testing.T, c Conditions, records ...string) (saw, warnings string) {
+	t.Helper()
+	f, err := New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s Sample
+	for _, r := range records {
+		s.Add([]byte(r))
+	}
+	return strings.Join(f.Explain(ctx, &s, true), " "), strings.Join(f.Warnings(ctx, &s), " ")
+}
+
+func TestExplain(t *testing.T) {
+	orders := []string{
+		`{"total":"20","status":"Failed","user":{"id":7},"items":[{"sku":"a"},{"sku":"b"}]}`,
+		`{"total":"100","status":"paid","user":{"id":8},"first name":"Ada"}`,
+	}
+	const literal = "A text must appear letter for letter, but "
+	for c, want := range map[Conditions]string{
+		{Where: "totl > 1 and totl < 9"}:      "No record has the field totl; 2 have total.",
+		{Where: "TOTAL > 1"}:                  "No record has the field TOTAL; 2 have total.",
+		{Where: "id = 7"}:                     "No record has the field id; 2 have user.id.",
+		{Where: "user_id = 7"}:                "No record has the field user_id; 2 have user.id.",
+		{Where: "items.sku = a"}:              "No record has the field items.sku; 1 has items[*].sku.",
+		{Where: "firstName"}:                  `No record has the field firstName; 1 has $["first name"].`,
+		{Where: "items = a"}:                  "The field items is a list: items[*] tests its elements.",
+		{Where: "total > 100"}:                "The field total ranges from 20 to 100.",
+		{Where: "status = failed"}:            `The field status has values such as "Failed", "paid".`,
+		{Where: "total = 20 and user.id = 8"}: "No record passes all tests together.",
+		{Where: "total = 20", Text: "x"}:      `No record contains "x".`,
+		{Pattern: `{"total":[20]}`}:           `The pattern fails most often at total. The field total has values such as "20", "100".`,
+		{Pattern: `{"totl":[20]}`}:            "The pattern fails most often at totl. No record has the field totl; 2 have total.",
+		{Pattern: `{"items.sku":[1]}`}:        `The pattern fails most often at items.sku. The field items[*].sku has values such as "a", "b".`,
+		{Regexp: "failed"}:                    "The regular expression matches only if it ignores upper and lower case: start it with (?i).",
+		{Text: "total > 10"}:                  literal + `"total > 10" looks like a JSON condition (--where).`,
+		{Text: `{"a":[1]}`}:                   literal + `"{\"a\":[1]}" looks like a JSON pattern (--pattern).`,
+		{Text: "paid|new"}:                    literal + `"paid|new" looks like a regular expression (--regexp).`,
+		{Text: "absent"}:                      "",
+	} {
+		if saw, warnings := explain(t.Context(), t, c, orders...); saw != want || warnings != "" {
+			t.Errorf("%+v:\n got %s %s\nwant %s", c, saw, warnings, want)
+		}
+	}
+}
+
+func TestExplainClaimsOnlyWhatItSaw(t *testing.T) {
+	const missing = "record has the field total; the fields include a."
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for records, want := range map[string]string{
+		"a;b":               `No record is JSON, which conditions and patterns need. One starts with "a;b".`,
+		`{"a":1} {"total":`: "No " + missing + " The data of 1 record is not JSON.",
+		strings.Repeat(`{"a":1} `, sampleRecords):      "No " + missing,
+		strings.Repeat(`{"a":1} `, sampleRecords+1):    "In a sample of 200 records, no " + missing,
+		strings.Repeat("x", maxSampled+1) + ` {"a":1}`: "In a sample of 1 record, no " + missing,
+	} {
+		if saw, _ := explain(t.Context(), t, Conditions{Where: "total"}, strings.Fields(records)...); saw != want {
+			t.Errorf("got %s\nwant %s", saw, want)
+		}
+		if saw, _ := explain(ended, t, Conditions{Where: "total"}, strings.Fields(records)...); saw != "" {
+			t.Errorf("after the context has ended: %s", saw)
+		}
+	}
+}
+
+func TestWarningsNameUnreadNumbers(t *testing.T) {
+	for value, want := range map[string]bool{
+		"19,90": true, "1,250.50": true, "1.250,50 €": true, "$5": true, "12%": true, "1\u00a0250": true, "(7)": true,
+		"19.90": false, "": false, "n/a": false, "2026-01-31": false,
+	} {
+		for where, isNumeric := range map[string]bool{"a > 1": true, "a != 5": true, `a = "5"`: false, "a": false} {
+			_, warnings := explain(t.Context(), t, Conditions{Where: where}, `{"a":"5"}`, `{"a":"`+value+`"}`)
+			if strings.Contains(warnings, `"`+value+`"`) != (want && isNumeric) {
+				t.Errorf("%s with %q: %q", where, value, warnings)
+			}
+		}
+	}
+}

@@ -1,0 +1,75 @@
+// Package recordfilter tests the data of records for search and tail, and explains why nothing has matched.
+package recordfilter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"shardstream/internal/jsonmatch"
+)
+
+// A match fails with one of these errors if its context ends while it works on a large record.
+var (
+	ErrSlowJSON   = errors.New("the JSON condition or pattern needs too long")
+	ErrSlowRegexp = errors.New("the regular expression needs too long")
+)
+
+// Conditions must all hold for a record's data. An empty condition always holds.
+type Conditions struct{ Text, Regexp, Where, Pattern string }
+
+// A Filter tests data. It is safe for concurrent use.
+type Filter struct {
+	source Conditions
+	text   *needle
+	json   []jsonmatch.Matcher
+	regexp *expression
+}
+
+// New parses the conditions. Its error starts with the kind of the wrong one, such as "the pattern: ".
+func New(c Conditions) (*Filter, error) {
+	f := &Filter{source: c}
+	if c.Text != "" {
+		f.text = newNeedle(c.Text)
+	}
+	if where := strings.TrimSpace(c.Where); where != "" {
+		m, err := jsonmatch.ParseCondition(where)
+		if err != nil {
+			return nil, fmt.Errorf("the condition: %w", err)
+		}
+		f.json = append(f.json, m)
+	}
+	if strings.TrimSpace(c.Pattern) != "" {
+		m, err := jsonmatch.ParsePattern(c.Pattern)
+		if err != nil {
+			return nil, fmt.Errorf("the pattern: %w", err)
+		}
+		f.json = append(f.json, m)
+	}
+	if c.Regexp != "" {
+		var err error
+		if f.regexp, err = newExpression(c.Regexp); err != nil {
+			return nil, fmt.Errorf("the regular expression: %w", err)
+		}
+	}
+	return f, nil
+}
+
+// Match runs the cheapest tests first, and reuses the memory of scratch. It fails only if ctx ends during a slow match.
+func (f *Filter) Match(ctx context.Context, data []byte, scratch *[]byte) (bool, error) {
+	if f.text != nil && !f.text.isIn(data, scratch) {
+		return false, nil
+	}
+	for _, m := range f.json {
+		if matches, err := m.Match(ctx, data); err != nil {
+			return false, ErrSlowJSON
+		} else if !matches {
+			return false, nil
+		}
+	}
+	if f.regexp == nil {
+		return true, nil
+	}
+	return f.regexp.matches(ctx, data, scratch)
+}

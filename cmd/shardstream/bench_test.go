@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBenchLeavesTheStreamsOfOthersAlone(t *testing.T) {
+func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
 	endpoint := startNode(t, "--stream=orders:2,load,idle").endpoint
 	t.Setenv("SHARDSTREAM_ENDPOINT", endpoint)
 	put := func(stream, data string) {
@@ -16,29 +16,29 @@ func TestBenchLeavesTheStreamsOfOthersAlone(t *testing.T) {
 			t.Fatal(body)
 		}
 	}
-	bench := func(line string, status int, want string) {
+	bench := func(line string, want string) {
 		t.Helper()
-		got, stdout, stderr := runCLI(t, "yes\n", strings.Fields("bench "+line+" -d 20ms -c 1")...)
-		if got != status || !strings.Contains(stdout+stderr, want) {
-			t.Fatalf("%s: status %d, want %d and %q:\n%s%s", line, got, status, want, stdout, stderr)
+		got, stdout, stderr := runCLI(t, "", strings.Fields("bench "+line+" -d 20ms -c 1")...)
+		if got != exitOK || strings.Contains(stderr, "warning: stream") == strings.HasPrefix(want, "stream") || !strings.Contains(stdout+stderr, want) {
+			t.Fatalf("%s: status %d, want %q:\n%s%s", line, got, want, stdout, stderr)
 		}
 	}
 	put("orders", strings.Repeat("A", 40)) // as long as the smallest record of bench, and in the last shard
-	for _, mode := range []string{"put", "put-batch", "e2e", "subscribe", "queue", "ceiling"} {
-		bench(mode+" --stream orders", exitUsage, "stream orders exists and has other records")
-	}
-	bench("get --stream orders", exitOK, "stream orders")
+	bench("get --stream orders", "stream orders")
 	if _, stdout, _ := runCLI(t, "", "tail", "orders", "--from", "trim-horizon", "--no-follow"); len(stdout) != 31 {
-		t.Errorf("orders has %d bytes after the refusals", len(stdout))
+		t.Errorf("orders has %d bytes after bench get", len(stdout))
 	}
-	bench("put --stream orders --yes", exitOK, "stream orders")
+	for _, mode := range []string{"put", "put-batch", "e2e", "ceiling"} {
+		bench(mode+" --stream orders --rate 100", "warning: stream orders exists and has other records")
+	}
+	bench("put --stream orders -y", "stream orders")
 
-	bench("put --stream load --size 30 --rate 100", exitOK, "stream load")
-	bench("put --stream load --size 100 --rate 100", exitOK, "stream load")
+	bench("put --stream load --size 30 --rate 100", "stream load")
+	bench("put --stream load --size 100 --rate 100", "stream load")
 	t.Setenv("SHARDSTREAM_STREAM", "idle")
-	bench("put", exitUsage, "is empty; its consumers would get bench's random records (the name is from SHARDSTREAM_STREAM")
+	bench("put --rate 100", "is empty; its consumers will get bench's random records (the name is from SHARDSTREAM_STREAM")
 	t.Setenv("SHARDSTREAM_STREAM", "load")
-	bench("put --rate 100", exitOK, "stream load")
+	bench("put --rate 100", "stream load")
 	put("load", "b3JkZXI=")
-	bench("put", exitUsage, "has other records")
+	bench("put --rate 100", "has other records")
 }

@@ -168,6 +168,10 @@ func TestLeadingZeroWarnsIfItWasOctal(t *testing.T) {
 		if got := strings.Contains(stderr, "leave out the leading 0"); got != want {
 			t.Errorf("-n %s: %s", word, stderr)
 		}
+		_, _, stderr = runCLI(t, "", "bench", "put", "-c", "0", "--size", word)
+		if got := strings.Contains(stderr, "leave out the leading 0"); got != want {
+			t.Errorf("--size %s: %s", word, stderr)
+		}
 	}
 }
 

@@ -35,9 +35,7 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		return convertSize(v, t, word)
 	case zero.CanInt() || zero.CanUint():
 		plain, err = convertWhole(t, word)
-		if octal, bad := strconv.ParseInt(word, 0, 64); err == nil && bad == nil && strconv.FormatInt(octal, 10) != plain {
-			return plain, fmt.Sprintf("this is %s, but releases before 1.0.0 read %d: leave out the leading 0", plain, octal), nil
-		}
+		return plain, warnOfOctal(word, plain), err
 	case zero.CanFloat():
 		plain, err = convertFloat(word)
 	case word == "": // turns many things off
@@ -57,6 +55,14 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 		plain = word
 	}
 	return plain, "", err
+}
+
+// warnOfOctal returns a warning if a leading zero once gave a word another value than plain.
+func warnOfOctal(word, plain string) string {
+	if octal, err := strconv.ParseInt(word, 0, 64); err == nil && strconv.FormatInt(octal, 10) != plain {
+		return fmt.Sprintf("this is %s, but releases before 1.0.0 read %d: leave out the leading 0", plain, octal)
+	}
+	return ""
 }
 
 func convertWhole(t reflect.Type, word string) (string, error) {
@@ -97,7 +103,7 @@ func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning str
 		warning = fmt.Sprintf("this is a number of bytes, and the default is %s: write %dMiB if you meant that, or %[2]dB",
 			values.FormatSize(usual), n)
 	}
-	return plain, warning, err
+	return plain, cmp.Or(warning, warnOfOctal(word, plain)), err
 }
 
 // convertURL also takes and names the other forms that the flag's help offers.

@@ -34,8 +34,8 @@ func (BenchCmd) Help() string {
 with prebuilt requests, one in flight on each connection. Only compare figures from one run on one machine.
 
 If --stream does not exist, bench creates it and deletes it at the end. Before it puts its random records into an existing
-stream, bench asks, unless that stream has the records of an earlier run and no others. A script needs --yes, except for an
-empty stream that its command line names.
+stream, bench asks, unless that stream has the records of an earlier run and no others. Without a terminal, it warns
+and continues.
 
 With --verify bench reads everything back: no acknowledged record may be lost, doubled, out of order or damaged, or have
 another sequence number than the acknowledgement said. If one does, the exit status is 1.
@@ -59,7 +59,7 @@ type benchTarget struct {
 	Shards     int    `default:"4" help:"Number of shards if the stream is created (${default})."`
 	Auto       bool   `help:"Give a created stream the record distribution AUTO, and put records without keys."`
 	Keep       bool   `help:"Keep a stream that was created."`
-	Yes        bool   `env:"-" help:"Put records into an existing stream without asking."`
+	Yes        bool   `short:"y" env:"-" help:"Put records into an existing stream without a question or a warning."`
 	JSON       bool   `name:"json" help:"Print the result as JSON."`
 
 	resolved            connect.EndpointFlags
@@ -78,7 +78,7 @@ func (f *benchTarget) AfterApply(command *kong.Context) error {
 	return err
 }
 
-// confirmPuts returns an error unless bench may put its records into the stream.
+// confirmPuts asks before bench puts into a stream that others may use. Without a terminal, it only warns.
 func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 	if f.Yes || s.Created() || f.StreamName == benchStream {
 		return nil
@@ -95,12 +95,13 @@ func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {
 	case contents == bench.Empty:
 		state = "is empty"
 	}
-	risk := fmt.Sprintf("stream %s exists and %s; its consumers would get bench's random records", f.StreamName, state)
+	risk := fmt.Sprintf("stream %s exists and %s; its consumers will get bench's random records", f.StreamName, state)
 	if !f.streamOnCommandLine {
 		risk += " (the name is from SHARDSTREAM_STREAM or --config)"
 	}
 	if !text.IsTerminal(e.Stdin) {
-		return cli.Usagef("%s: give --stream a new name, or add --yes", risk)
+		fmt.Fprintf(e.Stderr, "warning: %s; to avoid that, give --stream a new name\n", risk)
+		return nil
 	}
 	fmt.Fprintf(e.Stderr, "The %s.\nType yes to put them: ", risk)
 	return cli.ExpectAnswer(e, "yes")

@@ -69,3 +69,33 @@ func TestEachSettingHasTheDocumentedVariable(t *testing.T) {
 		return next(nil)
 	}))
 }
+
+func TestLikeFlagsHaveLikeSpellings(t *testing.T) {
+	shorts := map[string]rune{"yes": 'y', "quiet": 'q', "follow": 'f'}
+	for _, n := range kong.Must(new(commandLine)).Model.Leaves(true) {
+		var names []string
+		for _, f := range n.Flags {
+			names = append(append(names, f.Name), f.Aliases...)
+		}
+		for _, f := range n.Flags {
+			switch short, ok := shorts[f.Name]; {
+			case ok && f.Short != short:
+				t.Errorf("%s --%s lacks -%c", cli.CommandPath(n), f.Name, short)
+			case f.Short == 'n' && !slices.Contains(names, "limit"):
+				t.Errorf("%s -n lacks the alias --limit", cli.CommandPath(n))
+			case f.Name == "from" && f.PlaceHolder == "POSITION" && !slices.Contains(names, "since"):
+				t.Errorf("%s --from lacks the alias --since", cli.CommandPath(n))
+			}
+		}
+	}
+}
+
+func TestStreamCommandsAtGatewayAndBrokers(t *testing.T) {
+	n := startNode(t, "--stream=orders:1")
+	for _, way := range []string{"--endpoint " + n.endpoint, "--broker " + n.broker} {
+		expectCLI(t, "stream describe orders --json --region cn-north-1 "+way, exitOK,
+			`"arn": "arn:aws-cn:kinesis:cn-north-1:000000000000:stream/orders"`)
+	}
+	t.Setenv("SHARDSTREAM_BROKER", "127.0.0.1:1")
+	expectCLI(t, "stream purge orders -y --endpoint "+n.endpoint, exitFailure, "this command needs the brokers")
+}

@@ -75,6 +75,9 @@ func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client,
 		return viaEndpoint()
 	}
 	v, err := f.brokers.Look(e.Ctx)
+	if err != nil && n == ToOperate && endpoint > brokers {
+		err = fmt.Errorf("this command needs the brokers, because gateways give no access to deleted streams: %w", err)
+	}
 	mayLeaveBrokers := brokers == cli.ByDefault && n != ToOperate
 	if brokers > endpoint || err != nil && !mayLeaveBrokers {
 		return v, nil, err

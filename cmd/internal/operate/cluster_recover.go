@@ -29,7 +29,7 @@ type recoverCmd struct {
 	AcceptLoss    *uint64       `env:"-" placeholder:"RECORDS" help:"In a cluster, in place of the confirmation: how many records may be lost, exactly as listed."`
 	Gone          []string      `env:"-" placeholder:"NODE" help:"In a cluster: a broker whose disk is lost for good. Repeatable."`
 	ForceMajority bool          `env:"-" help:"In a cluster without a majority, in place of the confirmation: continue with the newest metadata."`
-	Yes           bool          `env:"-" help:"On a single node: do not ask for confirmation."`
+	Yes           bool          `short:"y" env:"-" help:"On a single node: do not ask for confirmation."`
 	JSON          bool          `name:"json" help:"Print JSON. Without --yes or --accept-loss, only list the damage."`
 	Reason        string        `env:"-" placeholder:"TEXT" help:"Reason, kept in the metadata."`
 	By            string        `placeholder:"NAME" help:"Who accepts the loss, kept in the metadata (default: user and host)."`

@@ -30,7 +30,7 @@ type salvageCmd struct {
 	Node        string `env:"-" placeholder:"NODE" help:"Only the copies on this broker."`
 	To          string `env:"-" placeholder:"FILE" help:"Save the records in this new file, as JSON lines."`
 	Release     bool   `env:"-" help:"Let the brokers move the copies to trash/, which ends the finding. Without --to, it asks first."`
-	Yes         bool   `env:"-" help:"With --release: do not ask for confirmation."`
+	Yes         bool   `short:"y" env:"-" help:"With --release: do not ask for confirmation."`
 	By          string `placeholder:"NAME" help:"Who releases the copies, kept in the metadata (default: user and host)."`
 	KMSKeyring  string `name:"kms-keyring" placeholder:"FILE" help:"For encrypted streams: the gateways' keyring."`
 	KMSEndpoint string `name:"kms-endpoint" placeholder:"URL" help:"For encrypted streams: the gateways' key service, or 'aws'."`

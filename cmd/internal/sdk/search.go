@@ -43,6 +43,8 @@ type Search struct {
 	out      *printer
 	expired  uint64
 	answered bool
+	saw      []string // why nothing has matched
+	warnings []string
 	status   atomic.Pointer[string] // the progress line
 }
 
@@ -139,6 +141,9 @@ func (s *Search) runSteps(ctx context.Context, toFile bool) error {
 			advanced = time.Now()
 		}
 		s.last, s.answered, s.expired = answer, true, s.expired+answer.Expired
+		if s.saw == nil && s.warnings == nil {
+			s.saw, s.warnings = answer.Saw, answer.Warnings
+		}
 		status := s.totals()
 		if len(answer.Unreadable) > 0 {
 			status += "; waiting for " + text.Plural(len(answer.Unreadable), "shard")
@@ -195,6 +200,12 @@ func (s *Search) summarize(took time.Duration) {
 	}
 	a, nothing := s.last, s.last.Done && s.out.printed == 0 && !s.Quiet
 	note(!s.Quiet, "%s (%s, %s, %.1f s)", s.totals(), text.Bytes(a.ScannedBytes), text.Plural(a.Shards, "shard"), took.Seconds())
+	for _, sentence := range s.saw {
+		note(s.out.printed == 0 && !s.Quiet, "%s", text.Printable([]byte(sentence)))
+	}
+	for _, sentence := range s.warnings {
+		note(true, "warning: %s", text.Printable([]byte(sentence)))
+	}
 	note(s.expired > 0, "%s expired before the search reached them", text.Plural(s.expired, "record"))
 	note(a.Undecoded > 0, "searched as stored, because the gzip data or the aggregate is damaged, too large or packed twice: %s",
 		text.Plural(a.Undecoded, "record"))

@@ -46,6 +46,7 @@ type searchAnswer struct {
 	Expired                                         uint64 // in this step
 	Unreadable                                      []uint32
 	Problem                                         string
+	Saw, Warnings                                   []string
 	PauseMs                                         int
 }
 

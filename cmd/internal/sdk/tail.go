@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/internal/payload"
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/stream"
@@ -39,10 +40,14 @@ type Selection struct {
 type Tail struct {
 	Client   *kinesis.Client
 	Endpoint string // for messages
+	Command  string // for messages; "tail" if empty
 	Stream   string
 	From     Position
 	Last     int // start with this many of the newest records; From is then only a lower bound
 	Selection
+	// Filter, if set, selects records by their data. It implies Deaggregate and Gunzip.
+	Filter       *recordfilter.Filter
+	Quiet        bool          // leave out the start message, progress, and why nothing has matched
 	NoFollow     bool          // stop at the end of every shard
 	Deaggregate  bool          // print the parts of KPL aggregates; Key implies it
 	Gunzip       bool          // print gzip data decoded
@@ -56,6 +61,7 @@ type Tail struct {
 	Visit func(sequence string, r stream.Record) error
 
 	readers sync.WaitGroup
+	sample  recordfilter.Sample
 	walked  atomic.Int64          // records read in the search for the last ones
 	stalled atomic.Pointer[error] // why a reader was waiting when the tail ended
 	skew    time.Duration         // of the endpoint's clock against ours; up to a second too small
@@ -83,13 +89,17 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if t.Filter != nil {
+		t.Deaggregate, t.Gunzip = true, true
+		defer t.explainFilter(ctx)
+	}
 	from := t.From
 	if from == Latest || t.Last > 0 {
 		for _, s := range shards {
 			s.started, s.ended = s.isClosed(), s.isClosed() // a closed shard gets no new records
 		}
 	}
-	if !t.JSON && text.IsTerminal(t.Log) {
+	if !t.JSON && !t.Quiet && text.IsTerminal(t.Log) {
 		fmt.Fprintf(t.Log, "reading %s of %s; Ctrl-C stops\n", text.Plural(countWanted(shards), "shard"), t.Stream)
 	}
 	if from.IsSequence() {
@@ -129,7 +139,7 @@ func (t *Tail) explainEnd() {
 func (t *Tail) hintLocked(hint string) {
 	if !slices.Contains(t.hinted, hint) {
 		t.hinted = append(t.hinted, hint)
-		fmt.Fprintf(t.Log, "shardstream tail: %s\n", hint)
+		fmt.Fprintf(t.Log, "shardstream %s: %s\n", cmp.Or(t.Command, "tail"), hint)
 	}
 }
 
@@ -190,7 +200,7 @@ func (t *Tail) readShard(ctx context.Context, s *tailShard) (ended bool, err err
 			return false, err
 		}
 		stored, passed := t.cutAtUntil(out.Records)
-		if err := t.print(t.unpack(s, stored)); err != nil || passed {
+		if err := t.print(t.keepMatches(ctx, t.unpack(s, stored))); err != nil || passed {
 			return false, err
 		}
 		if out.NextShardIterator == nil {

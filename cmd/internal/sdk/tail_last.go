@@ -3,6 +3,7 @@ package sdk
 import (
 	"cmp"
 	"context"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -94,7 +95,11 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 		}
 	}
 	all, turns := &newest{want: t.Last}, make(chan struct{}, parallelWalks)
-	stopProgress := text.Progress(t.Log, func(time.Duration) string {
+	progress := t.Log
+	if t.Quiet {
+		progress = io.Discard
+	}
+	stopProgress := text.Progress(progress, func(time.Duration) string {
 		return "looking for the newest records; read " + text.Count(t.walked.Load())
 	})
 	for _, w := range walks {
@@ -208,7 +213,7 @@ func (w *walk) read(ctx context.Context, from Position, end int64, mayDrop bool)
 				win.first = page[0]
 			}
 			win.last, win.count = page[len(page)-1], win.count+len(page)
-			win.records = append(win.records, t.unpack(w.shard, page)...)
+			win.records = append(win.records, t.keepMatches(ctx, t.unpack(w.shard, page))...)
 			win.records = slices.Delete(win.records, 0, max(0, len(win.records)-t.Last))
 		}
 		// AWS rounds MillisBehindLatest, so a full page may have successors although it is 0.

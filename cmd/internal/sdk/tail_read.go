@@ -114,7 +114,7 @@ func (t *Tail) warn(id string, err error) {
 	defer t.mu.Unlock()
 	if time.Since(t.warned) > warnEvery {
 		t.warned = time.Now()
-		fmt.Fprintf(t.Log, "shardstream tail: %s: %s\n", id, retrying(err))
+		fmt.Fprintf(t.Log, "shardstream %s: %s: %s\n", cmp.Or(t.Command, "tail"), id, retrying(err))
 	}
 }
 

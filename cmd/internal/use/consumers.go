@@ -193,7 +193,7 @@ type consumersRewindCmd struct {
 	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, or a time ago like 2h."`
 	consumerFlags
 	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
-	Yes  bool          `env:"-" help:"Do not ask for confirmation."`
+	Yes  bool          `short:"y" env:"-" help:"Do not ask for confirmation."`
 	cli.JSONFlag
 }
 

@@ -13,7 +13,7 @@ type sourceFlags struct {
 	StreamName   string `arg:"" optional:"" name:"stream" help:"Name or ARN of the stream whose records it delivers."`
 	StreamFlag   string `name:"stream" env:"-" placeholder:"NAME" help:"The stream, instead of the second argument."`
 	CreateStream bool   `help:"Create the stream in on-demand mode if it does not exist."`
-	From         string `default:"latest" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	From         string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 }
 
 func (f sourceFlags) source() (stream string, from sdk.Position, err error) {
@@ -30,7 +30,7 @@ func (f sourceFlags) source() (stream string, from sdk.Position, err error) {
 // removalFlags belong to the commands that delete a queue or a channel. They can't ask, because
 // released scripts call them without --yes, also on a terminal.
 type removalFlags struct {
-	Yes bool `env:"-" help:"Accepted as in 'stream delete'. This command never asks."`
+	Yes bool `short:"y" env:"-" help:"Accepted as in 'stream delete'. This command never asks."`
 	cli.JSONFlag
 }
 

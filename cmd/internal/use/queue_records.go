@@ -35,7 +35,7 @@ func printDelivery(w io.Writer, r sdk.QueueRecord) error {
 
 type queueReceiveCmd struct {
 	queueFlags
-	Count int           `short:"n" default:"1" placeholder:"N" want:"1 to 10" help:"Receive up to N records, 1 to 10 (${default})."`
+	Count int           `short:"n" aliases:"limit" default:"1" placeholder:"N" want:"1 to 10" help:"Receive up to N records, 1 to 10 (${default})."`
 	Wait  time.Duration `default:"5s" want:"whole seconds from 1s to 20s" help:"How long to wait for the first record, 1s to 20s."`
 	Ack   bool          `env:"-" help:"Acknowledge each record after printing it."`
 	JSON  bool          `name:"json" help:"Print a line of JSON for each record, with its id, key and receipt handle."`
@@ -82,7 +82,7 @@ func (c *queueReceiveCmd) Run(e *cli.Env) error {
 
 type queueDeadLettersCmd struct {
 	queueFlags
-	Count int  `short:"n" default:"100" placeholder:"N" want:"1 to 100000" help:"Stop after N dead letters (${default})."`
+	Count int  `short:"n" aliases:"limit" default:"100" placeholder:"N" want:"1 to 100000" help:"Stop after N dead letters (${default})."`
 	JSON  bool `name:"json" help:"Print a line of JSON for each dead letter, with all of its data."`
 }
 

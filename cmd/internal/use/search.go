@@ -13,14 +13,13 @@ import (
 // SearchCmd is `shardstream search`.
 type SearchCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
-	Text       string `arg:"" optional:"" help:"Text that the data must contain, in upper or lower case."`
 	connect.EndpointFlags
 	From string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
 	selectionFlags
-	Regexp   string `env:"-" placeholder:"RE" help:"Regular expression that the data must match."`
-	Where    string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10 and status != paid'."`
-	Pattern  string `env:"-" placeholder:"JSON" help:"JSON pattern as in EventBridge, such as '{\"status\":[\"failed\"]}'."`
+	conditionFlags
 	Sequence string `env:"-" placeholder:"NUMBER" help:"Find the record with this sequence number."`
+	Last     int    `env:"-" placeholder:"N" want:"at least 1" help:"Print the N newest matches. Reads like tail."`
+	Follow   bool   `short:"f" env:"-" help:"After the stored matches, print new ones until Ctrl-C. Reads like tail."`
 	Count    int64  `short:"n" aliases:"limit" env:"-" placeholder:"N" want:"at least 1" help:"Stop after N matches."`
 	Continue string `env:"-" placeholder:"TOKEN" help:"Continue a search that has stopped and printed this token. Keep its other flags."`
 	Format   string `enum:"lines,json" default:"lines" env:"-" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
@@ -37,6 +36,7 @@ continue. If a shard can't be read, the exit status is 1. AWS has no search: use
 Examples:
   shardstream search orders 4711
   shardstream search orders --where 'user.id = 7' --from 2h
+  shardstream search orders failed --last 10 --follow
   shardstream search orders --key customer-7 --json > customer-7.jsonl
   shardstream search orders --pattern '{"status":["failed"]}' -n 20
   shardstream search logs --regexp 'timeout after \d+ ms' --from yesterday --until today`
@@ -45,6 +45,9 @@ Examples:
 func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := refuseRepeats(command); err != nil {
 		return err
+	}
+	if c.Follow || c.Last > 0 {
+		return c.runAsTail(e)
 	}
 	s := &sdk.Search{
 		Text: c.Text, Regexp: c.Regexp, Where: c.Where, Pattern: c.Pattern, Sequence: c.Sequence,
@@ -57,10 +60,10 @@ func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 	case from.IsSequence():
 		return cli.Usagef("--from takes a time: use --sequence for this record, or 'shardstream tail --from' to read on from it")
 	case from == sdk.Latest:
-		return cli.Usagef("--from %s: search reads stored records; 'shardstream tail' prints new ones", c.From)
+		return cli.Usagef("--from %s: search reads stored records; add --follow, or use 'shardstream tail' for new ones", c.From)
 	}
 	s.From = from.Time()
-	if s.Selection, err = c.selection(s.From); err != nil {
+	if s.Selection, err = c.selection(e, s.From); err != nil {
 		return err
 	}
 	if c.Continue != "" {
@@ -75,4 +78,17 @@ func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 		return err
 	}
 	return s.Run(e.Ctx, e.Stdout)
+}
+
+// runAsTail reads through the Kinesis API, because a gateway searches only forwards, in a fixed range.
+func (c *SearchCmd) runAsTail(e *cli.Env) error {
+	if c.Sequence != "" || c.Continue != "" {
+		return cli.Usagef("--follow and --last can't be used with --sequence or --continue")
+	}
+	tail := TailCmd{
+		StreamName: c.StreamName, EndpointFlags: c.EndpointFlags, selectionFlags: c.selectionFlags, conditionFlags: c.conditionFlags,
+		From: c.From, Last: c.Last, NoFollow: !c.Follow, Count: c.Count, Format: c.Format, JSONFlag: c.JSONFlag, Quiet: c.Quiet,
+		Deaggregate: true, Gunzip: true, GiveUpAfter: c.GiveUpAfter, PollInterval: 200 * time.Millisecond, Limit: 10_000,
+	}
+	return tail.read(e, "search")
 }

@@ -231,10 +231,11 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	return cli.JSONFlag{JSON: c.JSON}.Print(e, struct {
 		streamRow
 		streamLimits
+		ARN       string            `json:"arn"`
 		DataKeys  []dataKeyRow      `json:"dataKeys"`
 		ShardList []shardRow        `json:"shardList"`
 		Queues    []*streamQueueRow `json:"queues"`
-	}{row, limits, keys, rows, queues}, func(w io.Writer) {
+	}{row, limits, stream.ARN("kinesis", c.Region, v.Meta.Cluster.GetAccountId(), "stream/"+s.Name), keys, rows, queues}, func(w io.Writer) {
 		printStreamHead(w, row, limits)
 		printDataKeys(w, keys)
 		printShards(w, rows)

@@ -183,6 +183,7 @@ type streamPurgeCmd struct {
 	keptFlags
 	Name string `arg:"" optional:"" help:"The name that the stream had."`
 	All  bool   `env:"-" help:"Purge all deleted streams with this name. Without a name, purge all deleted streams."`
+	Yes  bool   `short:"y" env:"-" help:"Accepted as in 'stream delete'. This command never asks."`
 }
 
 func (streamPurgeCmd) Help() string {

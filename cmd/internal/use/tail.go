@@ -12,6 +12,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
 )
@@ -23,10 +24,13 @@ type TailCmd struct {
 	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
 	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
 	selectionFlags
+	conditionFlags
+	Follow   bool   `short:"f" env:"-" help:"Print new records until Ctrl-C. This is the default."`
 	NoFollow bool   `aliases:"until-caught-up" help:"Stop at the end of every shard."`
 	Count    int64  `short:"n" placeholder:"N" help:"Stop after N records."`
 	Format   string `enum:"lines,json" default:"lines" help:"lines: the data and a line end. json: an object with partition key, sequence number, shard, arrival time and data (${default})."`
 	cli.JSONFlag
+	Quiet        bool          `short:"q" env:"-" help:"Print no progress, only warnings and errors."`
 	Deaggregate  bool          `env:"-" help:"Print the records inside KPL aggregates. --key implies this."`
 	Gunzip       bool          `env:"-" help:"Decode records that are compressed with gzip."`
 	PollInterval time.Duration `default:"200ms" help:"Pause after an empty answer from a shard (${default}). AWS allows 5 calls per second and shard."`
@@ -38,10 +42,12 @@ func (TailCmd) Help() string {
 	return `Reads all shards at once and follows them through splits and merges. It reads a child shard only after its parents, so
 records with the same partition key keep their order. Records of different shards have no order, except those of --last.
 On a terminal, control characters appear as text. In a pipe or a file, the bytes are exact.
+A text, --where, --pattern and --regexp select records as in search, and imply --deaggregate and --gunzip.
 
 Examples:
   shardstream tail logs
   shardstream tail orders --last 10
+  shardstream tail orders --where 'status = failed'
   shardstream tail orders --from 1h --until 30m --key customer-7
   shardstream tail orders --from trim-horizon --no-follow > orders.txt
   shardstream tail orders --from 2026-01-31T12:00:00Z --json | jq -r .partitionKey`
@@ -51,16 +57,33 @@ func (c *TailCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err := refuseRepeats(command); err != nil {
 		return err
 	}
+	if c.Follow && c.NoFollow && cli.OriginOf(command, "no-follow").Rank == cli.ByFlag {
+		return cli.Usagef("--follow and --no-follow can't be used together")
+	}
+	if c.Count == 0 && cli.OriginOf(command, "limit").Rank == cli.ByFlag {
+		fmt.Fprintf(e.Stderr, "note: --limit sets the size of one GetRecords; to stop after %s, use -n %d\n",
+			text.Plural(int(c.Limit), "record"), c.Limit)
+	}
+	return c.read(e, "tail")
+}
+
+// read runs the tail. command is its name in messages.
+func (c *TailCmd) read(e *cli.Env, command string) error {
 	t := &sdk.Tail{
-		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
-		JSON:  c.JSON || c.Format == "json",
+		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow && !c.Follow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
+		JSON: c.JSON || c.Format == "json", Command: command, Quiet: c.Quiet,
 		Count: c.Count, PollInterval: c.PollInterval, GiveUpAfter: c.GiveUpAfter, Limit: c.Limit, Log: e.Stderr,
 	}
 	var err error
+	if c.conditionFlags != (conditionFlags{}) {
+		if t.Filter, err = recordfilter.New(recordfilter.Conditions(c.conditionFlags)); err != nil {
+			return cli.Usagef("can't use %v", err)
+		}
+	}
 	if t.From, err = parseStart(c.From); err != nil {
 		return err
 	}
-	if t.Selection, err = c.selection(t.From.Time()); err != nil {
+	if t.Selection, err = c.selection(e, t.From.Time()); err != nil {
 		return err
 	}
 	switch {
@@ -89,6 +112,14 @@ type selectionFlags struct {
 	AllShards bool     `env:"-" help:"With --key, read all shards. Records with an explicit hash key need this."`
 }
 
+// conditionFlags test the data in tail and search. They have the fields of recordfilter.Conditions.
+type conditionFlags struct {
+	Text    string `arg:"" optional:"" help:"Text that the data must contain, in upper or lower case."`
+	Regexp  string `env:"-" placeholder:"RE" help:"Regular expression that the data must match."`
+	Where   string `env:"-" placeholder:"CONDITION" help:"Condition on JSON data, such as 'user.id = 7' or 'items[*].price > 10 and status != paid'."`
+	Pattern string `env:"-" placeholder:"JSON" help:"JSON pattern as in EventBridge, such as '{\"status\":[\"failed\"]}'."`
+}
+
 // refuseRepeats fails if a condition is repeated, because kong would silently use the last one.
 func refuseRepeats(command *kong.Context) error {
 	seen := map[string]bool{}
@@ -107,7 +138,7 @@ func refuseRepeats(command *kong.Context) error {
 }
 
 // selection checks the flags. from is the time of --from, if it has one.
-func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
+func (f selectionFlags) selection(e *cli.Env, from time.Time) (s sdk.Selection, err error) {
 	if f.Key != nil {
 		if s.Key, s.AllShards = *f.Key, f.AllShards; s.Key == "" {
 			return s, cli.Usagef("--key is empty: name a partition key, or leave the flag out")
@@ -135,6 +166,9 @@ func (f selectionFlags) selection(from time.Time) (s sdk.Selection, err error) {
 	}
 	if err != nil {
 		return s, cli.Usagef("--until %s: %v", f.Until, err)
+	}
+	if _, err := time.Parse(time.DateOnly, f.Until); err == nil {
+		fmt.Fprintf(e.Stderr, "note: --until %s is the start of that day; to include the day, name the next one\n", f.Until)
 	}
 	return s, nil
 }

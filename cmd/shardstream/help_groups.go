@@ -37,9 +37,9 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Connection", Names: "endpoint profile region sign insecure"},
 	},
 	"put": {
-		{Title: common, Names: "create create-stream format quiet json"},
+		{Title: common, Names: "create create-stream format dry-run quiet json"},
 		{Title: "Partition keys", Names: "key-json key-column key-* partition-key"},
-		{Title: "CSV", Names: "separator columns skip-lines"},
+		{Title: "CSV", Names: "separator columns skip-lines all-rows decimal-*"},
 		{Title: "Speed and retries", Names: "batch concurrency give-up-after"},
 	},
 	"tail": {

@@ -2,6 +2,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -10,9 +11,14 @@ import (
 
 // A Table describes CSV files.
 type Table struct {
-	Separator byte     // 0 to detect it
-	Columns   []string // the names for files without a header
-	SkipLines int      // lines before the header
+	Separator  byte     // 0 to detect it
+	Columns    []string // the names for files without a header
+	SkipLines  int      // lines before the header; with 0, the reader looks for the header
+	HasNoTitle bool     // the header follows SkipLines, even if that is 0
+	AllRows    bool     // totals and notes below the header are rows
+
+	// The numbers in these columns are stored as in 1250.50.
+	DecimalComma, DecimalPoint []string
 }
 
 // maxCells bounds the memory for a line of separators.
@@ -34,52 +40,73 @@ func (r *row) cell(i int) []byte {
 	return r.text[r.ends[i-1]:r.ends[i]]
 }
 
+func (r *row) isBlank() bool { return len(bytes.TrimSpace(r.text)) == 0 }
+
+func (r *row) trimmedCells() []string {
+	cells := make([]string, len(r.ends))
+	for i := range cells {
+		cells[i] = string(bytes.TrimSpace(r.cell(i)))
+	}
+	return cells
+}
+
 // readCSV yields each row as a JSON object.
 func (f *file) readCSV() error {
-	for i := 0; i < f.Table.SkipLines && f.err == nil; i++ {
-		f.skipLine()
-	}
-	separator, err := f.findSeparator()
+	separator, err := f.findTable()
 	if err != nil {
 		return err
 	}
-	var h *header
-	if len(f.Table.Columns) > 0 {
-		if h, err = f.newHeader(f.here(), f.Table.Columns); err != nil {
-			return err
-		}
+	h, err := f.nextHeader(separator)
+	if h == nil {
+		return err
 	}
+	f.found(Found{Separator: string(separator), Columns: h.names})
+	b := &body{file: f, header: h, columns: make([]column, len(h.names))}
 	var r row
 	hasRows := false
-	for f.err == nil || len(f.unread) > 0 {
-		bad := f.readRow(&r, separator, h != nil && h.isPadded)
-		switch {
-		case f.failure() != nil:
-			return f.failure()
-		case bad == nil && len(bytes.TrimSpace(r.text)) == 0:
-			continue
-		case h == nil && bad != nil:
-			return fmt.Errorf("%s: can't read the header: %w", r.Place, bad)
-		case h == nil:
-			if h, err = f.readHeader(&r); err != nil {
+	for f.hasMore() {
+		if len(b.footer) > 0 && f.isIdle() {
+			if err := b.resume(); err != nil {
 				return err
 			}
-			continue
-		case bad == errLong:
-			err = f.refuseLong(r.Place)
+		}
+		switch bad := f.readRow(&r, separator, h.isPadded); {
+		case f.failure() != nil:
+			return cmp.Or(b.resume(), f.failure())
 		case bad != nil:
-			err = f.refuse(r.Place, bad)
+			err = b.addBad(r.Place, bad)
+		case r.isBlank():
+			b.afterGap = true
+			continue
 		default:
-			err = f.acceptRow(h, &r)
+			err = b.add(&r, f.held)
 		}
 		if hasRows = true; err != nil {
 			return err
 		}
 	}
-	if h != nil && h.isInFile && !hasRows {
+	if b.end(); h.isInFile && !hasRows {
 		f.warn(h.Place, "the file has a header but no rows; if it has no header, name its columns with --columns")
 	}
 	return f.failure()
+}
+
+// nextHeader returns the columns that the user or the next row names. It returns nil for an empty file.
+func (f *file) nextHeader(separator byte) (*header, error) {
+	if len(f.Table.Columns) > 0 {
+		return f.newHeader(f.here(), f.Table.Columns)
+	}
+	for r := new(row); f.hasMore(); {
+		switch bad := f.readRow(r, separator, false); {
+		case f.failure() != nil:
+			return nil, f.failure()
+		case bad != nil:
+			return nil, fmt.Errorf("%s: can't read the header: %w", r.Place, bad)
+		case !r.isBlank():
+			return f.readHeader(r)
+		}
+	}
+	return nil, f.failure()
 }
 
 // readRow reads a row by the rules of RFC 4180. It also accepts spaces around a quoted cell, and quotes inside an
@@ -142,8 +169,8 @@ func (f *file) dropRow(r *row, cause error) error {
 	return cause
 }
 
-func (f *file) acceptRow(h *header, r *row) error {
-	decode, err := f.decoder(r.Place, f.held)
+func (f *file) acceptRow(h *header, r *row, raw []byte) error {
+	decode, err := f.decoder(r.Place, raw)
 	if err != nil {
 		return f.refuse(r.Place, err)
 	}
@@ -160,6 +187,11 @@ func (f *file) acceptRow(h *header, r *row) error {
 	for i := range cells {
 		cell := decode(r.cell(i))
 		isHeader = isHeader && string(cell) == h.names[i]
+		if n := h.notations[i]; n != nil && !isHeader {
+			if cell, err = n.plain(cell); err != nil {
+				return f.refuse(r.Place, err)
+			}
+		}
 		if i == h.key {
 			key = cell
 		}
@@ -172,6 +204,7 @@ func (f *file) acceptRow(h *header, r *row) error {
 		object = appendString(append(object, h.members[i]...), cell)
 	}
 	if isHeader {
+		f.Counts.LeftOut.Add(1)
 		f.warn(r.Place, "skipped, because it repeats the header")
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
@@ -26,6 +27,8 @@ var signatures = []struct{ start, what, cure string }{
 	{"BZh91AY&SY", "compressed with bzip2", "pipe it through bzip2 -dc"},
 	{"PK\x03\x04", "a zip archive or a spreadsheet (xlsx, ods)", "unpack it, or save the sheet as CSV"},
 	{"\xd0\xcf\x11\xe0", "an Excel file (xls)", "save the sheet as CSV"},
+	{"%PDF-1.", "a PDF file", "export the data as CSV or JSON"},
+	{"SQLite format 3\x00", "an SQLite database", "export a table as CSV or JSON"},
 	{"PAR1\x15", "a Parquet file", "export it as CSV or JSON"},
 	{"\xff\xfe\x00\x00", "UTF-32", "save it as UTF-8"},
 	{"\x00\x00\xfe\xff", "UTF-32", "save it as UTF-8"},
@@ -33,21 +36,24 @@ var signatures = []struct{ start, what, cure string }{
 
 // open sets f.in to the content of in, without a BOM and with UTF-16 converted to UTF-8.
 func (f *file) open(in io.Reader) error {
-	f.in = bufio.NewReader(&endOnce{in: in})
+	f.setSource(&endOnce{in: in})
 	start := f.peek(func(b []byte) bool { return len(b) >= 16 || bytes.ContainsAny(b, "\r\n") })
 	for _, s := range signatures {
 		if !bytes.HasPrefix(start, []byte(s.start)) {
 			continue
 		}
-		if f.Format != Lines || !f.isStdin {
+		if f.format != Lines || !f.isStdin {
 			return fmt.Errorf("%s is %s: %s", f.name, s.what, s.cure)
+		}
+		if f.Format == "" && (!strings.HasPrefix(s.what, "compressed") || !f.eachLineStartsWith(s.start)) {
+			return fmt.Errorf("%s is %s: %s; --format lines puts its bytes as lines", f.name, s.what, s.cure)
 		}
 		f.warn(f.here(), "this seems to be %s, but its bytes are put as lines; for its content, %s", s.what, s.cure)
 		return nil
 	}
 	f.isUTF8 = bytes.HasPrefix(start, []byte(utf8BOM))
 	f.isUTF16 = !bytes.HasSuffix(start, values.TextOf(start))
-	if f.isUTF16 && f.Format == Lines {
+	if f.isUTF16 && f.format == Lines {
 		if f.isStdin && !f.startsWithWideLine() {
 			f.isUTF16 = false
 			f.warn(f.here(), "this starts like UTF-16 but is no text, so its bytes are put as lines; to convert it, name the file")
@@ -55,7 +61,42 @@ func (f *file) open(in io.Reader) error {
 		}
 		f.warn(f.here(), "the text is UTF-16, and is put as UTF-8")
 	}
-	f.in = bufio.NewReaderSize(values.Text(f.in), bufferSize)
+	f.setSource(values.Text(f.in))
+	return nil
+}
+
+func (f *file) setSource(in io.Reader) {
+	f.timed = &timedReader{in: in}
+	f.in = bufio.NewReaderSize(f.timed, bufferSize)
+}
+
+// eachLineStartsWith tells compressed records, one on each line, from a compressed file that lines would cut into pieces.
+func (f *file) eachLineStartsWith(signature string) bool {
+	sample, _ := f.sample(patience)
+	for line := range bytes.Lines(sample) {
+		if len(line) >= len(signature) && !bytes.HasPrefix(line, []byte(signature)) {
+			return false
+		}
+	}
+	return true
+}
+
+// checkEncoding refuses a file in a code page such as Windows-1251 or Shift JIS. Those have whole words outside of ASCII,
+// where Windows-1252 has single letters. Of a pipe, it sees the bytes that have arrived.
+func (f *file) checkEncoding() error {
+	sample := f.peek(func(b []byte) bool { return !f.isRegular && hasLine(b) })
+	inWords, others := 0, 0
+	for run := range bytes.FieldsFuncSeq(sample, func(c rune) bool { return c < utf8.RuneSelf }) {
+		if len(run) >= 4 && 3*len(bytes.ToValidUTF8(run, nil)) < 2*len(run) && bytes.Count(run, run[:1]) < len(run) {
+			inWords += len(run)
+		} else {
+			others += len(run)
+		}
+	}
+	if inWords > others && !f.isUTF8 {
+		return fmt.Errorf("%s is not text in UTF-8, UTF-16 or Windows-1252: "+
+			"save it as UTF-8, or pipe it through iconv -f ENCODING -t UTF-8", f.name)
+	}
 	return nil
 }
 
@@ -82,13 +123,19 @@ func (r *endOnce) Read(p []byte) (n int, err error) {
 
 // peek returns the next bytes of f.in. It waits for more only until they are enough, or the buffer is full.
 func (f *file) peek(enough func([]byte) bool) []byte {
+	b, _ := f.peekUntil(enough)
+	return b
+}
+
+// peekUntil is peek with the reason why the bytes are not enough.
+func (f *file) peekUntil(enough func([]byte) bool) ([]byte, error) {
 	for {
 		b, _ := f.in.Peek(f.in.Buffered())
 		if enough(b) {
-			return b
+			return b, nil
 		}
 		if b, err := f.in.Peek(len(b) + 1); err != nil {
-			return b
+			return b, err
 		}
 	}
 }
@@ -112,6 +159,17 @@ func (f *file) next() (c byte, ok bool) {
 		f.line++
 	}
 	return c, true
+}
+
+// finishLineEnd reads the "\n" after a "\r" that next has returned, so that peek starts at a line.
+func (f *file) finishLineEnd() {
+	if !f.sawCR {
+		return
+	}
+	if b, _ := f.in.Peek(1); string(b) == "\n" {
+		_, _ = f.in.Discard(1)
+		f.sawCR = false
+	}
 }
 
 // back makes next return b again.

@@ -17,23 +17,44 @@ const separators = ",;\t|"
 // separatorLine is how Excel names a file's separator.
 var separatorLine = regexp.MustCompile(`(?i)^"?sep=([^"\r\n])"?[,;\t]*[\r\n]`)
 
-// findSeparator returns the separator of a CSV file, and reads past a line that names it. It prefers the character
-// that the header and the first row have equally often.
-func (f *file) findSeparator() (byte, error) {
-	if f.sawCR { // the "\n" of a skipped line may be left
-		if b, _ := f.in.Peek(1); string(b) == "\n" {
-			_, _ = f.in.Discard(1)
-			f.sawCR = false
+// The starts of files that are no CSV. Some programs export a web page under the name of a spreadsheet.
+var (
+	markupStart = regexp.MustCompile(`(?i)^\s*<(\?xml|!doctype|html|table)\b`)
+	jsonStart   = regexp.MustCompile(`^\s*(\{\s*"|\[\s*\{)`)
+)
+
+// findTable reads up to the header of a CSV file, and returns the separator.
+func (f *file) findTable() (byte, error) {
+	for i := 0; i < f.Table.SkipLines && f.err == nil; i++ {
+		f.skipLine()
+	}
+	f.finishLineEnd()
+	separator := f.Table.Separator
+	if m := separatorLine.FindSubmatch(f.peek(hasLine)); m != nil && len(m[1]) == 1 {
+		separator = cmp.Or(separator, m[1][0])
+		f.skipLine()
+		f.finishLineEnd()
+	}
+	if len(f.Table.Columns) == 0 {
+		switch start := f.peek(func(b []byte) bool { return len(shapes(b)) >= 2 }); {
+		case markupStart.Match(start):
+			return 0, fmt.Errorf("%s is HTML or XML and not CSV: open it as a spreadsheet, and save it as CSV", f.name)
+		case jsonStart.Match(start):
+			return 0, fmt.Errorf("%s: this is JSON and not CSV: use --format json, and --key-json for the key", f.here())
+		case f.Table.SkipLines == 0 && !f.Table.HasNoTitle:
+			if err := f.skipTitles(separator); err != nil {
+				return 0, err
+			}
 		}
 	}
-	if m := separatorLine.FindSubmatch(f.peek(func(b []byte) bool { return bytes.ContainsAny(b, "\r\n") })); m != nil && len(m[1]) == 1 {
-		named := m[1][0]
-		f.skipLine()
-		return cmp.Or(f.Table.Separator, named), nil
+	if err := f.checkEncoding(); err != nil || separator != 0 {
+		return separator, err
 	}
-	if f.Table.Separator != 0 {
-		return f.Table.Separator, nil
-	}
+	return f.findSeparator()
+}
+
+// findSeparator prefers the character that the header and the first row have equally often.
+func (f *file) findSeparator() (byte, error) {
 	var given []rowShape
 	if n := len(f.Table.Columns) - 1; n >= 0 {
 		given = []rowShape{{n, n, n, n}}
@@ -97,22 +118,20 @@ func shapes(b []byte) (rows []rowShape) {
 // A header names the columns of a CSV file.
 type header struct {
 	Place
-	isInFile bool
-	isPadded bool     // a space follows each separator, and is no part of the cell
-	names    []string // "" for a column without a name
-	members  [][]byte // for each column, a unique name as JSON, and a colon
-	size     int      // of an object with empty cells
-	required int      // the number of columns up to the last one with a name
-	key      int      // the index of the key's column, or -1
+	isInFile  bool
+	isPadded  bool        // a space follows each separator, and is no part of the cell
+	names     []string    // "" for a column without a name
+	members   [][]byte    // for each column, a unique name as JSON, and a colon
+	notations []*notation // for each column; nil leaves its cells as written
+	size      int         // of an object with empty cells
+	required  int         // the number of columns up to the last one with a name
+	key       int         // the index of the key's column, or -1
 }
 
 func (f *file) readHeader(r *row) (*header, error) {
 	decode, err := f.decoder(r.Place, f.held)
 	if err != nil || bytes.IndexByte(r.text, 0) >= 0 {
 		return nil, fmt.Errorf("%s: the header is not text in UTF-8, UTF-16 or Windows-1252: save the file as CSV in UTF-8", r.Place)
-	}
-	if first := bytes.TrimSpace(f.held); bytes.HasPrefix(first, []byte(`{"`)) || bytes.HasPrefix(first, []byte(`[{`)) {
-		return nil, fmt.Errorf("%s: this is JSON and not CSV: use --format json, and --key-json for the key", r.Place)
 	}
 	var names []string
 	for i := range r.ends {
@@ -136,7 +155,7 @@ func (f *file) readHeader(r *row) (*header, error) {
 var numberSyntax = regexp.MustCompile(`^-?\d[\d.,]*$`)
 
 func (f *file) newHeader(at Place, names []string) (*header, error) {
-	h := &header{Place: at, size: len("{}")}
+	h := &header{Place: at, size: len("{}"), notations: make([]*notation, len(names))}
 	taken, repeats := map[string]bool{}, map[string]int{}
 	for _, name := range names {
 		name = strings.TrimSpace(name)
@@ -161,7 +180,10 @@ func (f *file) newHeader(at Place, names []string) (*header, error) {
 		h.members = append(h.members, append(appendString(nil, []byte(member)), ':'))
 		h.size += len(h.members[i]) + len(`"",`)
 	}
-	var err error
+	err := cmp.Or(decimalComma.assign(h, f.Table.DecimalComma), decimalPoint.assign(h, f.Table.DecimalPoint))
+	if err != nil {
+		return nil, err
+	}
 	if h.key, err = f.keyColumn(h.names); err != nil {
 		return nil, fmt.Errorf("%s: %w", at, err)
 	}

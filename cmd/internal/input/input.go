@@ -1,12 +1,15 @@
 // Package input turns files into records and partition keys for the command put.
 //
-// It reads plain lines, JSON and CSV. It holds no more of a line than the record limit, and yields each record
-// without waiting for more input. A bad line becomes a Record with an error, and reading continues after it.
+// It reads plain lines, JSON and CSV. It first judges a sample of a file's start, and fails before the first record if the
+// sample is ambiguous. It holds no more of a line than the record limit. After the sample, only a row that looks like a
+// footer waits for more input. A bad line becomes a Record with an error, and reading continues after it. Each line that
+// is left out gets a warning, unless it is blank.
 package input
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,15 +49,25 @@ type Record struct {
 	Err  error
 }
 
+// Found describes how a file is read.
+type Found struct {
+	File      string   `json:"file"`
+	Format    string   `json:"format"`
+	Separator string   `json:"separator,omitempty"`
+	Columns   []string `json:"columns,omitempty"`
+}
+
 // A Reader reads records from files, one file after the other.
 type Reader struct {
 	Files  []string // "-" is Stdin
 	Stdin  io.Reader
-	Format string
+	Format string // if empty, Lines, or JSON for a file whose values span lines
 	Table  Table
 	Keys   Keys
-	Limit  int          // maximum size of a record's data, in bytes
-	Warn   func(string) // gets each kind of warning once for each file
+	Limit  int             // maximum size of a record's data, in bytes
+	Warn   func(string)    // gets each kind of warning once for each file
+	Found  func(Found)     // optional; called before the first record of each file
+	Stop   <-chan struct{} // optional; once it is closed, no record waits for later lines
 
 	Counts Counts
 
@@ -71,19 +84,34 @@ var errStop = errors.New("stopped")
 // column. It does not read pipes, because they can be read only once.
 func (r *Reader) Check() error {
 	for _, name := range r.Files {
+		trial := Reader{Files: []string{name}, Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}}
 		if name == "-" {
+			if trial.Stdin = unreadPart(r.Stdin); trial.Stdin == nil {
+				continue
+			}
+		} else if info, err := os.Stat(name); err != nil {
+			return fileError(name, err)
+		} else if info.IsDir() {
+			return fmt.Errorf("%s is a directory: name the files in it", name)
+		} else if !info.Mode().IsRegular() {
 			continue
 		}
-		info, err := os.Stat(name)
-		switch {
-		case err != nil:
-			return fileError(name, err)
-		case info.IsDir():
-			return fmt.Errorf("%s is a directory: name the files in it", name)
-		case info.Mode().IsRegular():
-			trial := Reader{Files: []string{name}, Format: r.Format, Table: r.Table, Keys: r.Keys, Limit: r.Limit, Warn: func(string) {}}
-			if err := trial.Read(func(Record) bool { return false }); err != nil {
-				return err
+		if err := trial.Read(func(Record) bool { return false }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unreadPart returns a second reader of the rest of a regular file, or nil for a pipe or a terminal.
+func unreadPart(in io.Reader) io.Reader {
+	switch in := in.(type) {
+	case *io.SectionReader:
+		return new(*in)
+	case *os.File:
+		if info, err := in.Stat(); err == nil && info.Mode().IsRegular() {
+			if at, err := in.Seek(0, io.SeekCurrent); err == nil {
+				return io.NewSectionReader(in, at, info.Size()-at)
 			}
 		}
 	}
@@ -113,16 +141,28 @@ func (r *Reader) readFile(name string, yield func(Record) bool) error {
 		defer opened.Close()
 		f.name, in = name, opened
 	}
+	f.format, f.isRegular = cmp.Or(r.Format, Lines), unreadPart(in) != nil
 	if err := f.open(in); err != nil {
 		return err
 	}
-	switch r.Format {
-	case JSON:
-		return f.readJSON()
-	case CSV:
+	if r.Format == "" && r.Keys.Field == 0 {
+		if err := f.detectFormat(); err != nil {
+			return err
+		}
+	}
+	if f.format == CSV {
 		return f.readCSV()
 	}
+	if f.found(Found{}); f.format == JSON {
+		return f.readJSON()
+	}
 	return f.readLines()
+}
+
+func (f *file) found(details Found) {
+	if details.File, details.Format = f.name, f.format; f.Found != nil {
+		f.Found(details)
+	}
 }
 
 func fileError(name string, err error) error {
@@ -135,11 +175,14 @@ func fileError(name string, err error) error {
 // A file is the state of reading one file.
 type file struct {
 	*Reader
-	name    string
-	isStdin bool
-	yield   func(Record) bool
-	warned  map[string]bool
+	name      string
+	format    string
+	isStdin   bool
+	isRegular bool // no read waits for a writer
+	yield     func(Record) bool
+	warned    map[string]bool
 
+	timed  *timedReader // the source of in
 	in     *bufio.Reader
 	err    error  // ended the input; io.EOF at its regular end
 	line   int64  // the line of the next byte
@@ -163,6 +206,8 @@ func (f *file) grow(b []byte, n int) []byte {
 // here returns the place of the next byte.
 func (f *file) here() Place { return Place{File: f.name, Line: f.line} }
 
+func (f *file) hasMore() bool { return f.err == nil || len(f.unread) > 0 }
+
 // failure returns the error that ended the input, or nil.
 func (f *file) failure() error {
 	if f.err == nil || f.err == io.EOF {
@@ -177,6 +222,12 @@ func (f *file) warn(at Place, format string, args ...any) {
 		f.warned[format] = true
 		f.Warn(at.String() + ": " + fmt.Sprintf(format, args...))
 	}
+}
+
+// leaveOut reports a line that is no part of the table.
+func (f *file) leaveOut(at Place, line []byte, why string) {
+	f.Counts.LeftOut.Add(1)
+	f.Warn(fmt.Sprintf("%s: left out %.80q, because %s", at, line, why))
 }
 
 // accept yields a record. cell is its key's cell in CSV.

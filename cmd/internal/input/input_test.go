@@ -130,7 +130,8 @@ func TestCSVAsPeopleSaveIt(t *testing.T) {
 	colons := strings.ReplaceAll(clean, "¦", ":")
 	check(t, table(Table{}, "name"), "\ufeffsep=:\r\n"+colons, want...)
 	check(t, table(Table{Separator: ':', SkipLines: 2}, "name"), "Report \"\r\nof May\r\n"+colons, want...)
-	check(t, table(Table{}, "k"), "k;net, gross, tax\na;1,5\n", `a={"k":"a","net, gross, tax":"1,5"}`)
+	check(t, table(Table{}, "k"), "k;net, gross, tax\na;1,5\n",
+		"warning: …--decimal-comma", `a={"k":"a","net, gross, tax":"1,5"}`)
 	check(t, table(Table{}, "k"), "v, k, w\n1, a, \" b, c\" \n", `a={"v":"1","k":"a","w":" b, c"}`)
 	check(t, table(Table{}, "k"), "v,k\n 1, a \n", `a={"v":" 1","k":" a "}`)
 	check(t, table(Table{Columns: []string{"k", "v"}}, "k"), "a;1,5,6\n", `a={"k":"a","v":"1,5,6"}`)
@@ -248,7 +249,7 @@ func TestRecordsDoNotWaitForMoreInput(t *testing.T) {
 	for content, format := range map[string]string{
 		"\n": Lines, "a\n": Lines, utf16: Lines, "{}\n": JSON, "{}\r": JSON, "{\n}\n": JSON, "[{},\n": JSON, "a\n1\n": CSV, "a;b\r1;\"2\n\"\r": CSV,
 	} {
-		r := Reader{Files: []string{"-"}, Format: format, Limit: 100, Warn: func(string) {}}
+		r := Reader{Files: []string{"-"}, Format: format, Table: Table{HasNoTitle: true}, Limit: 100, Warn: func(string) {}}
 		r.Stdin = io.MultiReader(strings.NewReader(content), readerFunc(func([]byte) (int, error) {
 			t.Errorf("%q: waits for more", content)
 			return 0, io.EOF

@@ -10,6 +10,11 @@ import (
 
 // readJSON yields JSON lines, objects that span lines, and the elements of arrays of objects.
 func (f *file) readJSON() error {
+	if f.isRegular {
+		if err := f.checkEncoding(); err != nil {
+			return err
+		}
+	}
 	inArray := false
 	for {
 		c, ok := f.nextToken()
@@ -74,6 +79,10 @@ func (f *file) readValue(at Place, first byte, inArray bool) error {
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, value); err != nil {
+		if f.Format == "" && !inArray && at.Last == at.Line { // a log that only starts with indented JSON
+			f.warn(at, "not JSON, so the line is put as text")
+			return f.accept(at, bytes.Clone(value), nil)
+		}
 		return f.refuse(at, fmt.Errorf("not JSON: %w", err))
 	}
 	return f.accept(at, compact.Bytes(), nil)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"unicode/utf8"
 
@@ -44,6 +45,8 @@ type Counts struct {
 	WithoutSeparator atomic.Int64 // the whole line is the key
 	Quoted           atomic.Int64 // the key is in or after a field with quotes
 	Empty            atomic.Int64
+
+	LeftOut atomic.Int64 // lines that are no records: titles, totals, notes and repeated headers
 }
 
 // maxPartitionKey is Kinesis's limit, in characters.
@@ -55,6 +58,9 @@ func (f *file) key(at Place, data, cell []byte) (string, error) {
 	var key []byte
 	switch k := &f.Keys; {
 	case k.Fixed != "":
+		if f.accepted == 0 {
+			f.questionFixedKey(at, data)
+		}
 		return k.Fixed, nil
 	case k.Random:
 		return strconv.FormatUint(rand.Uint64(), 16), nil
@@ -94,6 +100,35 @@ func (f *file) key(at Place, data, cell []byte) (string, error) {
 		return hashName(key), nil
 	}
 	return string(key), nil
+}
+
+// questionFixedKey warns if the key for all records is the name of a field in this record.
+func (f *file) questionFixedKey(at Place, data []byte) {
+	key, name, flag := f.Keys.Fixed, "", "--key-column"
+	if doc := jsonscan.Trim(data); jsonscan.IsObject(doc) && jsonscan.Valid(doc) {
+		for member := range jsonscan.Members(doc) {
+			if member := string(jsonscan.Text(member)); strings.EqualFold(member, key) {
+				name = member
+			}
+		}
+		if path, err := jsonmatch.ParsePath(key); err == nil {
+			if _, ok := path.Find(doc); ok {
+				name = key
+			}
+		}
+		if f.format != CSV {
+			flag = "--key-json"
+		}
+	} else if f.Format == "" { // perhaps the header of CSV
+		for _, separator := range []byte(separators) {
+			if g := parseGrid(data, separator, 1); len(g) > 0 && len(g[0].filled) > 1 && g[0].hasName(key) && !g[0].hasValue() {
+				name = key
+			}
+		}
+	}
+	if name != "" {
+		f.warn(at, "all records get the same key %q, and go to one shard; to use the field of that name, give %s %q", key, flag, name)
+	}
 }
 
 func (k *JSONKey) find(doc []byte) ([]byte, error) {

@@ -16,6 +16,9 @@ func (f *file) readLines() error {
 		if f.line == 1 && f.err != nil && bytes.IndexByte(line, '\r') >= 0 {
 			f.warn(f.here(), `the lines end with CR alone, so they count as one line; use --format csv or json, or tr '\r' '\n'`)
 		}
+		if f.Format == "" && (string(line) == "{" || string(line) == "[") {
+			f.warn(f.here(), "indented JSON seems to start here, but each line becomes a record; --format json reads whole values")
+		}
 		var err error
 		if len(line) > f.Limit {
 			err = f.refuseLong(f.here())

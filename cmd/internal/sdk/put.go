@@ -444,6 +444,7 @@ type PutSummary struct {
 	WithoutSeparator int64 `json:"withoutSeparator"`
 	Quoted           int64 `json:"quoted"`
 	Empty            int64 `json:"empty"`
+	LeftOut          int64 `json:"leftOut"` // lines
 }
 
 // Summary returns the result of Run, with the counts of its input.
@@ -453,6 +454,7 @@ func (p *Put) Summary(in *input.Counts) PutSummary {
 		Stream: p.Stream, Records: n.put, Bytes: n.bytes, TookMs: time.Since(p.began).Milliseconds(),
 		Retried: n.again, Failed: n.failed, Disordered: n.disordered,
 		WithoutKey: in.WithoutKey.Load(), WithoutSeparator: in.WithoutSeparator.Load(), Quoted: in.Quoted.Load(), Empty: in.Empty.Load(),
+		LeftOut: in.LeftOut.Load(),
 	}
 }
 
@@ -472,6 +474,9 @@ func (s PutSummary) String() string {
 	add(s.WithoutSeparator, "without the separator")
 	add(s.Quoted, "with quoted fields")
 	add(s.Empty, "empty")
+	if s.LeftOut > 0 {
+		line += "; " + text.Plural(s.LeftOut, "line") + " left out"
+	}
 	return line
 }
 

@@ -3,7 +3,6 @@ package use
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,8 +26,9 @@ type PutCmd struct {
 	Files      []string `arg:"" name:"file" optional:"" help:"Files to read, in this order. Without a file, or for -, put reads stdin."`
 	formatFlags
 	keyFlags
-	Create       int  `placeholder:"SHARDS" want:"at least 1" help:"Create the stream with this many shards if it does not exist."`
+	Create       int  `aliases:"shards" placeholder:"SHARDS" want:"at least 1" help:"Create the stream with this many shards if it does not exist."`
 	CreateStream bool `env:"-" help:"Create the stream in on-demand mode if it does not exist."`
+	DryRun       bool `env:"-" help:"Put nothing, and call no server. Show the format, the first records with their keys, and the count."`
 	connect.EndpointFlags
 	Batch       int           `default:"500" want:"1 to 500" help:"Maximum number of records in one PutRecords, 1 to 500 (${default})."`
 	Concurrency int           `default:"8" want:"1 to 1000" help:"PutRecords calls in flight (${default}; 1 for one shard and no key option). All lines with the same key go through the same one, in order."`
@@ -38,10 +38,14 @@ type PutCmd struct {
 }
 
 type formatFlags struct {
-	Format    string   `enum:"lines,json,csv" default:"lines" env:"-" help:"What becomes a record: lines (each line, the default), json (each value) or csv (each row, as a JSON object)."`
+	Format    string   `enum:"lines,json,csv" default:"lines" env:"-" help:"What becomes a record: lines (each line), json (each value) or csv (each row, as a JSON object). The default is lines, or json for indented JSON."`
 	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
 	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
-	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Skip this many lines at the start of each CSV file, such as a title."`
+	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Number of lines above the header of each CSV file. By default, put finds the header below titles."`
+	AllRows   bool     `env:"-" help:"Read totals and notes below the header of CSV as rows. By default, put names them and leaves them out."`
+
+	DecimalComma []string `env:"-" placeholder:"COLUMN" help:"Columns of CSV with numbers such as 1.250,50. put stores 1250.50, which a search can compare."`
+	DecimalPoint []string `env:"-" placeholder:"COLUMN" help:"The same for numbers such as 1,250.50."`
 }
 
 type keyFlags struct {
@@ -55,7 +59,7 @@ type keyFlags struct {
 }
 
 func (PutCmd) Help() string {
-	return `Each line becomes one record, without its line end. With --format json, put reads JSON lines, indented objects or an array of objects. With --format csv, each row becomes a JSON object with the names of the header.
+	return `Each line becomes one record, without its line end. With --format json, put reads JSON lines, indented objects or an array of objects. With --format csv, each row becomes a JSON object with the names of the header, and put names the titles, totals and notes that it leaves out. Records can't be taken back, so try a new file with --dry-run.
 
 The partition key selects the shard, and records with the same key keep their order. Without a --key option the key is a hash of the record, which spreads records evenly. If the stream's record distribution is AUTO, records have no order, and no key without a --key option.
 
@@ -65,6 +69,7 @@ After Ctrl-C or SIGTERM, put stops reading, and gives up at the first batch that
 
 Examples:
   echo hello | shardstream put greetings --create-stream
+  shardstream put orders orders.csv --key-column customer --dry-run
   shardstream put orders orders.csv --create 4 --key-column customer
   shardstream put events monday.jsonl tuesday.jsonl --key-json user.id
   gzip -dc events.json.gz | shardstream put events --format json
@@ -76,6 +81,13 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 	in, err := c.reader(e)
 	if err != nil {
 		return err
+	}
+	if in.Format == input.Lines && cli.OriginOf(command, "format").Rank == cli.ByDefault {
+		in.Format = ""
+	}
+	in.Table.HasNoTitle = cli.OriginOf(command, "skip-lines").Rank != cli.ByDefault
+	if c.DryRun {
+		return c.dryRun(e, in)
 	}
 	client, err := c.Client(e.Ctx)
 	if err != nil {
@@ -97,8 +109,8 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		p.Concurrency = 1 // the shard then has the lines in their order
 	}
 	in.Limit, in.Keys.Optional, in.Warn = p.Limit, p.Auto, p.Warn
-	if !c.Quiet {
-		c.advise(e, in, p.Auto)
+	if !c.Quiet && p.Auto && c.keyFlags != (keyFlags{}) {
+		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
 	}
 	err = p.Run(e.Ctx, in.Read)
 	if summary := p.Summary(&in.Counts); c.JSON {
@@ -109,18 +121,6 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		fmt.Fprintf(e.Stderr, "warning: the key is missing or doubtful in %s\n", text.Plural(n, "record"))
 	}
 	return err
-}
-
-// advise points out options that probably do not do what the user wants.
-func (c *PutCmd) advise(e *cli.Env, in *input.Reader, isAuto bool) {
-	hasKey := c.keyFlags != keyFlags{}
-	if isAuto && hasKey {
-		fmt.Fprintf(e.Stderr, "stream %s has the record distribution AUTO, so lines with the same key do not keep their order\n", c.StreamName)
-	}
-	formats := map[string]string{".csv": input.CSV, ".tsv": input.CSV, ".json": input.JSON}
-	if format := formats[strings.ToLower(filepath.Ext(in.Files[0]))]; format != "" && in.Format == input.Lines {
-		fmt.Fprintf(e.Stderr, "each line of %s becomes a record as it is; --format %s reads its structure\n", in.Files[0], format)
-	}
 }
 
 // creation returns the request that creates a missing stream, or nil.
@@ -139,8 +139,10 @@ func (c *PutCmd) creation() *kinesis.CreateStreamInput {
 // reader returns the reader that the flags describe.
 func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 	in := &input.Reader{
-		Files: c.Files, Stdin: e.Stdin, Format: c.Format, Limit: sdk.MaxRecord,
-		Table: input.Table{Columns: c.Columns, SkipLines: c.SkipLines},
+		Files: c.Files, Stdin: e.Stdin, Format: c.Format, Limit: sdk.MaxRecord, Stop: e.Ctx.Done(),
+		Table: input.Table{
+			Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint,
+		},
 		Keys: input.Keys{
 			Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
 		},
@@ -164,6 +166,8 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 		return nil, cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
 	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
 		return nil, cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
+	case in.Format != input.CSV && (c.AllRows || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
+		return nil, cli.Usagef("--all-rows, --decimal-comma and --decimal-point go with --format csv")
 	case slices.Contains(in.Files, ""):
 		return nil, cli.Usagef("a file's name is empty")
 	}

@@ -1,0 +1,87 @@
+package input
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+var (
+	indentedJSON   = regexp.MustCompile(`(?m)^[\[{][ \t{]*[\r\n]\s*["'{\[/]`)
+	arrayOfObjects = regexp.MustCompile(`^\[\s*\{\s*"`)
+)
+
+// detectFormat chooses between lines and JSON for a file whose format the user has not stated. It chooses JSON only
+// if lines would cut a value into pieces. A pipe waits only if its first line is blank or is an incomplete value.
+func (f *file) detectFormat() error {
+	sample, end := f.peekUntil(hasLine)
+	first := firstLine(sample)
+	if _, _, err := scanJSON(first); f.isRegular || len(first) == 0 || err == io.ErrUnexpectedEOF {
+		sample, end = f.sample(patience)
+	}
+	first = firstLine(sample)
+	extension := strings.ToLower(filepath.Ext(f.name))
+	values, spansLines, err := scanJSON(sample)
+	if err == io.ErrUnexpectedEOF && end != io.EOF {
+		err = nil
+	}
+	indented := indentedJSON.FindIndex(bytes.TrimSpace(sample))
+	switch {
+	case err == nil && spansLines:
+		f.format = JSON
+		f.warn(f.here(), "read as JSON, because a value spans lines; --format lines puts each line as it is")
+	case err == nil && values > 1 && bytes.IndexByte(sample, '\n') < 0 && hasLine(sample):
+		f.format = JSON
+		f.warn(f.here(), "read as JSON, because the lines end with CR alone")
+	case err != nil && indented != nil && (extension == ".json" || indented[0] == 0 && (values == 0 || err != errNoValue)):
+		return fmt.Errorf("%s looks like indented JSON, but is not valid (%v): "+
+			"--format json --dry-run names the bad records, and --format lines puts each line as it is", f.name, err)
+	case err == nil && values <= 1 && arrayOfObjects.Match(first):
+		f.warn(f.here(), "the whole array becomes one record; --format json puts each element, and --format lines ends this warning")
+	case err != nil && (extension == ".json" || extension == ".jsonl" || extension == ".ndjson"):
+		f.warn(f.here(), "not all of the file is JSON, but each line becomes a record; --format json puts only the valid ones")
+	case values == 0 && (extension == ".csv" || extension == ".tsv" || startsWithTable(sample)):
+		f.warn(f.here(), "each line becomes a record as it is, also a header; "+
+			"--format csv reads the table, and --format lines ends this warning")
+	}
+	return nil
+}
+
+var errNoValue = errors.New("it has text outside of objects and arrays")
+
+// scanJSON counts the objects and arrays at the start of b. spansLines includes a last value that is incomplete.
+func scanJSON(b []byte) (values int, spansLines bool, err error) {
+	for d := json.NewDecoder(bytes.NewReader(b)); ; values++ {
+		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
+		if len(rest) == 0 {
+			return values, spansLines, nil
+		}
+		if rest[0] != '{' && rest[0] != '[' {
+			return values, spansLines, errNoValue
+		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err == io.ErrUnexpectedEOF {
+			return values, spansLines || hasLine(rest), err
+		} else if err != nil && values > 0 && len(firstLine(rest)) > 1 { // such as "[INFO] ready"
+			return values, spansLines, errNoValue
+		} else if err != nil {
+			return values, spansLines, err
+		}
+		spansLines = spansLines || hasLine(value)
+	}
+}
+
+// startsWithTable reports whether the first line has names for columns of numbers.
+func startsWithTable(sample []byte) bool {
+	for _, separator := range []byte(separators) {
+		if g := parseGrid(sample, separator, 1); len(g) > 2 && g.startsTable(0) && g.namesValues(0) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,239 @@
+package input
+
+import (
+	"bytes"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// These bound the rows that wait for the end of the table.
+const (
+	maxFooterRows = 100
+	maxFooterRow  = 16 << 10 // bytes
+)
+
+var (
+	totalSyntax = regexp.MustCompile(`(?i)^((grand |sub-? ?)?totals?|sum|(gesamt|zwischen)?summe|gesamt|` +
+		`totale|totaal|合計|合计|итого)(:| \(.*\))?$`)
+	unitsSyntax = regexp.MustCompile(`^([- ]|\[[^\]\d"]+\]|\([^)\d]+\))+$`) // the cells of a row, joined
+	partSyntax  = regexp.MustCompile(`(?i)^(sub|zwischen)`)
+	noteSyntax  = regexp.MustCompile(`(?i)^(# |\x60{3}|\*+ ?\pL|©|copyright |confidential\b|` +
+		`(sources?|notes?|quelle|stand|filters?|totals?( \w+)?|rows):|` +
+		`(report )?(generated|exported|printed|created|downloaded)(:| (on|at|by|from|with):? \S| \d)|end of (report|file|data)|page \d|` +
+		`\(?\d+ (rows?|records?)\b)`)
+)
+
+// A body reads the rows below a header. It holds back rows that look like a footer, until it knows whether data follows.
+type body struct {
+	*file
+	header   *header
+	columns  []column
+	rows     int  // of data
+	afterGap bool // the previous row is blank
+	footer   []footerRow
+}
+
+type footerRow struct {
+	row
+	raw  []byte
+	what string
+}
+
+// A column sums up the rows of data so far.
+type column struct {
+	hasText, hasEmpty, hasNumber bool
+	isQuestioned                 bool
+	sum, part                    amount // part starts after the last subtotal
+}
+
+// An amount is a number read with a decimal point, and read with a decimal comma.
+type amount [2]float64
+
+// parseAmount reads a number leniently. It serves only to recognize sums, and never changes a record.
+func parseAmount(cell []byte) (a amount, ok bool) {
+	digits, sign := 0.0, 1.0
+	var scale amount
+	for _, c := range string(cell) {
+		switch {
+		case '0' <= c && c <= '9':
+			digits, ok = 10*digits+float64(c-'0'), true
+			scale = amount{10 * scale[0], 10 * scale[1]}
+		case c == '.':
+			scale[0] = 1
+		case c == ',':
+			scale[1] = 1
+		case c == '-' || c == '−' || c == '(':
+			sign = -1
+		case ok && (c == 'e' || c == 'E'):
+			n, err := strconv.ParseFloat(strings.Replace(string(cell), ",", ".", 1), 64)
+			return amount{n, n}, err == nil
+		case unicode.IsLetter(c):
+			return a, false
+		}
+	}
+	return amount{sign * digits / max(1, scale[0]), sign * digits / max(1, scale[1])}, ok
+}
+
+func (a amount) plus(b amount) amount { return amount{a[0] + b[0], a[1] + b[1]} }
+
+func (a amount) equals(b amount) bool {
+	return a[0] != 0 && (math.Abs(a[0]-b[0]) < 0.006 || math.Abs(a[1]-b[1]) < 0.006)
+}
+
+// add takes a row that is well formed and not blank. raw is the row as written.
+func (b *body) add(r *row, raw []byte) error {
+	what := b.classify(r)
+	b.afterGap = false
+	switch what {
+	case aSubtotal:
+		for i := range b.columns {
+			b.columns[i].part = amount{}
+		}
+		fallthrough
+	case aRule:
+		b.leaveOutRow(r.Place, raw, what)
+		return nil
+	case aTotal, aNote:
+		if len(b.footer) < maxFooterRows {
+			b.footer = append(b.footer, footerRow{row{r.Place, slices.Clone(r.text), slices.Clone(r.ends)}, slices.Clone(raw), what})
+			return nil
+		}
+	}
+	if err := b.resume(); err != nil {
+		return err
+	}
+	b.measure(r)
+	return b.acceptRow(b.header, r, raw)
+}
+
+// addBad takes a row that readRow has refused.
+func (b *body) addBad(at Place, cause error) error {
+	if err := b.resume(); err != nil {
+		return err
+	}
+	if cause == errLong {
+		return b.refuseLong(at)
+	}
+	return b.refuse(at, cause)
+}
+
+func (b *body) measure(r *row) {
+	b.rows++
+	for i := range min(len(r.ends), len(b.columns)) {
+		if c, cell := &b.columns[i], r.cell(i); len(cell) == 0 {
+			c.hasEmpty = true
+		} else if a, ok := parseAmount(cell); ok {
+			c.sum, c.part, c.hasNumber = c.sum.plus(a), c.part.plus(a), true
+			b.questionNumber(r.Place, i, cell)
+		} else {
+			c.hasText = true
+		}
+	}
+}
+
+// resume yields the rows that looked like a footer, because the table continues.
+func (b *body) resume() error {
+	for _, r := range b.footer {
+		b.warn(r.Place, "read as a row, although it looks like %s, because the table does not end here", r.what)
+		b.measure(&r.row)
+		if err := b.acceptRow(b.header, &r.row, r.raw); err != nil {
+			return err
+		}
+	}
+	b.footer = nil
+	return nil
+}
+
+// end reports the footer.
+func (b *body) end() {
+	for _, r := range b.footer {
+		b.leaveOutRow(r.Place, r.raw, r.what)
+	}
+}
+
+func (b *body) leaveOutRow(at Place, raw []byte, what string) {
+	b.leaveOut(at, raw, "it looks like "+what+"; --all-rows reads it as a row")
+}
+
+// The kinds of rows that are no data.
+const (
+	aRule     = "a line under the header"
+	aSubtotal = "a subtotal"
+	aTotal    = "a total"
+	aNote     = "a note"
+)
+
+// classify returns the kind of a row, or "" for data. A word alone never decides, because a customer can be called Total.
+func (b *body) classify(r *row) string {
+	if b.Table.AllRows || len(r.text) > maxFooterRow {
+		return ""
+	}
+	if b.rows == 0 && b.header.isInFile && len(b.columns) > 1 && bytes.Contains(r.text, []byte("---")) && ruleSyntax.Match(r.text) &&
+		!slices.Contains(r.trimmedCells(), "-") {
+		return aRule
+	}
+	if b.rows == 0 && unitsSyntax.Match(r.text) {
+		b.warn(r.Place, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
+	}
+	first, filled, hasHole := 0, 0, false // a hole is an empty cell in a column that had none
+	for i := range max(len(r.ends), b.header.required) {
+		if i >= len(r.ends) || len(bytes.TrimSpace(r.cell(i))) == 0 {
+			hasHole = hasHole || i < b.header.required && !b.columns[i].hasEmpty
+		} else if filled++; filled == 1 {
+			first = i
+		}
+	}
+	if first >= len(b.columns) {
+		return ""
+	}
+	label := bytes.TrimSpace(r.cell(first))
+	_, isNumber := parseAmount(label)
+	isMisplaced := !isNumber && b.columns[first].hasNumber && !b.columns[first].hasText
+	isApart, isShort := b.afterGap || len(b.footer) > 0, len(r.ends) < b.header.required
+	switch {
+	case isNumber:
+		if first > 0 && hasHole && b.rows > 2 && b.hasSum(r, first) {
+			b.warn(r.Place, "read as a row, although it may be a total")
+		}
+	case b.rows > 0 && mayBeTotal(label) && totalSyntax.Match(label):
+		hasSum := b.hasSum(r, first+1)
+		if hasSum && partSyntax.Match(label) && (hasHole || b.rows > 1) {
+			return aSubtotal
+		} else if isMisplaced || hasSum && (hasHole || b.rows > 1) || hasHole && filled == 1 {
+			return aTotal
+		}
+		b.warn(r.Place, "read as a row, although it may be a total")
+	case filled > 2 && !isShort, !isApart && !hasHole && !isMisplaced:
+	case noteSyntax.Match(label):
+		if isShort || len(r.ends) > len(b.columns) || b.rows > 0 && (filled == 1 || isMisplaced || bytes.HasSuffix(label, []byte(":"))) {
+			return aNote
+		}
+	case isApart && filled == 1 && hasHole:
+		if words := len(bytes.Fields(label)); words > 1 && isMisplaced || words > 3 && isShort {
+			return aNote
+		}
+		b.warn(r.Place, "read as a row, although it may be a note")
+	}
+	return ""
+}
+
+// mayBeTotal spares most rows the regular expression.
+func mayBeTotal(label []byte) bool {
+	return len(label) > 2 && (label[0] > unicode.MaxASCII || strings.IndexByte("gstzGSTZ", label[0]) >= 0)
+}
+
+// hasSum reports whether the cells from the given one on have no text, and one is the sum of its column.
+func (b *body) hasSum(r *row, from int) (found bool) {
+	for i := from; i < min(len(r.ends), len(b.columns)); i++ {
+		a, ok := parseAmount(r.cell(i))
+		if !ok && !nullSyntax.Match(bytes.TrimSpace(r.cell(i))) {
+			return false
+		}
+		found = found || a.equals(b.columns[i].sum) || a.equals(b.columns[i].part)
+	}
+	return found
+}

@@ -1,0 +1,119 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/input"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+)
+
+// A dry run shows this many records, and this many characters of each.
+const (
+	previewRecords = 5
+	previewLength  = 1000
+)
+
+// A putPreview is the result of put --dry-run.
+type putPreview struct {
+	Stream  string          `json:"stream"`
+	Files   []input.Found   `json:"files"`
+	First   []previewRecord `json:"first"`
+	Records int64           `json:"records"`
+	Bytes   int64           `json:"bytes"`
+	Largest int             `json:"largestBytes"`
+	Failed  int64           `json:"failed"`
+	LeftOut int64           `json:"leftOut"`
+}
+
+type previewRecord struct {
+	File string `json:"file"`
+	Line int64  `json:"line"`
+	Key  string `json:"partitionKey"`
+	Text string `json:"text"`
+}
+
+// dryRun reads the input as a put does, until its end or Ctrl-C, and prints what a put would store.
+func (c *PutCmd) dryRun(e *cli.Env, in *input.Reader) error {
+	if err := in.Check(); err != nil {
+		return err
+	}
+	p := &putPreview{Stream: c.StreamName, Files: []input.Found{}, First: []previewRecord{}}
+	// A read from a pipe can't be interrupted, so the reader may outlive the command. It leaves all effects to this goroutine.
+	steps := make(chan func(), 256)
+	do := func(step func()) bool {
+		select {
+		case steps <- step:
+			return true
+		case <-e.Ctx.Done():
+			return false
+		}
+	}
+	in.Warn = func(message string) { do(func() { fmt.Fprintln(e.Stderr, "warning:", message) }) }
+	in.Found = func(f input.Found) { do(func() { p.Files = append(p.Files, f) }) }
+	var err error
+	ended := false
+	go func() {
+		result := in.Read(func(r input.Record) bool { return do(func() { p.add(r, e.Stderr) }) })
+		do(func() { ended, err = true, result })
+	}()
+	for !ended && e.Ctx.Err() == nil {
+		select {
+		case step := <-steps:
+			step()
+		case <-e.Ctx.Done():
+		}
+	}
+	switch {
+	case err != nil:
+		return err
+	case e.Ctx.Err() != nil:
+		err = fmt.Errorf("%w before the end of the input", sdk.ErrInterrupted)
+	case p.Failed > 0:
+		err = fmt.Errorf("%s of %s could not be put", text.Count(p.Failed), text.Plural(p.Records+p.Failed, "record"))
+	}
+	p.LeftOut = in.Counts.LeftOut.Load()
+	return cmp.Or(c.Print(e, p, p.show), err)
+}
+
+func (p *putPreview) add(r input.Record, problems io.Writer) {
+	if r.Err != nil {
+		p.Failed++
+		fmt.Fprintf(problems, "%s: not put: %v\n", r.Place, r.Err)
+		return
+	}
+	p.Records, p.Bytes, p.Largest = p.Records+1, p.Bytes+int64(len(r.Data)), max(p.Largest, len(r.Data))
+	if len(p.First) < previewRecords {
+		start := fmt.Sprintf("%.*s", previewLength, r.Data)
+		if len(start) < len(r.Data) {
+			start += "…"
+		}
+		p.First = append(p.First, previewRecord{r.File, r.Line, r.Key, start})
+	}
+}
+
+func (p *putPreview) show(w io.Writer) {
+	for _, f := range p.Files {
+		fmt.Fprintf(w, "%s: %s", f.File, f.Format)
+		if len(f.Columns) > 0 {
+			fmt.Fprintf(w, ", separator %q, columns %s", f.Separator, text.Printable([]byte(strings.Join(f.Columns, ", "))))
+		}
+		fmt.Fprintln(w)
+	}
+	table := cli.NewTable(w)
+	fmt.Fprintln(table, "LINE\tKEY\tRECORD")
+	for _, r := range p.First {
+		fmt.Fprintf(table, "%d\t%s\t%s\n", r.Line, text.Printable([]byte(r.Key)), text.Printable([]byte(r.Text)))
+	}
+	_ = table.Flush()
+	fmt.Fprintf(w, "%s (%s, the largest %s) would be put into %s",
+		text.Plural(p.Records, "record"), text.Bytes(p.Bytes), text.Bytes(p.Largest), p.Stream)
+	if p.LeftOut > 0 {
+		fmt.Fprintf(w, "; %s left out", text.Plural(p.LeftOut, "line"))
+	}
+	fmt.Fprintln(w)
+}

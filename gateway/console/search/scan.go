@@ -8,6 +8,7 @@ import (
 
 	"shardstream/gateway/console/tail"
 	"shardstream/internal/payload"
+	"shardstream/internal/recordfilter"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -186,7 +187,7 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 	}
 	w.sample.Add(data)
 	matches, err := w.filter.Match(ctx, data, &w.scratch)
-	if err != nil || matches && !w.add(w.newRecord(arrivalMs, key, data, isGzip, part)) {
+	if err != nil || matches && !w.add(w.newRecord(ctx, arrivalMs, key, data, isGzip, part)) {
 		return false, err
 	}
 	if payload.IsPacked(data) {
@@ -196,14 +197,19 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 }
 
 // newRecord copies the data, because the batches are on loan.
-func (w *scanner) newRecord(arrivalMs int64, key, data []byte, isGzip bool, part int) Record {
+func (w *scanner) newRecord(ctx context.Context, arrivalMs int64, key, data []byte, isGzip bool, part int) Record {
 	sh, size := w.shard, len(data)
+	var match *recordfilter.Excerpt
+	// The page marks other matches itself. It can't run the regular expression, because a browser may backtrack for hours.
+	if w.request.Locate && (w.request.Regexp != "" || size > tail.MaxData) {
+		match = w.filter.Locate(ctx, data)
+	}
 	if !w.request.Whole {
 		data = data[:min(size, tail.MaxData)]
 	}
 	sh.order = max(sh.order, arrivalMs)
 	r := Record{
-		Shard: sh.Number, ArrivalMs: arrivalMs, order: sh.order,
+		Shard: sh.Number, ArrivalMs: arrivalMs, Match: match, order: sh.order,
 		Sequence: stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh.Shard), stream.Offset(sh.next), arrivalMs/1000).String(),
 		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
 	}
@@ -226,6 +232,9 @@ func (s *step) add(r Record) bool {
 		return false
 	}
 	s.answer.Records, s.weight = append(s.answer.Records, r), s.weight+r.Weight()
+	if m := r.Match; m != nil {
+		s.weight += len(m.Before) + len(m.Text) + len(m.After)
+	}
 	if s.isFull() {
 		s.stopped.Store(true)
 	}

@@ -38,8 +38,9 @@ type Query struct {
 // Request continues a search if it has a cursor, and otherwise starts a search.
 type Request struct {
 	Query
-	Limit  int    `json:"limit"` // of the matches in this step
-	Whole  bool   `json:"whole"` // do not cut the data
+	Limit  int    `json:"limit"`  // of the matches in this step
+	Whole  bool   `json:"whole"`  // do not cut the data
+	Locate bool   `json:"locate"` // set Record.Match
 	Cursor []byte `json:"cursor"`
 }
 
@@ -49,7 +50,8 @@ type Record struct {
 	Sequence  string `json:"sequence"`
 	ArrivalMs int64  `json:"arrivalMs"`
 	tail.Payload
-	Part *int `json:"part,omitempty"` // the index in the aggregate
+	Part  *int                  `json:"part,omitempty"` // the index in the aggregate
+	Match *recordfilter.Excerpt `json:"match,omitempty"`
 
 	order int64 // ArrivalMs, or later if a parent's clock was ahead
 }

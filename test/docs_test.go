@@ -107,7 +107,7 @@ func TestThreatModelNamesItsTests(t *testing.T) {
 		text, _ := os.ReadFile(path)
 		defined = append(defined, text...)
 	}
-	page, err := os.ReadFile("../docs/security.md")
+	page, err := os.ReadFile("../docs/threat-model.md")
 	claims := regexp.MustCompile(`(?m)^\| [A-Z0-9][^|]+\|[^|\n]+\|([^|\n]*)\|$`).FindAllStringSubmatch(string(page), -1)
 	if len(claims) < 20 {
 		t.Fatalf("found only %d claims: %v", len(claims), err)

@@ -118,7 +118,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 		return 0, "", err
 	})
 	if err := cmp.Or(err, stored.Reaches(sh.next)); errors.Is(err, shardread.ErrLost) {
-		return shardread.Page{End: sh.end}, nil
+		return shardread.Page{End: sh.end}, w.confirmLeader(ctx)
 	} else if err != nil {
 		return shardread.Page{}, err
 	}
@@ -126,6 +126,19 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 	return stored.Open(sh.next, shardread.Limits{Records: limit, Epoch: sh.Epoch}, func(b stream.Batch) (stream.Batch, error) {
 		return w.call.Decrypt(ctx, w.view, w.stream, b)
 	})
+}
+
+// confirmLeader fails if the shard has a newer leader than the step knows. A deposed leader answers until its read
+// lease ends, and lacks records that exist.
+func (w *scanner) confirmLeader(ctx context.Context) error {
+	m, err := w.call.Metacache.Linearizable(ctx)
+	if err != nil {
+		return err
+	}
+	if v := m.Stream(w.stream.Id); v == nil || v.Shard(w.shard.Number).GetEpoch() != w.shard.Epoch {
+		return stream.Errorf(stream.NotLeader, "search", "the shard has a new leader")
+	}
+	return nil
 }
 
 // skipTo passes over records that have expired, or that a recovery has given up.

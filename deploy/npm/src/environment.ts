@@ -21,11 +21,38 @@ const removed = new RegExp(
     "|WEB_IDENTITY_|CONTAINER_|USE_(FIPS|DUALSTACK)_))",
 );
 
-/** Returns a copy of process.env that leads to the node. */
-export function forClients(endpoint: string, operator: string, certificate?: string): Environment {
+// The node serves a part of these services too.
+const sideServices = ["cloudwatch", "dynamodb", "lambda", "sts"] as const;
+export type SideService = (typeof sideServices)[number];
+
+// The URL of this machine, or of a container by its name. Any other host could be AWS, also a private address.
+const mockUrl = new RegExp(
+  String.raw`^https?://(127(\.\d+){3}|0\.0\.0\.0|\[::1\]|[a-z][\w-]*|([\w-]+\.)*localhost(\.localstack\.cloud)?` +
+    String.raw`|host\.docker\.internal)(:\d+)?(/|$)`,
+  "i",
+);
+
+/** Returns the services whose calls go to the node even if the user has a mock of them. */
+export function ownServices(mocked: readonly SideService[]): string[] {
+  if (![...mocked].every((service) => sideServices.includes(service))) {
+    throw new Error(`mocked is ${JSON.stringify(mocked)}: want a list with some of ${sideServices.join(", ")}`);
+  }
+  return ["kinesis", ...sideServices.filter((service) => !mocked.includes(service))];
+}
+
+/** Returns a copy of process.env that leads to the node, and to the user's mocks of services that are not in own. */
+export function forClients(endpoint: string, operator: string, certificate: string | undefined, own: string[]): Environment {
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !removed.test(name)));
+  const hosts = new Set([new URL(endpoint).hostname]);
+  for (const [name, url = ""] of Object.entries(process.env)) {
+    const service = /^AWS_ENDPOINT_URL_(.+)/.exec(name)?.[1].toLowerCase();
+    const host = mockUrl.exec(url)?.[1];
+    if (!service || !host || own.includes(service)) continue;
+    env[name] = url;
+    hosts.add(host === "[::1]" ? "::1" : host.toLowerCase());
+  }
   const theirs = [env.no_proxy, env.NO_PROXY].find(Boolean);
-  const direct = theirs === "*" ? theirs : [theirs, new URL(endpoint).hostname].filter(Boolean).join(",");
+  const direct = theirs === "*" ? theirs : [theirs, ...hosts].filter(Boolean).join(",");
   return {
     ...env,
     ...account,

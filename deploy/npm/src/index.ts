@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { apply, account, forClients } from "./environment";
+import { apply, account, forClients, ownServices, type SideService } from "./environment";
 import { Process, timeoutMs } from "./process";
 
 export interface Options {
@@ -15,6 +15,8 @@ export interface Options {
   flags?: readonly string[];
   /** The node's variables. It inherits no settings from this process. */
   env?: Record<string, string>;
+  /** The node also gets the calls of these services. List those whose `AWS_ENDPOINT_URL_*` leads to your own mock. */
+  mocked?: readonly SideService[];
 }
 
 export type FaultKind = "throttle" | "internal-error" | "expired-iterator";
@@ -34,7 +36,7 @@ export interface Shardstream {
     useFipsEndpoint: boolean;
     useDualstackEndpoint: boolean;
   };
-  /** A whole environment for a child process: `process.env`, changed so that AWS's SDKs call only this node. */
+  /** A whole environment for a child process: `process.env`, with AWS's SDKs led to this node or your mocks. */
   readonly env: Record<string, string | undefined>;
   /** Makes `env` this process's environment until `stop()`. Call it before your code creates its clients. */
   readonly useEnv: () => void;
@@ -63,8 +65,10 @@ const defaultFlags = [
   "--transition-delay=0",
 ];
 
-/** Returns the path of the program, which the package for this platform contains. */
+/** Returns the path of the program. An install from git builds it, and a release has it in a package for each platform. */
 export function binary(): string {
+  const built = join(__dirname, "..", "bin", "shardstream");
+  if (existsSync(built)) return built;
   const name = `shardstream-${process.platform}-${process.arch}`;
   try {
     return require.resolve(`${name}/bin/shardstream`, { paths: [__dirname, process.cwd()] });
@@ -81,7 +85,8 @@ export function binary(): string {
  * Starts an empty node on a free port, and resolves when it serves.
  * The node ends with this process at the latest, and then removes its data.
  */
-export async function start({ flags = [], env = {} }: Options = {}): Promise<Shardstream> {
+export async function start({ flags = [], env = {}, mocked = [] }: Options = {}): Promise<Shardstream> {
+  const own = ownServices(mocked);
   const folder = mkdtempSync(join(tmpdir(), "shardstream-ready-"));
   const file = join(folder, "ready.json");
   let child: Process | undefined;
@@ -92,7 +97,7 @@ export async function start({ flags = [], env = {} }: Options = {}): Promise<Sha
       if (child.outcome !== undefined || deadline.aborted) throw child.error("shardstream did not start");
       await sleep(5);
     }
-    return running(child, JSON.parse(readFileSync(file, "utf8")) as Ready);
+    return running(child, JSON.parse(readFileSync(file, "utf8")) as Ready, own);
   } catch (error) {
     await child?.stop();
     throw error;
@@ -101,7 +106,7 @@ export async function start({ flags = [], env = {} }: Options = {}): Promise<Sha
   }
 }
 
-function running(child: Process, { endpoint, operator, pid, certificate }: Ready): Shardstream {
+function running(child: Process, { endpoint, operator, pid, certificate }: Ready, own: string[]): Shardstream {
   const ca = certificate && readFileSync(certificate);
   let restoreEnv: (() => void) | undefined;
 
@@ -135,10 +140,10 @@ function running(child: Process, { endpoint, operator, pid, certificate }: Ready
       useDualstackEndpoint: false,
     },
     get env() {
-      return forClients(endpoint, operator, certificate);
+      return forClients(endpoint, operator, certificate, own);
     },
     useEnv: () => {
-      restoreEnv ??= apply(forClients(endpoint, operator, certificate));
+      restoreEnv ??= apply(forClients(endpoint, operator, certificate, own));
     },
     reset: () => call("POST", "reset", {}),
     fault: (kind, stream, rate = 1) => call("POST", "faults", { kind, stream, rate, durationMs: 0 }),

@@ -4,13 +4,15 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { createServer as createHttpServer } from "node:http";
 import { createRequire } from "node:module";
 import { createServer } from "node:net";
-import { tmpdir } from "node:os";
+import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kinesis } from "@aws-sdk/client-kinesis";
+import { S3 } from "@aws-sdk/client-s3";
 import { binary, start } from "shardstream";
 
 const record = { StreamName: "orders", PartitionKey: "a", Data: Buffer.from("hello") };
@@ -87,6 +89,39 @@ test("the user's settings reach neither the node nor the clients", async (t) => 
   assert.deepEqual((await new Kinesis().listStreams({})).StreamNames, []);
   await node.stop();
   assert.deepEqual({ ...process.env }, before);
+});
+
+test("only the endpoints of mocks stay", async (t) => {
+  const node = await start({ mocked: ["lambda"] });
+  t.after(node.stop);
+  setEnv(t, { no_proxy: "internal" });
+  for (const [service, url, direct] of JSON.parse(readFileSync("../python/tests/endpoints.json", "utf8"))) {
+    const name = `AWS_ENDPOINT_URL_${service}`;
+    process.env[name] = url;
+    assert.equal(node.env[name] === url, direct !== null, `${name}=${url}`);
+    assert.equal(node.env.no_proxy, `internal,${direct ?? "127.0.0.1"}`);
+    delete process.env[name];
+  }
+  await assert.rejects(start({ mocked: ["dynamo"] }), /dynamo.*some of cloudwatch, dynamodb/);
+});
+
+const skip = Object.values(networkInterfaces()).flat().some(({ internal }) => !internal) && "needs a network with only loopback";
+
+test("S3's calls go to its mock", { skip }, async (t) => {
+  const mock = createHttpServer((request, response) => response.end("from the mock")).listen(0, "127.0.0.1");
+  await once(mock, "listening");
+  t.after(() => mock.close());
+  const node = await started(t, "--stream", "orders");
+  setEnv(t, { AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${mock.address().port}` });
+  node.useEnv();
+  const { Body } = await new S3().getObject({ Bucket: "reports", Key: "a" });
+  assert.equal(await Body.transformToString(), "from the mock");
+  assert.deepEqual((await new Kinesis().listStreams({})).StreamNames, ["orders"]);
+});
+
+test("the node refuses a call that nobody mocks", { skip }, async (t) => {
+  (await started(t)).useEnv();
+  await assert.rejects(new S3({ maxAttempts: 1 }).createBucket({ Bucket: "reports" }), (error) => error.$metadata.httpStatusCode >= 400);
 });
 
 test("a child process and the reset trust the node's certificate", async (t) => {

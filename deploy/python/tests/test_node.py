@@ -1,5 +1,6 @@
 """Tests start() and Node with the real program."""
 
+import json
 import os
 import signal
 import subprocess
@@ -55,6 +56,21 @@ def test_users_settings_reach_neither_node_nor_clients(monkeypatch: pytest.Monke
         assert (os.environ["AWS_MAX_ATTEMPTS"], os.environ["no_proxy"]) == ("1", "internal,127.0.0.1")
         subprocess.run([binary(), "put", "orders", "--give-up-after=5s"], input=b"hello\n", check=True)
     assert dict(os.environ) == before
+
+
+def test_only_the_endpoints_of_mocks_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A row has a service, its URL, and the hosts that bypass a proxy if the URL stays. The npm package shares the rows.
+    rows = json.loads(Path(__file__).with_name("endpoints.json").read_text())
+    monkeypatch.setenv("no_proxy", "internal")
+    with start(mocked=["lambda"]) as node:
+        for service, url, direct in rows:
+            name = f"AWS_ENDPOINT_URL_{service}"
+            monkeypatch.setenv(name, url)
+            assert (node.env.get(name) == url) == (direct is not None), (name, url)
+            assert node.env["no_proxy"] == f"internal,{direct or '127.0.0.1'}"
+            monkeypatch.delenv(name)
+    with pytest.raises(ValueError, match=r"dynamo.*some of cloudwatch, dynamodb"):
+        start(mocked=["dynamo"])
 
 
 def test_failed_start_shows_the_message_and_leaves_nothing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

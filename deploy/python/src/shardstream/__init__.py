@@ -11,14 +11,14 @@ import os
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, contextmanager
 from importlib import metadata
 from pathlib import Path
 from typing import Literal
 from urllib.parse import urlsplit
 
-from . import _environment
+from . import _environment, _moto
 
 __all__ = ["Error", "Node", "binary", "start"]
 
@@ -47,12 +47,16 @@ def binary() -> Path:
     raise Error("the program shardstream is missing: install the wheel again")
 
 
-def start(*flags: str, env: Mapping[str, str] | None = None) -> Node:
+def start(*flags: str, env: Mapping[str, str] | None = None, mocked: Collection[str] = ()) -> Node:
     """Start an empty node on a free port, and return when it serves.
 
     The flags are those of `shardstream dev`. The node inherits no settings from this process: env holds its
     variables. It ends with this process at the latest, and then removes its data.
+
+    The node also gets the calls of "cloudwatch", "dynamodb", "lambda" and "sts". List those in mocked that your own
+    mock should get.
     """
+    own = _environment.own_services(mocked)
     with tempfile.TemporaryDirectory(prefix="shardstream-ready-") as folder:
         ready = Path(folder, "ready.json")
         process = _Process([*_FLAGS, *flags, f"--ready-file={ready}"], env or {})
@@ -62,7 +66,7 @@ def start(*flags: str, env: Mapping[str, str] | None = None) -> Node:
                 if process.popen.poll() is not None or time.monotonic() > deadline:
                     raise process.error("shardstream did not start")
                 time.sleep(0.005)
-            return Node(process, ready.read_bytes())
+            return Node(process, ready.read_bytes(), own)
         except BaseException:
             process.stop()
             raise
@@ -77,9 +81,10 @@ class Node:
     """With --tls, the file that clients must trust."""
     pid: int
 
-    def __init__(self, process: _Process, ready: bytes) -> None:
+    def __init__(self, process: _Process, ready: bytes, own: Collection[str]) -> None:
         fields = json.loads(ready)
         self._process = process
+        self._own = own
         self._operator: str = fields["operator"]
         self.endpoint = fields["endpoint"]
         self.certificate = fields.get("certificate")
@@ -87,13 +92,13 @@ class Node:
 
     @property
     def env(self) -> dict[str, str]:
-        """A whole environment for a child process: os.environ, changed so that AWS's SDKs call only this node."""
-        return _environment.for_clients(self.endpoint, self._operator, self.certificate)
+        """A whole environment for a child process: os.environ, with AWS's SDKs led to this node or your mocks."""
+        return _environment.for_clients(self.endpoint, self._operator, self.certificate, self._own)
 
     @contextmanager
     def use_env(self) -> Iterator[None]:
         """Make env this process's environment in a `with` block. Clients that exist already keep their endpoint."""
-        with _environment.applied(self.env):
+        with _environment.applied(self.env), _moto.beside(self.endpoint, self._own):
             yield
 
     def reset(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
@@ -25,13 +25,38 @@ _REMOVED = re.compile(
     r"|WEB_IDENTITY_|CONTAINER_|USE_(FIPS|DUALSTACK)_)"
 )
 
+# The node serves a part of these services too.
+_SIDE_SERVICES = ("cloudwatch", "dynamodb", "lambda", "sts")
 
-def for_clients(endpoint: str, operator: str, certificate: str | None) -> dict[str, str]:
-    """Return a copy of os.environ that leads to the node."""
-    env = {name: value for name, value in os.environ.items() if not _REMOVED.match(name)}
+# The URL of this machine, or of a container by its name. Any other host could be AWS, also a private address.
+_MOCK_URL = re.compile(
+    r"https?://(127(\.\d+){3}|0\.0\.0\.0|\[::1\]|[a-z][\w-]*|([\w-]+\.)*localhost(\.localstack\.cloud)?"
+    r"|host\.docker\.internal)(:\d+)?(/|$)",
+    re.ASCII | re.IGNORECASE,
+)
+
+
+def own_services(mocked: Collection[str]) -> set[str]:
+    """Return the services whose calls go to the node even if the user has a mock of them."""
+    if not set(mocked) <= set(_SIDE_SERVICES):
+        raise ValueError(f"mocked is {mocked!r}: want a list with some of {', '.join(_SIDE_SERVICES)}")
+    return {"kinesis", *_SIDE_SERVICES} - set(mocked)
+
+
+def for_clients(endpoint: str, operator: str, certificate: str | None, own: Collection[str]) -> dict[str, str]:
+    """Return a copy of os.environ that leads to the node, and to the user's mocks of services that are not in own."""
+    mocks = {
+        name: url
+        for name, url in os.environ.items()
+        if (service := re.match("AWS_ENDPOINT_URL_(.+)", name))
+        and service[1].lower() not in own
+        and _MOCK_URL.match(url)
+    }
+    env = {name: value for name, value in os.environ.items() if name in mocks or not _REMOVED.match(name)}
     direct = env.get("no_proxy") or env.get("NO_PROXY")
     if direct != "*":
-        direct = ",".join(filter(None, [direct, urlsplit(endpoint).hostname]))
+        hosts = dict.fromkeys(urlsplit(url).hostname for url in [endpoint, *mocks.values()])
+        direct = ",".join(filter(None, [direct, *hosts]))
     env.update(
         ACCOUNT,
         AWS_ENDPOINT_URL=endpoint,

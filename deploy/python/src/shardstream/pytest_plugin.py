@@ -8,13 +8,14 @@ from contextlib import ExitStack
 
 import pytest
 
-from . import Error, Node, start
+from . import Error, Node, _environment, _moto, start
 
 _early_nodes: dict[pytest.Config, Node] = {}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("shardstream_flags", "More flags for 'shardstream dev', such as --stream orders:4.", type="args")
+    parser.addini("shardstream_mocked", "Which of cloudwatch, dynamodb, lambda and sts your mocks serve.", type="args")
     parser.addini(
         "shardstream_early",
         "Point AWS's SDKs at Shardstream for the whole run, for code that creates clients when it is imported.",
@@ -23,18 +24,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _start(config: pytest.Config) -> Node:
+    return start(*config.getini("shardstream_flags"), mocked=config.getini("shardstream_mocked"))
+
+
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     if not early_config.getini("shardstream_early"):
         return
     stack = ExitStack()
     early_config.add_cleanup(stack.close)
     try:
-        node = stack.enter_context(start(*early_config.getini("shardstream_flags")))
-    except Error as error:
+        node = stack.enter_context(_start(early_config))
+    except (Error, ValueError) as error:
         raise pytest.UsageError(str(error)) from None
-    stack.enter_context(node.use_env())
+    stack.enter_context(_environment.applied(node.env))
     _early_nodes[early_config] = node
     stack.callback(_early_nodes.pop, early_config)
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    # moto imports ssl, which a conftest.py with gevent must patch first. So this half of use_env() comes later.
+    if node := _early_nodes.get(session.config):
+        stack = ExitStack()
+        session.config.add_cleanup(stack.close)
+        stack.enter_context(_moto.beside(node.endpoint, node._own))
 
 
 @pytest.fixture(scope="session")
@@ -44,8 +57,8 @@ def shardstream_node(pytestconfig: pytest.Config) -> Iterator[Node]:
         yield _early_nodes[pytestconfig]
         return
     try:
-        node = start(*pytestconfig.getini("shardstream_flags"))
-    except Error as error:
+        node = _start(pytestconfig)
+    except (Error, ValueError) as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
     with node:
         yield node

@@ -7,12 +7,15 @@
 #   OUT/shardstream-VERSION-py3-none-PLATFORM.whl
 #   OUT/shardstream-OS-CPU-VERSION.tgz    the program, as the command `shardstream`
 #   OUT/shardstream-VERSION.tgz           start(), the same for all platforms
+#
+# Their manifests, pyproject.toml and package.json, are at the root, where an install from a git URL looks for them.
 
 PYTHON       := $(shell command -v python3)
 PYTHON_TOOLS := $(or $(realpath $(CACHE)),$(abspath $(CACHE)))/python-$(firstword $(shell cksum <deploy/python/requirements.txt))
 NODE_TOOLS   := deploy/npm/node_modules
 NPM_LIBRARY  := $(NODE_TOOLS)/shardstream
 VERSION_FILE := cmd/shardstream/VERSION
+WHEEL_FILES  := pyproject.toml deploy/python/hatch_build.py $(wildcard deploy/python/src/*/*.*) $(VERSION_FILE)
 
 .PHONY: wheel npm-package pack-arguments test-python test-npm
 
@@ -33,7 +36,7 @@ stage-program = stage=$$(mktemp -d) && trap 'rm -rf "$$stage"' EXIT && mkdir "$$
 
 # $(call pack-wheel,BINARY,OS/ARCH,NOTICES,OUT)
 pack-wheel = $(call stage-program,$1,$3) \
-  && cp -R $(addprefix deploy/python/,pyproject.toml hatch_build.py src) $(VERSION_FILE) "$$stage" \
+  && tar -cf - $(WHEEL_FILES) | tar -xf - -C "$$stage" \
   && mkdir -p '$4' && out=$$(cd '$4' && pwd) && cd "$$stage" \
   && WHEEL_PLATFORM=$2 $(PYTHON_TOOLS)/bin/hatchling build --target wheel --directory "$$out"
 
@@ -42,10 +45,11 @@ pack-npm-program = $(call stage-program,$1,$4) && mkdir -p '$5' \
   && sed "s/@VERSION@/$$(cat $(VERSION_FILE))/; s/@OS@/$2/g; s/@CPU@/$3/g" deploy/npm/program.json >"$$stage/package.json" \
   && npm pack --loglevel warn --pack-destination '$5' "$$stage"
 
-# The tests import the library from here, as users do.
-$(NPM_LIBRARY)/package.json: $(NODE_TOOLS)/installed $(wildcard deploy/npm/src/* deploy/npm/*.json) $(VERSION_FILE) LICENSE
+# The tests import the library from here, as users do. A release brings the program in another package, so it builds nothing.
+$(NPM_LIBRARY)/package.json: $(NODE_TOOLS)/installed $(wildcard deploy/npm/src/* deploy/npm/*.json) package.json LICENSE
 	rm -rf $(@D) && $(NODE_TOOLS)/.bin/tsc --project deploy/npm --outDir $(@D)/lib && cp LICENSE $(@D)
-	@sed "s/@VERSION@/$$(cat $(VERSION_FILE))/" deploy/npm/library.json >$@
+	@node -p 'const { private: _, os, bin, files, scripts, ...library } = require("./package.json");'\
+	'library.description += " It needs the package shardstream-OS-CPU beside it."; JSON.stringify(library, null, 2)' >$@
 
 pack-arguments:
 	@test -f '$(BINARY)' && test -f '$(NOTICES)' && test -n '$(OUT)' && echo '$(OS)/$(ARCH)' | grep -qxE '(linux|darwin)/(amd64|arm64)' \
@@ -60,7 +64,7 @@ npm-package: pack-arguments $(NPM_LIBRARY)/package.json
 
 # Compressing the program takes seconds. So the tests install a wheel with a placeholder, and link the program in its
 # place. `make test-outside ONLY=dist` installs the real packages.
-$(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(wildcard deploy/python/*.* deploy/python/src/*/*.*) $(VERSION_FILE)
+$(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(WHEEL_FILES)
 	@rm -rf $(@D)/wheel $(@D)/bin/shardstream
 	@$(call pack-wheel,LICENSE,$$($(GO) env GOHOSTOS GOHOSTARCH | paste -sd/ -),LICENSE,$(@D)/wheel)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-index --force-reinstall $(@D)/wheel/*.whl
@@ -79,9 +83,9 @@ lint.python test-python:
 else
 ## Check the wheel with ruff and mypy.
 lint.python: $(PYTHON_TOOLS)/installed
-	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python
-	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python
-	cd deploy/python && $(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
+	$(PYTHON_TOOLS)/bin/ruff check --no-cache deploy/python test/install
+	$(PYTHON_TOOLS)/bin/ruff format --no-cache --diff deploy/python test/install
+	$(PYTHON_TOOLS)/bin/mypy --cache-dir $(PYTHON_TOOLS)/mypy
 
 test-python: build $(PYTHON_TOOLS)/wheel-installed
 	@$(PYTEST) deploy/python/tests
@@ -98,7 +102,15 @@ lint.npm: $(NPM_LIBRARY)/package.json
 test-npm: build $(NPM_LIBRARY)/package.json
 	@program=$(NODE_TOOLS)/shardstream-$$(node -p 'process.platform + "-" + process.arch')/bin \
 	  && mkdir -p $$program && ln -sf '$(abspath $(BIN))' $$program/shardstream
-	@cd deploy/npm && npm test --silent
+	@cd deploy/npm && $(OWN_NETWORK) npm test --silent
+endif
+
+## On request and in CI: install with pip and npm from a git URL, and use the fixture beside moto.
+test.install: $(if $(PYTHON),$(PYTHON_TOOLS)/installed)
+ifeq ($(and $(PYTHON),$(NPM)),)
+	@$(call skip,needs python3 and node)
+else
+	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/install
 endif
 
 ## Run the JUnit recipe of docs/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).

@@ -69,7 +69,7 @@ include deploy/release/release.mk deploy/packages.mk
 
 ## Remove everything that was built or installed.
 clean:
-	rm -rf bin dist $(CACHE) $(WEB)/node_modules $(NODE_TOOLS) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
+	rm -rf bin dist lib $(CACHE) $(WEB)/node_modules $(NODE_TOOLS) test/clients/*/node_modules test/clients/java/*/target test/clients/go/bin
 
 PARTS := $(shell sed -n 's/^\([a-z-]*[.][a-z0-9-]*\):.*/\1/p' $(MAKEFILE_LIST))
 .PHONY: help run build clean $(PARTS)

@@ -31,6 +31,9 @@ func TestVersionHasOneSource(t *testing.T) {
 			}
 		}
 	}
+	if member := `"version": "` + version + `"`; !strings.Contains(read(t, "package.json"), member) {
+		t.Errorf("package.json lacks %s", member)
+	}
 	// The pages name files and images, such as shardstream-linux-x64-1.0.0.tgz.
 	pages, _ := fs.Glob(os.DirFS(root), "docs/*.md")
 	for _, page := range append(pages, "README.md") {

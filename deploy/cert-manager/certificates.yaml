@@ -58,7 +58,7 @@ spec:
   usages: [digital signature, client auth]
 ---
 # With these objects, cert-manager creates and renews the certificates that the pods mount.
-# docs/install.md has the steps.
+# docs/kubernetes.md has the steps.
 #
 # Each cluster needs its own authority. Do not use a shared ClusterIssuer: anyone who can get a
 # certificate from the issuer can join the cluster.

@@ -1,4 +1,4 @@
-# The pods need Secrets with certificates and access keys. docs/install.md has the steps. If your
+# The pods need Secrets with certificates and access keys. docs/kubernetes.md has the steps. If your
 # cluster runs without TLS, follow "Move a running cluster to TLS" in docs/tls.md instead.
 #
 # Set the name and tag of your image below. The other files come from the Helm chart: change them

@@ -154,7 +154,7 @@ func TestPrometheus(t *testing.T) {
 		{"a runbook without an alert", "alert: ShardstreamThrottled", "alert: ShardstreamDiskFull", "has ShardstreamThrottled"},
 	})
 	// The runbooks and the lists of metrics name metrics too.
-	for _, page := range []string{"docs/alerts.md", "docs/monitoring.md"} {
+	for _, page := range []string{"docs/alerts.md", "docs/metrics.md", "docs/monitoring.md"} {
 		for _, m := range regexp.MustCompile("shardstream_[a-z0-9_]+").FindAllString(read(t, page), -1) {
 			if unknown := unknownMetrics(m, known); len(unknown) > 0 {
 				t.Errorf("%s names %s, which does not exist", page, m)

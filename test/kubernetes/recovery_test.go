@@ -58,7 +58,7 @@ func (p *person) Write(output []byte) (n int, err error) {
 	return len(output), err
 }
 
-// restore follows "On Kubernetes" in docs/backup.md. The first backup runs under load. The writers
+// restore follows "Backups" in docs/kubernetes.md. The first backup runs under load. The writers
 // pause from the second backup to the end of the restore, so the cluster must get every record back.
 func (in *installation) restore(t *testing.T) {
 	createSharedClaim(t, "backups")

@@ -311,7 +311,7 @@ func (in *installation) scaleBack(t *testing.T) {
 	in.awaitShrunk(t)
 }
 
-// loseVolume follows "A lost volume" in docs/operations.md.
+// loseVolume follows "A lost volume" in docs/kubernetes.md.
 func (in *installation) loseVolume(t *testing.T) {
 	const volume = "kubectl get pvc data-shardstream-broker-1 -o jsonpath={.spec.volumeName}"
 	lost := run(t, volume)
@@ -385,7 +385,7 @@ func (in *installation) rotate(t *testing.T) {
 // usePlainManifests uninstalls the chart, and starts deploy/kubernetes on the same disks and Secrets.
 func (in *installation) usePlainManifests(t *testing.T) {
 	in.timed(t, "uninstall", func() {
-		// See "Stopping everything" in docs/operations.md.
+		// See "Stopping everything" in docs/kubernetes.md.
 		run(t, "kubectl delete statefulset shardstream-broker --cascade=orphan")
 		run(t, "kubectl delete pod -l app.kubernetes.io/component=broker --grace-period=15")
 		run(t, "helm uninstall shardstream")
@@ -405,7 +405,7 @@ patches:
 	})
 }
 
-// adopt follows "From the plain manifests to the chart" in docs/install.md.
+// adopt follows "From the plain manifests to the chart" in docs/kubernetes.md.
 func (in *installation) adopt(t *testing.T) {
 	in.replaced(t, "broker,gateway", func() {
 		run(t, "helm install shardstream "+chart+" --take-ownership --force-conflicts --wait --set tls.issuer=existing,broker.cpu=50m,gateway.cpu=50m")

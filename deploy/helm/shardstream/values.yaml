@@ -1,5 +1,5 @@
 # The objects have fixed names, so install each cluster in its own namespace.
-# docs/install.md has the steps.
+# docs/kubernetes.md has the steps.
 
 image:
   repository: shardstream
@@ -91,7 +91,7 @@ auth:
   # access. It also stores that key in the Secret of secrets.admin.
   createAdminKey: true
   # If set, such as shardstream, the gateways accept this Kubernetes cluster's tokens for that audience.
-  # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/install.md.
+  # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/kubernetes.md.
   kubernetesAudience: ""
 
 # Where channels may deliver. docs/channels.md has the steps.
@@ -117,7 +117,7 @@ archive:
   # How long records stay on the brokers' disks.
   after: 24h
 
-# A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/backup.md has the steps.
+# A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/kubernetes.md has the steps.
 backup:
   enabled: false
   # A restore loses everything after the last backup.
@@ -143,7 +143,7 @@ backup:
   claim: ""
 
 # If enabled, the brokers' pods restore a backup to their empty volumes, and start no broker.
-# Set these values only on the command line, as docs/backup.md shows.
+# Set these values only on the command line, as docs/kubernetes.md shows.
 restore:
   enabled: false
   # More flags of "shardstream restore", such as [--list] or [--backup=NAME].

@@ -35,7 +35,7 @@ func (r *Request) AppendAnswer(dst []byte, resp *pb.LeaseResponse, arnPrefix str
 	default:
 		return appendJSON(dst, r.tableAnswer(resp.Tables, arnPrefix))
 	}
-	return append(dst, '}')
+	return append(r.appendCapacity(dst, resp), '}')
 }
 
 // Failure returns the store's refusal in the words of the request's operation.

@@ -53,6 +53,7 @@ type Request struct {
 	account     string // of the cluster
 	tables      []string
 	substituted int    // bytes that have replaced placeholders in expressions
+	capacity    string // ReturnConsumedCapacity, or ""
 	after       string // of ListTables
 	limit       int    // of ListTables
 }

@@ -83,7 +83,7 @@ var requests = []struct{ op, body, want string }{
 	{"Scan", `{"TableName":1}`, "#SerializationException"},
 	{"Scan", table + `}}`, "#SerializationException"},
 	{"RestoreTableToPointInTime", `{}`, "lease store"},
-	{"Scan", table + `,"ReturnConsumedCapacity":"TOTAL"}`, "lease store"},
+	{"Scan", table + `,"ReturnConsumedCapacity":"ALL"}`, "enum value set"},
 	{"CreateTable", creation + `,"LocalSecondaryIndexes":[]}`, `not support the member \"LocalSecondaryIndexes\"`},
 	{"CreateTable", creation + `,"StreamSpecification":{"StreamEnabled":true}}`, "lease store"},
 }

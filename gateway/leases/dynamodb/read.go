@@ -16,7 +16,7 @@ type readInput struct {
 
 // read returns the parser of a read and its projection.
 func (r *Request) read(in *readInput, values item, expressions, legacy []member) (*parser, []*pb.Path) {
-	checkCapacity(in.ReturnConsumedCapacity)
+	r.report(reportInput{ReturnConsumedCapacity: in.ReturnConsumedCapacity})
 	p := r.newParser(in.ExpressionAttributeNames, values,
 		append([]member{{"ProjectionExpression", in.ProjectionExpression != nil}}, expressions...),
 		append([]member{{"AttributesToGet", in.AttributesToGet != nil}}, legacy...))

@@ -10,20 +10,6 @@ type writeInput struct {
 	ReturnValuesOnConditionCheckFailure *string
 }
 
-type reportInput struct{ ReturnConsumedCapacity, ReturnItemCollectionMetrics *string }
-
-func (in reportInput) check() {
-	checkCapacity(in.ReturnConsumedCapacity)
-	// DynamoDB reports these metrics only for tables with a local index.
-	enum("returnItemCollectionMetrics", in.ReturnItemCollectionMetrics, "SIZE", "NONE")
-}
-
-func checkCapacity(s *string) {
-	if s != nil && enum("returnConsumedCapacity", s, "INDEXES", "TOTAL", "NONE") != "NONE" {
-		unsupported("ReturnConsumedCapacity")
-	}
-}
-
 // singleInput has the members of every write outside a transaction.
 type singleInput struct {
 	reportInput
@@ -84,7 +70,7 @@ func (r *Request) deleteItem(in *deleteItemInput) {
 func (r *Request) write(kind pb.WriteItem_Kind, in *anyWrite) {
 	w := &pb.WriteItem{Kind: kind, Table: r.table(in.TableName)}
 	require("key", in.Key != nil)
-	in.check()
+	r.report(in.reportInput)
 	returns := enum("returnValues", in.ReturnValues, "ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW")
 	w.Returns = pb.WriteItem_Return(pb.WriteItem_Return_value["RETURN_"+returns])
 	w.OldOnFailure = enum("returnValuesOnConditionCheckFailure", in.ReturnValuesOnConditionCheckFailure, "ALL_OLD", "NONE") == "ALL_OLD"
@@ -128,7 +114,7 @@ const maxBatch = 25
 func (r *Request) batch(in *batchInput) {
 	require("requestItems", in.RequestItems != nil)
 	checkList("requestItems", sorted(in.RequestItems), maxBatch)
-	in.check()
+	r.report(in.reportInput)
 	for _, table := range sorted(in.RequestItems) {
 		writes, target := in.RequestItems[table], writeInput{TableName: &table}
 		checkList("requestItems."+table, writes, maxBatch)
@@ -160,7 +146,7 @@ type transactInput struct {
 
 func (r *Request) transact(in *transactInput) {
 	checkList("transactItems", in.TransactItems, 100)
-	in.check()
+	r.report(in.reportInput)
 	for i, t := range in.TransactItems {
 		if t.ConditionCheck != nil {
 			require("conditionExpression", t.ConditionCheck.ConditionExpression != nil)

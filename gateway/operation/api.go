@@ -72,6 +72,15 @@ func (s *Service) apiOf(r *transport.Request) *API {
 	return nil
 }
 
+// knows reports whether a request names an operation of the API, which may be nil.
+func (api *API) knows(r *transport.Request) bool {
+	if api == nil {
+		return false
+	}
+	_, known := api.Operations[api.Operation(r)]
+	return known
+}
+
 // signingService returns the service that a signature must name. api is nil for Kinesis.
 func (api *API) signingService() string {
 	if api == nil {

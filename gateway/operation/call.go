@@ -140,16 +140,18 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	defer c.StopWaiting()
 	t := parseTarget(c.Header.Get("X-Amz-Target"))
 	if !t.known {
-		if c.api = s.apiOf(r); c.api != nil {
+		api := s.apiOf(r)
+		if answer, other := transport.RefuseOtherService(r); other && !api.knows(r) {
+			return c.refuse(t, answer)
+		}
+		if c.api = api; api != nil {
 			return c.answerAPI()
 		}
 	}
 	c.class = classOf(t.op)
 	format, answer := c.sortOut(t)
 	if answer.Status != 0 {
-		s.Metrics.Observe(t.label(), "BadRequest", c.Started)
-		c.auditCall(t.op, answer.Status, "BadRequest")
-		return answer
+		return c.refuse(t, answer)
 	}
 	c.Op, c.Format, c.Out = t.op, format, transport.GetBuffer(0)
 	c.Deadline = time.Now().Add(s.Config.RequestTimeout)
@@ -166,6 +168,13 @@ func (s *Service) Answer(r *transport.Request) transport.Reply {
 	// operation.
 	s.Metrics.Observe(string(t.op), code, c.Started)
 	c.auditCall(t.op, answer.Status, code)
+	return answer
+}
+
+// refuse counts and audits a request that reaches no operation, and returns its answer.
+func (c *Call) refuse(t target, answer transport.Reply) transport.Reply {
+	c.Metrics.Observe(t.label(), "BadRequest", c.Started)
+	c.auditCall(t.op, answer.Status, "BadRequest")
 	return answer
 }
 

@@ -112,17 +112,22 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 		refused = !allowed && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "")
 		h.Set("Cache-Control", "no-store")
 	}
+	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Method: r.Method, Path: sentPath(r), Query: r.URL.RawQuery, ID: id, ForSite: forSite}
 	if refused && !forSite {
-		text := xmlMissingToken
-		if isSigned(r) {
-			text = AccessDenied
+		answer, other := RefuseOtherService(c)
+		switch {
+		case other:
+			s.discardBody(w, r, p) // such as an object for S3
+		case isSigned(r):
+			answer = Reply{Status: http.StatusForbidden, Body: []byte(AccessDenied)}
+		default:
+			answer = Reply{Status: http.StatusForbidden, Body: []byte(xmlMissingToken)}
 		}
-		s.finish(w, r, Reply{Status: http.StatusForbidden, Body: []byte(text)})
+		s.finish(w, r, answer)
 		s.cfg.Metrics.Observe("none", "BadMethod", started)
 		return nil
 	}
 
-	c := &Request{server: s, peer: p, Client: r.Context(), Started: started, Header: httpFields{r}, Method: r.Method, Path: sentPath(r), Query: r.URL.RawQuery, ID: id, ForSite: forSite}
 	b := &c.body
 	if r.ProtoMajor == 2 {
 		if b.window = streamWindow; r.ContentLength >= 0 {

@@ -14,11 +14,13 @@ import (
 func TestClientScripts(t *testing.T) {
 	t.Parallel()
 	for script, flags := range map[string][]string{
-		"python/check.py":     {"--transition-delay", "100ms"},
-		"python/throttle.py":  {"--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2"},
-		"python/subscribe.py": {"--transition-delay", "0"},
-		"js/check.mjs":        {"--transition-delay", "100ms"},
-		"js/subscribe.mjs":    {"--transition-delay", "0"},
+		"python/check.py":          {"--transition-delay", "100ms"},
+		"python/throttle.py":       {"--transition-delay", "0", "--shard-limits", "aws", "--stream", "s:2"},
+		"python/subscribe.py":      {"--transition-delay", "0"},
+		"python/checkpoint.py":     nil,
+		"python/other_services.py": nil,
+		"js/check.mjs":             {"--transition-delay", "100ms"},
+		"js/subscribe.mjs":         {"--transition-delay", "0"},
 	} {
 		t.Run(script, func(t *testing.T) { runClient(t, start(t, append(flags, "--ephemeral")...), script) })
 	}

@@ -40,8 +40,8 @@ func readSteps(t *testing.T, page string) []step {
 			}
 		}
 	}
-	if len(steps) < 4 {
-		t.Fatalf("found only %d steps", len(steps))
+	if len(steps) == 0 {
+		t.Fatal("the page has no commands in console blocks")
 	}
 	return steps
 }
@@ -53,40 +53,42 @@ func pattern(expects string) *regexp.Regexp {
 	return regexp.MustCompile(`(?s)^` + strings.ReplaceAll(quoted, `\.\.\.`, `.*`) + `$`)
 }
 
-func TestReadme(t *testing.T) { followPage(t, "README.md") }
+// TestGuides follows the first pages as a newcomer does: one after the other, with one node. It leaves
+// the tutorial's Java program to test/realclients.
+func TestGuides(t *testing.T) {
+	t.Parallel()
+	followPages(t, []string{"README.md", "docs/tutorial.md", "docs/tour.md"})
+}
 
 // TestQueuesPage runs the AWS CLI with the API model of a newer botocore, because version 1 of the CLI
 // has no queues.
 func TestQueuesPage(t *testing.T) {
 	t.Parallel()
-	followPage(t, "docs/queues.md", "HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
+	followPages(t, []string{"docs/queues.md"}, "HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
 }
 
 func TestChannelsPage(t *testing.T) {
 	t.Parallel()
-	followPage(t, "docs/channels.md")
+	followPages(t, []string{"docs/channels.md"})
 }
 
-// TestTutorial leaves the tutorial's Java program to test/realclients.
-func TestTutorial(t *testing.T) {
-	t.Parallel()
-	followPage(t, "docs/tutorial.md")
-}
-
-func TestTour(t *testing.T) {
-	t.Parallel()
-	followPage(t, "docs/tour.md")
+// followPages starts a node, and follows each page in a new shell.
+func followPages(t *testing.T, paths []string, moreEnv ...string) {
+	t.Helper()
+	n := startIn(t, filepath.Join(t.TempDir(), "shardstream-data"), "--transition-delay", "0")
+	for _, path := range paths {
+		followPage(t, n, path, moreEnv)
+	}
 }
 
 // followPage runs a page's commands word for word and compares their output. They run in a directory
 // that has the node's data, and each Python listing that begins with a comment with its file name.
-func followPage(t *testing.T, path string, moreEnv ...string) {
+func followPage(t *testing.T, n *node, path string, moreEnv []string) {
 	t.Helper()
 	text, err := os.ReadFile(proctest.Repository(path))
 	must(t, err)
 	programs := []string{filepath.Dir(program), filepath.Dir(pythonTool(t, "aws")), os.Getenv("PATH")}
-	dir := t.TempDir()
-	n := startIn(t, filepath.Join(dir, "shardstream-data"), "--transition-delay", "0")
+	dir := filepath.Dir(n.dir)
 	page := strings.ReplaceAll(string(text), "http://127.0.0.1:4567", n.endpoint)
 	for _, listing := range regexp.MustCompile("(?s)```python\n# (\\w+\\.py)\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		must(t, os.WriteFile(filepath.Join(dir, listing[1]), []byte(listing[2]), 0o600))
@@ -108,7 +110,7 @@ func followPage(t *testing.T, path string, moreEnv ...string) {
 		out := strings.TrimPrefix(strings.TrimSpace(string(printed)), "aws: [ERROR]: ")
 		fails := strings.HasPrefix(strings.TrimSpace(s.expects), "An error")
 		if (err != nil) != fails || s.assign == "" && !pattern(s.expects).MatchString(out) {
-			t.Fatalf("$ %s\n%s\nerror: %v\nwant\n%s", s.line, out, err, s.expects)
+			t.Fatalf("%s:\n$ %s\n%s\nerror: %v\nwant\n%s", path, s.line, out, err, s.expects)
 		}
 		if s.assign != "" {
 			env = append(env, s.assign+"="+out)

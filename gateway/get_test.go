@@ -429,3 +429,37 @@ func (e *env) putSpaced(n int) (numbers []string, times []time.Time) {
 func timestampOf(x time.Time) m {
 	return m{"Timestamp": json.Number(fmt.Sprintf("%d.%03d", x.Unix(), x.UnixMilli()%1000))}
 }
+
+// TestIteratorOfVanishedShard uses a stream's name again. GetRecords must agree with GetShardIterator on which shards exist.
+func TestIteratorOfVanishedShard(t *testing.T) {
+	for _, creating := range []bool{false, true} {
+		e := newEnv(t)
+		id := e.create("s", 3)
+		first, third := e.iterator("s", "0", "LATEST", nil), e.iterator("s", "2", "LATEST", nil)
+		e.broker.mu.Lock()
+		e.broker.creating = creating
+		e.broker.mu.Unlock()
+		e.broker.createAgain(id)
+		const code, gone = "ResourceNotFoundException", " in stream s under account 123456789012 does not exist"
+		e.refused("GetRecords", m{"ShardIterator": third}, code, "Shard shardId-000000000002"+gone)
+		if creating {
+			e.refused("GetRecords", m{"ShardIterator": first}, code, "Shard "+shard0+gone)
+		} else {
+			e.refused("GetRecords", m{"ShardIterator": first}, iae, earlierIterator)
+		}
+	}
+}
+
+// TestWaitForTimeIsFree checks that the wait uses neither the request's timeout nor the shard's limit.
+func TestWaitForTimeIsFree(t *testing.T) {
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Second })
+	e.create("s", 1)
+	e.iterator("s", shard0, "AT_TIMESTAMP", timestampOf(e.clock.now().Add(1100*time.Millisecond)))
+	e.broker.mu.Lock()
+	defer e.broker.mu.Unlock()
+	for i, request := range e.broker.locates {
+		if request.Iterator != (i == len(e.broker.locates)-1) {
+			t.Errorf("only the last call must count: %v", e.broker.locates)
+		}
+	}
+}

@@ -173,3 +173,17 @@ func TestTailNeedsReadRights(t *testing.T) {
 		}
 	}
 }
+
+func TestReplayFromTimeAhead(t *testing.T) {
+	e := newEnv(t)
+	e.create("s", 1)
+	next, _, _ := e.drainTail(tail.Request{FromMs: new(e.clock.now().UnixMilli() + 1000)})
+	e.putNumbers(0, 5)
+	next, early, _ := e.drainTail(next)
+	e.putNumbers(5, 10)
+	e.clock.advance(time.Second)
+	e.putNumbers(10, 12)
+	if _, late, skipped := e.drainTail(next); early != 0 || late != 2 || skipped != 0 {
+		t.Errorf("%d records before the time, %d after it, %d skipped; want 0, 2 and 0", early, late, skipped)
+	}
+}

@@ -299,6 +299,7 @@ func (s *Data) locate(ctx context.Context, req *pb.LocateRequest) (stream.Offset
 	case pb.Position_POSITION_LATEST:
 		return h.Latest()
 	case pb.Position_POSITION_AT_TIME:
+		s.Host.awaitTime(ctx, h, req.TimeMs)
 		return s.Host.Archive.FindTime(ctx, s.Host.whole(h), req.TimeMs)
 	}
 	return 0, stream.Errorf(stream.Invalid, "broker.Locate", "unknown position %d", req.Position)

@@ -40,6 +40,13 @@ func createChannel(c *operation.Call, set *destination.Set, in *kinesis.CreateCh
 	if failure != nil {
 		return nil, failure
 	}
+	kind, at, failure := startOf(in.Tags)
+	if failure != nil {
+		return nil, failure
+	}
+	if failure := records.AwaitTime(c, int64(at)); failure != nil {
+		return nil, failure
+	}
 	m, v, failure := c.Locate(nil, in.StreamConfigurationList[0].StreamARN)
 	if failure != nil {
 		return nil, failure
@@ -51,7 +58,7 @@ func createChannel(c *operation.Call, set *destination.Set, in *kinesis.CreateCh
 	if failure := resolveDestination(c, set, made); failure != nil {
 		return nil, failure
 	}
-	if made.Cursors, failure = locateCursors(c, ch); failure != nil {
+	if made.Cursors, failure = locateCursors(c, ch, kind, at); failure != nil {
 		return nil, failure
 	}
 	made.TransitionAfterMs = c.TransitionEnd()
@@ -235,24 +242,30 @@ func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel)
 	return nil
 }
 
+// startOf returns the starting position that a channel's tags ask for. kind is a ShardIteratorType.
+func startOf(tags map[string]string) (kind string, _ kinesis.Timestamp, _ *kinesis.Error) {
+	from, tagged := tags[delivery.FromTag]
+	switch {
+	case !tagged || from == "latest":
+		return kinesis.ShardIteratorTypeLatest, 0, nil
+	case from == "trim-horizon":
+		return kinesis.ShardIteratorTypeTrimHorizon, 0, nil
+	}
+	at, err := time.Parse(time.RFC3339, from)
+	if err != nil || at.Unix() < 0 {
+		return "", 0, kinesis.Validation("The tag " + delivery.FromTag + " must be trim-horizon, latest, or a time such as 2026-01-31T12:00:00Z.")
+	}
+	return kinesis.ShardIteratorTypeAtTimestamp, kinesis.Timestamp(at.UnixMilli()), nil
+}
+
 // locateCursors returns the channel's first offset in each shard where that offset is above 0.
 //
 // The shards and their recoveries are older than the offsets. So the children of a concurrent reshard
 // start at 0, and metadata.ChannelStart notices a concurrent recovery.
-func locateCursors(c *operation.Call, ch operation.Channel) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {
-	kind, at := kinesis.ShardIteratorTypeLatest, time.Time{}
-	switch from, tagged := ch.Tags[delivery.FromTag]; {
-	case !tagged || from == "latest":
-	case from == "trim-horizon":
-		kind = kinesis.ShardIteratorTypeTrimHorizon
-	default:
-		var err error
-		if at, err = time.Parse(time.RFC3339, from); err != nil || at.Unix() < 0 {
-			return nil, kinesis.Validation("The tag " + delivery.FromTag + " must be trim-horizon, latest, or a time such as 2026-01-31T12:00:00Z.")
-		}
-		kind = kinesis.ShardIteratorTypeAtTimestamp
-	}
-	offsets, failure := records.Positions(c, ch.Metadata, ch.Source, kind, kinesis.Timestamp(at.UnixMilli()))
+func locateCursors(
+	c *operation.Call, ch operation.Channel, kind string, at kinesis.Timestamp,
+) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {
+	offsets, failure := records.Positions(c, ch.Metadata, ch.Source, kind, at)
 	cursors := make(map[uint32]*pb.ChannelCursor)
 	for i, s := range ch.Source.Shards {
 		if offsets[i] > 0 {

@@ -38,8 +38,11 @@ func create(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	s, failure := in.settings(c.Clock.NowMs())
+	s, failure := in.settings(c.Clock.LatestMs())
 	if failure != nil {
+		return nil, failure
+	}
+	if failure := records.AwaitTime(c.Call, s.StartingMs); failure != nil {
 		return nil, failure
 	}
 	m, failure := c.Linearizable()
@@ -87,7 +90,7 @@ func create(c call) (any, *kinesis.Error) {
 }
 
 // settings checks the input without the metadata, and returns the settings that Update can't change, and the defaults.
-func (in *createInput) settings(nowMs int64) (*pb.MappingSettings, *kinesis.Error) {
+func (in *createInput) settings(latestMs int64) (*pb.MappingSettings, *kinesis.Error) {
 	vs := in.violations()
 	if in.StartingPosition != nil {
 		vs.oneOf(*in.StartingPosition, "startingPosition", kinesis.ShardIteratorTypeLatest, kinesis.ShardIteratorTypeAtTimestamp, kinesis.ShardIteratorTypeTrimHorizon)
@@ -106,7 +109,7 @@ func (in *createInput) settings(nowMs int64) (*pb.MappingSettings, *kinesis.Erro
 		return nil, invalid("%s", missing("startingPosition"))
 	case (at != nil) != (*in.StartingPosition == kinesis.ShardIteratorTypeAtTimestamp):
 		return nil, invalid("StartingPositionTimestamp goes with the StartingPosition AT_TIMESTAMP, and only with that.")
-	case at != nil && (*at < 0 || *at*1000 > float64(nowMs+2000)):
+	case at != nil && (*at < 0 || *at*1000 > float64(latestMs)):
 		return nil, invalid("StartingPositionTimestamp must be a time in the past, in seconds since 1970.")
 	}
 	return &pb.MappingSettings{
@@ -164,7 +167,7 @@ func checkRoom(m *metadata.View, v *metadata.Stream) *kinesis.Error {
 }
 
 func locateStarts(c call, f found) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {
-	at := kinesis.Timestamp(min(f.Settings.StartingMs, c.Clock.NowMs()))
+	at := kinesis.Timestamp(f.Settings.StartingMs)
 	offsets, failure := records.Positions(c.Call, f.view, f.source, f.Settings.StartingPosition, at)
 	starts := make(map[uint32]*pb.ChannelCursor)
 	for i, sh := range f.source.Shards {

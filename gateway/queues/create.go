@@ -33,6 +33,9 @@ func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.Crea
 	if failure != nil {
 		return nil, failure
 	}
+	if failure := records.AwaitTime(c, queue.PositionMs); failure != nil {
+		return nil, failure
+	}
 	m, v, failure := c.Locate(nil, in.StreamConfigurationList[0].StreamARN)
 	if failure != nil {
 		return nil, failure

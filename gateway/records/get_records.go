@@ -90,7 +90,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 		return operation.Target{}, failure
 	}
 	t := findTarget(c, m, i)
-	if namesake := m.StreamByName(i.Name); namesake != nil && namesake != t.Stream {
+	if namesake := m.StreamByName(i.Name); namesake != t.Stream && readableShard(namesake, i.Shard.Number) != nil {
 		return t, kinesis.IteratorOfEarlierStream(i.Name, t.Account)
 	}
 	if t.Shard == nil {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 
 	"shardstream/gateway/kinesis"
@@ -22,7 +23,7 @@ import (
 // A sequence number must belong to this shard and stream, but its record need
 // not exist, because the number contains the offset. A missing or CREATING
 // stream gives the error for a missing shard. In a closed shard, LATEST is the
-// end.
+// end. For a time up to 2 s ahead, the call waits until that time has come.
 //
 // With shard limits, an open shard serves five calls per second. Further calls
 // get ProvisionedThroughputExceededException. For a closed shard, calls that
@@ -81,14 +82,7 @@ func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation
 	}
 	find := func() (operation.Target, string) {
 		v, account := a.Find(m)
-		if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
-			return operation.Target{}, account
-		}
-		s := v.Shard(number)
-		if s == nil || !metadata.IsListed(s) {
-			return operation.Target{}, account
-		}
-		return operation.Target{Metadata: m, Stream: v, Shard: s, Account: account}, account
+		return operation.Target{Metadata: m, Stream: v, Shard: readableShard(v, number), Account: account}, account
 	}
 	t, _ := find()
 	if t.Shard == nil {
@@ -103,9 +97,30 @@ func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation
 	return t, nil
 }
 
+// readableShard returns a shard if clients can see it, or nil. v may be nil.
+func readableShard(v *metadata.Stream, number uint32) *pb.Shard {
+	if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
+		return nil
+	}
+	if s := v.Shard(number); s != nil && metadata.IsListed(s) {
+		return s
+	}
+	return nil
+}
+
 // Position returns the starting offset for an iterator or a subscription. kind
-// is the ShardIteratorType.
+// is the ShardIteratorType. Position may call AwaitTime.
 func Position(c *operation.Call, t operation.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
+	if kind == kinesis.ShardIteratorTypeAtTimestamp && at != nil && !c.DryRun {
+		if failure := awaitTimeIn(c, t, int64(*at)); failure != nil {
+			return 0, failure
+		}
+	}
+	return position(c, t, kind, number, at)
+}
+
+// position is like Position, but does not wait for a time that is ahead.
+func position(c *operation.Call, t operation.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
 	switch kind {
 	case kinesis.ShardIteratorTypeAtSequenceNumber, kinesis.ShardIteratorTypeAfterSequenceNumber:
 		if number == nil {
@@ -127,24 +142,11 @@ func Position(c *operation.Call, t operation.Target, kind string, number *string
 		return 0, kinesis.TimestampRequired()
 	}
 	if int64(*at) > c.Clock.LatestMs() {
-		offset, there, failure := recordFrom(c, t, int64(*at))
-		if failure == nil && !there {
-			failure = kinesis.TimestampInFuture(*at, kinesis.Timestamp(c.Clock.NowMs()))
+		if there, failure := hasRecordFrom(c, t, int64(*at)); !there {
+			return 0, cmp.Or(failure, kinesis.TimestampInFuture(*at, kinesis.Timestamp(c.Clock.NowMs())))
 		}
-		return offset, failure
 	}
 	return locateOffset(c, t, pb.Position_POSITION_AT_TIME, int64(*at))
-}
-
-// recordFrom returns the offset of the first record that arrived at or after ms, and whether that
-// record exists. Callers use recordFrom to validate future times. Records can have future arrival
-// times if the cluster's time was ahead.
-func recordFrom(c *operation.Call, t operation.Target, ms int64) (first stream.Offset, there bool, failure *kinesis.Error) {
-	end, failure := locateOffset(c, t, pb.Position_POSITION_LATEST, 0)
-	if failure == nil {
-		first, failure = locateOffset(c, t, pb.Position_POSITION_AT_TIME, ms)
-	}
-	return first, first < end, failure
 }
 
 // offsetOf converts a sequence number of this shard to an offset. The number's
@@ -172,13 +174,17 @@ func offsetOf(t operation.Target, text string, after bool) (stream.Offset, *kine
 // locateOffset asks the shard's leader for a position's offset. The metadata
 // answers instead for the end of a closed shard, and for an empty closed shard.
 func locateOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64) (stream.Offset, *kinesis.Error) {
+	return askOffset(c, t, p, ms, c.Op == kinesis.GetShardIterator && !c.DryRun)
+}
+
+// askOffset is like locateOffset. Only if counts is set does the call count against the shard's limit.
+func askOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64, counts bool) (stream.Offset, *kinesis.Error) {
 	if end := stream.Offset(t.Shard.FinalOffset); IsAtEnd(t.Shard, end) && (end == 0 || p == pb.Position_POSITION_LATEST) {
 		return end, nil
 	}
 	var offset stream.Offset
 	request := &pb.LocateRequest{
-		Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: p, TimeMs: ms,
-		Iterator: c.Op == kinesis.GetShardIterator && !c.DryRun,
+		Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: p, TimeMs: ms, Iterator: counts,
 	}
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.Locate(ctx, request)

@@ -15,6 +15,8 @@ const locators = 16
 
 // Positions returns the offset of a position in each shard of a stream, by shard number. kind is
 // TRIM_HORIZON, LATEST or AT_TIMESTAMP. A shard that clients can't see has offset 0.
+//
+// For AT_TIMESTAMP, call AwaitTime before you get m. Otherwise v would lack the children of a reshard during the wait.
 func Positions(c *operation.Call, m *metadata.View, v *metadata.Stream, kind string, at kinesis.Timestamp) ([]stream.Offset, *kinesis.Error) {
 	offsets := make([]stream.Offset, len(v.Shards))
 	var failures [locators]*kinesis.Error
@@ -26,7 +28,7 @@ func Positions(c *operation.Call, m *metadata.View, v *metadata.Stream, kind str
 				if !metadata.IsListed(v.Shards[i]) {
 					continue
 				}
-				offset, failure := Position(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, kind, nil, &at)
+				offset, failure := position(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, kind, nil, &at)
 				// ResourceNotFound: the shard has just expired, or the stream is gone and the caller's command will fail.
 				if failure == nil {
 					offsets[i] = offset

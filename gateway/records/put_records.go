@@ -228,7 +228,7 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 	if n.Version != 2 || s == nil || !metadata.IsListed(s) || n.Created != metadata.CreatedSecond(s) {
 		return invalid
 	}
-	_, there, failure := recordFrom(c, operation.Target{Metadata: m, Stream: v, Shard: s, Account: account}, n.Arrival*1000)
+	there, failure := hasRecordFrom(c, operation.Target{Metadata: m, Stream: v, Shard: s, Account: account}, n.Arrival*1000)
 	if failure == nil && !there {
 		failure = invalid
 	}

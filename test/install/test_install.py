@@ -79,6 +79,10 @@ def test_npm(tmp_path: Path, url: str) -> None:
     assert (package / "lib/index.d.ts").exists()
 
 
+def test_global_npm_says_what_to_do(tmp_path: Path, url: str) -> None:
+    assert "omit --global" in run(tmp_path, "npm", "install", "--global", f"--prefix={tmp_path}", url, fails=True)
+
+
 def test_fixture_beside_moto(python_project: Path) -> None:
     if not shutil.which("unshare") or subprocess.call([*OWN_NETWORK, "true"]):
         pytest.skip("needs a network namespace, because a fault would send calls to AWS")

@@ -87,7 +87,7 @@ func (versionFlag) BeforeReset(parser *kong.Kong) error {
 
 const description = `A streaming broker that speaks the API of Amazon Kinesis Data Streams.
 
-Every flag can also be given in the environment (--data-dir as SHARDSTREAM_DATA_DIR)
+Most flags can also be given in the environment (--data-dir as SHARDSTREAM_DATA_DIR)
 and in a YAML file (--config FILE). A flag overrides the environment, and the environment overrides the file.
 
 Exit status: 0 done or asked to stop, 1 failure, 2 bad usage.`

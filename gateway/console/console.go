@@ -123,6 +123,9 @@ func (s *Console) run(r *transport.Request, path string, fields *[]transport.Fie
 	if values, ok := match("POST kinesis/{operation}", r.Method, path); ok {
 		return s.service.RunForConsole(r, values["operation"])
 	}
+	if values, ok := match("PUT mappings/{id}", r.Method, path); ok {
+		return s.service.UpdateMappingForConsole(r, values["id"])
+	}
 	found, values := s.find(r.Method, path)
 	class := operation.Change
 	if r.Method == http.MethodGet || found.readOnly {

@@ -1,6 +1,6 @@
 package console
 
-// routes returns the API, except for kinesis/OPERATION. docs/console-api.md describes each route.
+// routes returns the API, except for kinesis/OPERATION and mappings/ID. docs/console-api.md describes each route.
 func (s *Console) routes() []route {
 	return []route{
 		// Access

@@ -3,6 +3,8 @@ package operation
 import (
 	"cmp"
 	"net/http"
+	"net/url"
+	"slices"
 	"time"
 
 	"shardstream/gateway/kinesis"
@@ -27,6 +29,23 @@ func (s *Service) RunForConsole(r *transport.Request, name string) *kinesis.Erro
 	}
 	c := &Call{Request: r, Service: s, Op: op, class: classOf(op)}
 	return c.runForConsole(s.served[op])
+}
+
+// UpdateMappingForConsole is like RunForConsole for Lambda's UpdateEventSourceMapping. r must be a PUT.
+func (s *Service) UpdateMappingForConsole(r *transport.Request, id string) *kinesis.Error {
+	i := slices.IndexFunc(s.apis, func(api *API) bool { return api.Service == "lambda" })
+	if i < 0 {
+		return s.RunConsole(r, "none", Data, func(*Call) *kinesis.Error { return kinesis.UnknownOperation() })
+	}
+	lambda := *s.apis[i]
+	lambda.Service = consoleAPI.Service
+	c := &Call{Request: r, Service: s, api: &lambda, Op: UpdateMapping, class: Change}
+	return c.runForConsole(func(c *Call) *kinesis.Error {
+		// The signature covers the console's path, so the path changes only after authentication.
+		defer func(sent string) { c.Path = sent }(c.Path)
+		c.Path = "/2015-03-31/event-source-mappings/" + url.PathEscape(id)
+		return lambda.Serve(c)
+	})
 }
 
 func (c *Call) runForConsole(serve Handler) *kinesis.Error {

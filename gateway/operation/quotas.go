@@ -46,7 +46,7 @@ func (c *Call) take(t *quota.Tenant, k quota.Kind, n int) time.Duration {
 // charge charges n to a rate of the caller's tenant, or refuses the call.
 func (c *Call) charge(k quota.Kind, n int) *kinesis.Error {
 	t := c.tenant()
-	if t != nil && c.ForSite && (c.api != nil || c.class == Control) {
+	if t != nil && c.ForSite && (c.api == consoleAPI || c.class == Control) {
 		return c.chargePoll(t, k, n)
 	}
 	return c.chargeTo(t, k, n)

@@ -19,7 +19,7 @@ type step struct {
 	index int // -1 if name is no number
 }
 
-var stepSyntax = regexp.MustCompile(`^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])`)
+var stepSyntax = regexp.MustCompile(`^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\]|\['([^']*)'\])`)
 
 // ParsePath parses a path such as user.id, $.items[0].sku or $["first name"].
 func ParsePath(s string) (Path, error) {
@@ -38,7 +38,7 @@ func cutPath(s string) (path Path, rest string) {
 	}
 	rest = strings.TrimPrefix(rest, "$")
 	for m := stepSyntax.FindStringSubmatch(rest); m != nil; m = stepSyntax.FindStringSubmatch(rest) {
-		name := m[1] + m[2] + m[3]
+		name := m[1] + m[2] + m[3] + m[4]
 		index, err := strconv.Atoi(name)
 		if err != nil {
 			index = -1

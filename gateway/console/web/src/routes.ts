@@ -2,6 +2,7 @@ import type { ComponentType } from "preact";
 import { ChannelsPage } from "./channels/Channels";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { Consumers, ConsumersPage } from "./consumers/Consumers";
+import { MappingsPage } from "./consumers/Mappings";
 import { StreamMap } from "./map/StreamMap";
 import { Settings } from "./manage/Settings";
 import { QueuesPage } from "./queues/Queues";
@@ -20,6 +21,7 @@ export interface Route<Props> {
 export const pages: Route<{}>[] = [
   { path: "", title: "Streams", view: StreamList },
   { path: "consumers", title: "Consumers", view: ConsumersPage },
+  { path: "mappings", title: "Mappings", view: MappingsPage },
   { path: "queues", title: "Queues", view: QueuesPage },
   { path: "channels", title: "Channels", view: ChannelsPage },
   { path: "cluster", title: "Cluster", view: ClusterPage },

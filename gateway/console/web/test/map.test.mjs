@@ -21,7 +21,7 @@ test("the map finds a key's shard through a split and a merge", async (t) => {
   }
 
   await page.getByRole("link", { name: "orders", exact: true }).click();
-  await page.getByRole("link", { name: "Map" }).click();
+  await page.getByRole("link", { name: "Map", exact: true }).click();
   await page.getByLabel("Find a partition key").fill(key);
   const parent = await put();
   await expectKeyIn(parent);
@@ -65,7 +65,7 @@ test("the map names a hot key, and a split's preview follows the sample", async 
     page.getByText(`Lower child · ${lower}%Upper child · ${upper}%`).waitFor();
 
   await page.getByRole("link", { name: "orders", exact: true }).click();
-  await page.getByRole("link", { name: "Map" }).click();
+  await page.getByRole("link", { name: "Map", exact: true }).click();
   await page.getByRole("row", { name: "a 80% 80%" }).waitFor();
   await press("Split…");
   await page.getByText("One key dominates").waitFor();

@@ -49,11 +49,26 @@ test("a mapping shows its error and failure record as text, and can be rewound w
   await page.getByLabel("Continue at").selectOption("trim-horizon");
   await click("Show the plan");
   await page.getByRole("alert").getByText("the mapping is enabled").waitFor();
-  await lambda("PUT", `/${UUID}`, { Enabled: false });
+  await click("Close");
+  await click("Pause…");
+  await click("Pause");
   while ((await server.api("consumers?fresh=1")).consumers[0].workers > 0);
+  await click("Rewind…");
+  await page.getByLabel("Continue at").selectOption("trim-horizon");
   await click("Show the plan");
   await click("Set 1 checkpoint");
   await page.getByText("You can resume the mapping. It has 1 record to read.").waitFor();
   await click("Done");
   await page.getByText(/charge is paused. It has discarded 1 record.* It is behind by 1 record/).waitFor();
+
+  await page.getByRole("link", { name: "Mappings" }).click();
+  await page.getByRole("row", { name: /^charge Paused .* 0 0 1 0 1 Resume…$/ }).waitFor();
+  await screenshot(page, "mappings");
+  await click("Resume…");
+  await screenshot(page, "mappings-resume");
+  await click("Resume");
+  await page.getByRole("row", { name: / 0 Pause…$/ }).waitFor();
+  assert.equal((await lambda("GET", `/${UUID}`)).State, "Enabled");
+  await page.getByRole("link", { name: "charge" }).click();
+  await page.getByRole("region", { name: "Last error" }).waitFor();
 });

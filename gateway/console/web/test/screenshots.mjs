@@ -46,7 +46,7 @@ test("a shop on three nodes", async (t) => {
   await view(page, "consumers", "consumers", "billing");
   await view(page, "consumer", "streams/orders/consumers?name=billing&kind=kcl", "worker-1");
   await dialog(page, "rewind", "Rewind");
-  await page.getByRole("link", { name: "Map" }).click();
+  await page.getByRole("link", { name: "Map", exact: true }).click();
   await page.getByLabel("Find a partition key").fill("customer-42");
   await page.getByRole("cell", { name: "customer-42", exact: true }).waitFor();
   await view(page, "map", "streams/orders/map", "is hot");
@@ -68,6 +68,7 @@ test("empty and troubled states", async (t) => {
   const page = await server.open("#/", { expectedStatuses: [400, 404, 502] });
   await view(page, "empty-streams", "", "Create your first stream");
   await view(page, "empty-consumers", "consumers", "No consumers yet");
+  await view(page, "empty-mappings", "mappings", "No mappings yet");
   await view(page, "unknown-stream", "streams/typo/map", "Not found");
 
   const long = "long_name_".repeat(13).slice(0, 128);

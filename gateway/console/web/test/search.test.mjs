@@ -67,7 +67,7 @@ test("a search finds records by each field, and its address repeats it", async (
   await page.getByText(/^Read 300 records .* in 2 shards/).waitFor();
 
   await search(page, { Sequence: ` ${Records[123].SequenceNumber}` });
-  await page.getByRole("dialog").getByText('"order": 123').waitFor();
+  await page.getByRole("dialog").getByText("order: 123").waitFor();
   await page.goBack();
   await page.getByText("Found 30 records.").waitFor();
 

@@ -71,12 +71,14 @@ test("the tail follows a split, filters records and replays them", async (t) => 
   await page.getByText('"rate": 1.123456789012345678').waitFor();
   await click("Hex");
   await page.getByText("KPL 1/2").click();
-  await page.getByText("0000 66 69 72 73 74 first").waitFor();
+  await page.getByText("0000 66 69 72 73 74 first").first().waitFor();
   await screenshot(page, "tail-record");
   await page.keyboard.press("Escape");
 
   await click("Jump to a time");
   await click("Jump");
+  await page.getByText("Received 20 records since").waitFor();
+  await page.reload();
   await page.getByText("Received 20 records since").waitFor();
 
   // A later poll can bring an older record of another shard.
@@ -100,4 +102,8 @@ test("a filter counts the records that it can't look into", async (t) => {
   const page = await server.open("#/streams/logs/tail");
   await page.getByLabel("Data contains").fill("needle");
   await page.getByText(/Found 1 among the 3 .* can’t look into 1 record/).waitFor();
+  await page.getByLabel("Partition key").pressSequentially("k*");
+  await page.getByLabel("JSON path").pressSequentially("a = 1");
+  await page.getByRole("button", { name: "CLI command" }).click();
+  await page.getByText("--key 'k*' --all-shards --where 'a = 1' logs needle").waitFor();
 });

@@ -16,6 +16,7 @@ import {
   type ConsumerId,
   type ConsumerShard,
 } from "./model";
+import { PauseButton } from "./PauseButton";
 import { RewindButton } from "./Rewind";
 
 interface Detail {
@@ -44,13 +45,16 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
         <>
           <div class="row spread">
             <Lead {...describe(consumer)} />
-            <RewindButton consumer={consumer} onDone={poll.refresh} />
-            {consumer.queueArn && (
-              <DeadLettersButton
-                queue={{ name: consumer.name, arn: consumer.queueArn }}
-                count={consumer.deadLetters}
-              />
-            )}
+            <div class="row">
+              <PauseButton consumer={consumer} onDone={poll.refresh} />
+              <RewindButton consumer={consumer} onDone={poll.refresh} />
+              {consumer.queueArn && (
+                <DeadLettersButton
+                  queue={{ name: consumer.name, arn: consumer.queueArn }}
+                  count={consumer.deadLetters}
+                />
+              )}
+            </div>
           </div>
           {consumer.troubles && (
             <Card title="What to do">

@@ -1,17 +1,35 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { plural } from "../lib/format";
-import { streamHref, useRoute } from "../lib/router";
-import { RecordList } from "../tail/RecordList";
-import { byArrival, toRows, type Row } from "../tail/rows";
+import { currentQuery, replaceQuery, streamHref, useRoute } from "../lib/router";
+import { pageSize, RecordList } from "../records/RecordList";
+import { layout } from "../records/view";
+import { byArrival, roomAfter, toRows, type Row } from "../tail/rows";
 import { Button, Card, Code, Dialog, Field, Lead, type Answer, type Tone } from "../ui";
 import { DownloadDialog } from "./Download";
-import { fromAddress, problemsOf, toAddress, toCommand, toRequest, type Query } from "./query";
-import { Gaps, ScanMeter } from "./status";
+import {
+  fromAddress,
+  problemsOf,
+  queryPart,
+  toAddress,
+  toCommand,
+  toRequest,
+  withCondition,
+  type Query,
+} from "./query";
+import { Gaps, Reasons, ScanMeter } from "./status";
 import { useSearch, type Search } from "./useSearch";
 import "./search.css";
 
-/** A search stops after this many further matches, so that a broad query does not fill the page's memory. */
-const matchesPerRun = 200;
+/** A search first stops after this many matches, because a broad query is often only a first look. */
+const firstMatches = 200;
+
+function room(found: Row[], earlier: number) {
+  const toReachPage = (Number(currentQuery().get("page")) || 0) * pageSize;
+  return Math.min(
+    roomAfter(found),
+    earlier > 0 ? Infinity : Math.max(firstMatches, Math.floor(toReachPage)) - found.length,
+  );
+}
 
 const fields: Record<keyof Query, [label: string, placeholder: string]> = {
   text: ["Data contains", "any text, in any case"],
@@ -22,16 +40,22 @@ const fields: Record<keyof Query, [label: string, placeholder: string]> = {
   shards: ["Shards", "0, 3"],
   regexp: ["Regular expression", "order-47\\d\\d"],
   sequence: ["Sequence number", "4968…"],
+  where: ["Further condition", ""],
 };
 
 const isValid = (query: Query) => Object.keys(problemsOf(query)).length === 0;
+
+function addressOf(query: Query) {
+  const filled = Object.entries(toAddress(query));
+  return [...(filled.length > 0 ? filled : [["text", ""]]), ...layout()]; // an address without a query starts no search
+}
 
 export function SearchView({ stream }: { stream: string }) {
   const address = useRoute().query;
   const [query, setQuery] = useState(() => fromAddress(address));
   const [problems, setProblems] = useState<Partial<Query>>({});
   const [dialog, setDialog] = useState<"download" | "command">();
-  const search = useSearch(stream, { convert: toRows, room: (found) => matchesPerRun - found.length });
+  const search = useSearch(stream, { convert: toRows, room });
   const { state, request, progress } = search;
   const rows = useMemo(() => progress?.matches.toSorted(byArrival) ?? [], [progress]);
   const closeDialog = () => setDialog(undefined);
@@ -42,9 +66,13 @@ export function SearchView({ stream }: { stream: string }) {
     setQuery(linked);
     setProblems(problemsOf(linked));
     closeDialog();
-    if (address.size > 0 && isValid(linked)) search.start(toRequest(linked));
+    if (queryPart(address) && isValid(linked)) search.start(toRequest(linked));
     else search.clear();
-  }, [address.toString()]);
+  }, [queryPart(address)]);
+
+  useEffect(() => {
+    if (request?.sequence && rows.length > 0 && !address.has("record")) replaceQuery({ record: rows[0].id });
+  }, [rows[0]]);
 
   function check() {
     setProblems(problemsOf(query));
@@ -53,10 +81,13 @@ export function SearchView({ stream }: { stream: string }) {
 
   function submit(event: Event) {
     event.preventDefault();
-    if (!check()) return;
-    const fields = toAddress(query);
-    const next = Object.keys(fields).length > 0 ? fields : { text: "" }; // an address without a query starts no search
-    if (new URLSearchParams(next).toString() === address.toString()) search.start(toRequest(query));
+    if (check()) run(query);
+  }
+
+  function run(query: Query) {
+    const next = addressOf(query);
+    replaceQuery({ record: "" });
+    if (queryPart(new URLSearchParams(next)) === queryPart(address)) search.start(toRequest(query));
     else location.assign(streamHref(stream, "search", next));
   }
 
@@ -65,18 +96,20 @@ export function SearchView({ stream }: { stream: string }) {
       <Card>
         <form role="search" onSubmit={submit}>
           <div class="search-fields">
-            {(Object.keys(fields) as (keyof Query)[]).map((name) => (
-              <Field label={fields[name][0]} error={problems[name]}>
-                <input
-                  type="search"
-                  spellcheck={false}
-                  autocapitalize="off"
-                  placeholder={fields[name][1]}
-                  value={query[name]}
-                  onInput={(event) => setQuery({ ...query, [name]: event.currentTarget.value })}
-                />
-              </Field>
-            ))}
+            {(Object.keys(fields) as (keyof Query)[])
+              .filter((name) => name !== "where" || address.has(name))
+              .map((name) => (
+                <Field label={fields[name][0]} error={problems[name]}>
+                  <input
+                    type="search"
+                    spellcheck={false}
+                    autocapitalize="off"
+                    placeholder={fields[name][1]}
+                    value={query[name]}
+                    onInput={(event) => setQuery({ ...query, [name]: event.currentTarget.value })}
+                  />
+                </Field>
+              ))}
           </div>
           <div class="actions">
             <small class="muted">
@@ -110,16 +143,25 @@ export function SearchView({ stream }: { stream: string }) {
       {state === "done" && progress?.byKey && (
         <p class="muted">
           The search read only the shards of this key's hash. If producers set explicit hash keys,{" "}
-          <a href={streamHref(stream, "search", { ...Object.fromEntries(address), shards: "all" })}>
+          <a href={streamHref(stream, "search", addressOf({ ...fromAddress(address), shards: "all" }))}>
             search all shards
           </a>
           .
         </p>
       )}
       <Gaps search={search} />
+      <Reasons search={search} />
       {rows.length > 0 && (
         <Card>
-          <RecordList rows={rows} caption="" oldestFirst openFirst={Boolean(request?.sequence)} />
+          <RecordList
+            rows={rows}
+            caption=""
+            oldestFirst
+            stream={stream}
+            sought={request!}
+            onCondition={(condition) => run(withCondition(fromAddress(address), condition))}
+            onKey={(key) => run({ ...fromAddress(address), key })}
+          />
         </Card>
       )}
       {dialog === "download" && <DownloadDialog stream={stream} request={request!} onClose={closeDialog} />}

@@ -2,8 +2,9 @@
 import { shardstreamCommand } from "../lib/cli";
 import { formatDateTime, formatMillis } from "../lib/format";
 import { asDuration, parseTime, timeHelp } from "../lib/time";
+import { both } from "../records/conditions";
 
-const names = ["text", "key", "json", "from", "to", "shards", "regexp", "sequence"] as const;
+const names = ["text", "key", "json", "from", "to", "shards", "regexp", "sequence", "where"] as const;
 
 /** The text of each field. The address has the same names. */
 export type Query = Record<(typeof names)[number], string>;
@@ -35,6 +36,10 @@ function inLocalTime(time: string): string {
   return inUTC(local) === inUTC(time) ? local : time;
 }
 
+/** Returns the part of an address that selects records, or "" if the address starts no search. */
+export const queryPart = (address: URLSearchParams) =>
+  new URLSearchParams(names.flatMap((name) => address.getAll(name).map((value) => [name, value]))).toString();
+
 export function fromAddress(address: URLSearchParams): Query {
   const query = Object.fromEntries(names.map((name) => [name, address.get(name) ?? ""])) as Query;
   return { ...query, from: inLocalTime(query.from), to: inLocalTime(query.to) };
@@ -57,10 +62,27 @@ export function problemsOf(query: Query): Partial<Query> {
   return problems;
 }
 
-export function toRequest({ from, to, shards, key, text, regexp, json, sequence }: Query): SearchRequest {
+const isPattern = (json: string) => json.trim().startsWith("{");
+
+/** A pattern can't take a condition, so the condition then gets its own field. */
+export function withCondition(query: Query, condition: string): Query {
+  const name = isPattern(query.json) ? "where" : "json";
+  return { ...query, [name]: both(query[name], condition) };
+}
+
+export function toRequest({
+  from,
+  to,
+  shards,
+  key,
+  text,
+  regexp,
+  json,
+  sequence,
+  where,
+}: Query): SearchRequest {
   const nowMs = Date.now();
   const allShards = shards.trim().toLowerCase() === "all" || undefined;
-  const isPattern = json.trim().startsWith("{");
   return {
     fromMs: parseTime(from, nowMs),
     toMs: parseTime(to, nowMs),
@@ -71,7 +93,8 @@ export function toRequest({ from, to, shards, key, text, regexp, json, sequence 
     key: key || undefined,
     text: text || undefined,
     regexp: regexp || undefined,
-    [isPattern ? "pattern" : "where"]: json.trim() || undefined,
+    pattern: isPattern(json) ? json.trim() : undefined,
+    where: both(isPattern(json) ? "" : json, where) || undefined,
     sequence: sequence.trim() || undefined,
   };
 }

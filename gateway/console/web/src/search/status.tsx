@@ -1,6 +1,6 @@
 import { formatBytes, formatNumber, plural } from "../lib/format";
-import { Unreadable } from "../tail/RecordList";
-import { ErrorNotice, Meter, Notice } from "../ui";
+import { printable } from "../tail/render";
+import { ErrorNotice, Meter, Notice, type Parent } from "../ui";
 import type { Progress, Search } from "./useSearch";
 
 export function ScanMeter({ progress }: { progress?: Progress<unknown> }) {
@@ -12,6 +12,31 @@ export function ScanMeter({ progress }: { progress?: Progress<unknown> }) {
     <div class="search-progress muted">
       {done ? text : <Meter share={scanned / (total || 1)}>{text}</Meter>}
     </div>
+  );
+}
+
+/** Names the shards whose records a list lacks. The children give the reason. */
+export function Unreadable({ shards, children }: Parent & { shards: number[] }) {
+  if (shards.length === 0) return null;
+  const names = shards.length === 1 ? `shard ${shards[0]}` : plural(shards.length, "shard");
+  return (
+    <Notice tone="warn" title={`Cannot read ${names}`}>
+      {children}
+    </Notice>
+  );
+}
+
+/** Shows why a search has found nothing, and what it may have misread. */
+export function Reasons({ search: { state, progress } }: { search: Search<unknown> }) {
+  const { matches = [], saw = [], warnings = [] } = progress ?? {};
+  const lines = (sentences: string[]) => sentences.map((sentence) => <p>{printable(sentence)}</p>);
+  return (
+    <>
+      {state !== "running" && matches.length === 0 && saw.length > 0 && (
+        <Notice title="What the search saw">{lines(saw)}</Notice>
+      )}
+      {warnings.length > 0 && <Notice tone="warn">{lines(warnings)}</Notice>}
+    </>
   );
 }
 

@@ -18,6 +18,9 @@ interface Step {
   unreadable: number[];
   problem: string;
   pauseMs: number;
+  /** Why nothing matched, and what the query may have misread. The first step that has them counts. */
+  saw?: string[];
+  warnings?: string[];
 }
 
 /** The last step's totals, and the matches of all steps. */
@@ -37,8 +40,8 @@ interface Options<Match> {
   convert: (record: StoredRecord) => Match[];
   /** Asks for uncut data. */
   whole?: boolean;
-  /** Returns how many more matches a run takes, given the matches that it has found. */
-  room: (found: Match[]) => number;
+  /** Returns how many more matches a run takes, given the matches that it has found and the count of earlier runs. */
+  room: (found: Match[], earlier: number) => number;
 }
 
 const retryMs = 1000;
@@ -55,12 +58,12 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
     running.current?.abort();
     const { signal } = (running.current = new AbortController());
     const earlier = progress?.matches.length ?? 0;
-    const limit = () => room(progress?.matches.slice(earlier) ?? []);
+    const limit = () => room(progress?.matches.slice(earlier) ?? [], earlier);
     let state: Search<Match>["state"] = "running";
     setSearch({ state, request, progress });
     while (state === "running" && !signal.aborted) {
       try {
-        const body = { ...request, whole, limit: limit(), cursor: progress?.cursor };
+        const body = { ...request, whole, locate: !whole, limit: limit(), cursor: progress?.cursor };
         const { records, ...step } = await api<Step>(`streams/${stream}/search`, { body, signal });
         const stuck =
           step.unreadable.length > 0 && step.scanned === progress?.scanned && step.total === progress.total;
@@ -68,6 +71,8 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
           ...step,
           matches: [...(progress?.matches ?? []), ...records.flatMap(convert)],
           expired: (progress?.expired ?? 0) + step.expired,
+          saw: progress?.saw ?? step.saw,
+          warnings: progress?.warnings ?? step.warnings,
         };
         if (step.done) state = "done";
         else if (limit() <= 0) state = "full";

@@ -6,6 +6,7 @@ import { formatBytes, plural } from "../lib/format";
 import { firstTab, streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
+import { layout } from "../records/view";
 import { pages, streamTabs } from "../routes";
 import { useSizes } from "../streams/sizes";
 import { Empty, PageHeader } from "../ui";
@@ -73,7 +74,10 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
         </p>
         <nav class="tabs" aria-label="Stream">
           {streamTabs.map(({ path, title }) => (
-            <a href={streamHref(stream, path)} aria-current={path === tab && "page"}>
+            <a
+              href={streamHref(stream, path, ["tail", "search"].includes(path) ? layout() : [])}
+              aria-current={path === tab && "page"}
+            >
               {title}
             </a>
           ))}

@@ -1,26 +1,39 @@
-import { useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { formatDateTime, formatNumber, plural } from "../lib/format";
-import { streamHref, useRoute } from "../lib/router";
+import { currentQuery, replaceQuery, streamHref, useRoute } from "../lib/router";
+import { both } from "../records/conditions";
+import { RecordList } from "../records/RecordList";
+import { layout } from "../records/view";
 import { toAddress } from "../search/query";
+import { Unreadable } from "../search/status";
 import { Badge, Button, Card, Empty, Field, Loaded, Notice } from "../ui";
 import { CommandDialog, JumpDialog } from "./dialogs";
 import { compileFilter, type Filter, type FilterTexts } from "./filter";
-import { RecordList, Unreadable } from "./RecordList";
 import { isTruncated } from "./rows";
 import { useTail, type Tail } from "./useTail";
 import "./tail.css";
 
+function textsInAddress(): FilterTexts {
+  const [key, text, path] = ["key", "text", "json"].map((name) => currentQuery().get(name) ?? "");
+  return { key, text, path };
+}
+
 export function TailView({ stream }: { stream: string }) {
-  const [texts, setTexts] = useState({ key: useRoute().query.get("key") ?? "", text: "", path: "" });
+  const { query } = useRoute();
+  const [texts, keepTexts] = useState(textsInAddress);
+  useEffect(() => keepTexts(textsInAddress()), [query.toString()]);
+  function setTexts(next: FilterTexts) {
+    keepTexts(next);
+    replaceQuery({ key: next.key, text: next.text, json: next.path, page: "", record: "" });
+  }
   const [dialog, setDialog] = useState<"jump" | "command">();
-  const filter = useMemo(() => compileFilter(texts), [texts]);
+  const filter = useMemo(() => compileFilter(texts), [texts.key, texts.text, texts.path]);
   const { poll, fromMs, paused, pause, resume, restart } = useTail(stream, filter);
   const replay = fromMs !== undefined;
-  const searchHref = streamHref(
-    stream,
-    "search",
-    toAddress({ key: texts.key, text: texts.text, json: texts.path }),
-  );
+  const searchHref = streamHref(stream, "search", [
+    ...Object.entries(toAddress({ key: texts.key, text: texts.text, json: texts.path })),
+    ...layout(),
+  ]);
   const closeDialog = () => setDialog(undefined);
   return (
     <>
@@ -58,6 +71,12 @@ export function TailView({ stream }: { stream: string }) {
                   rows={tail.rows.filter(filter.matches)}
                   caption={scope(tail, filter, replay)}
                   oldestFirst={replay}
+                  stream={stream}
+                  sought={{ text: texts.text, where: texts.path.trim() }}
+                  onCondition={(condition) =>
+                    setTexts({ ...texts, path: both(filter.pathError ? "" : texts.path, condition) })
+                  }
+                  onKey={(key) => setTexts({ ...texts, key })}
                   onInspect={pause}
                 />
               )}
@@ -66,7 +85,9 @@ export function TailView({ stream }: { stream: string }) {
         )}
       </Loaded>
       {dialog === "jump" && <JumpDialog fromMs={fromMs} onJump={restart} onClose={closeDialog} />}
-      {dialog === "command" && <CommandDialog stream={stream} fromMs={fromMs} onClose={closeDialog} />}
+      {dialog === "command" && (
+        <CommandDialog stream={stream} texts={texts} fromMs={fromMs} onClose={closeDialog} />
+      )}
     </>
   );
 }

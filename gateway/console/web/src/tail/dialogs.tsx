@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { shardstreamCommand } from "../lib/cli";
 import { formatDateTime, formatDuration } from "../lib/format";
 import { Button, Code, Dialog, Field } from "../ui";
+import type { FilterTexts } from "./filter";
 
 interface Props {
   /** The start of the current replay. 0 means the oldest record. */
@@ -55,24 +56,29 @@ export function JumpDialog({ fromMs, onJump, onClose }: Props & { onJump: (ms: n
   );
 }
 
-function tailCommand(stream: string, fromMs?: number) {
+function tailCommand(stream: string, { key, text, path }: FilterTexts, fromMs?: number) {
   const from = fromMs ? new Date(fromMs).toISOString() : "trim-horizon";
-  return shardstreamCommand("tail", [stream], {
+  return shardstreamCommand("tail", text ? [stream, text] : [stream], {
     format: "json",
     deaggregate: true,
     gunzip: true,
+    key,
+    "all-shards": key !== "",
+    where: path.trim(),
     from: fromMs === undefined ? "" : from,
   });
 }
 
-export function CommandDialog({ stream, fromMs, onClose }: Props & { stream: string }) {
+export function CommandDialog({
+  stream,
+  texts,
+  fromMs,
+  onClose,
+}: Props & { stream: string; texts: FilterTexts }) {
   return (
     <Dialog title="Tail in a terminal" onClose={onClose}>
-      <Code label="Shell">{tailCommand(stream, fromMs)}</Code>
-      <p class="muted">
-        The command prints every record in full, and counts against the shards’ read limits. It does not apply
-        this page’s filters.
-      </p>
+      <Code label="Shell">{tailCommand(stream, texts, fromMs)}</Code>
+      <p class="muted">The command prints every match in full, and counts against the shards’ read limits.</p>
     </Dialog>
   );
 }

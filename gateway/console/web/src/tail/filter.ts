@@ -10,7 +10,7 @@ export interface FilterTexts {
   path: string;
 }
 
-const stepPattern = /^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\])/;
+const stepPattern = /^(?:\.([^\s.[\]=!<>]+)|\[(\d+|\*)\]|\["([^"]*)"\]|\['([^']*)'\])/;
 const comparisonPattern = /^(==?|!=|<=?|>=?)\s*([^=<>\s].*)$/;
 const secondOperator = /[=<>].*\S\s+(==?|!=|<=?|>=?)\s/;
 
@@ -22,9 +22,13 @@ function splitAt(word: RegExp, text: string) {
   return starts.map((start, i) => text.slice(start, found[i]?.index));
 }
 
+/** Returns the tests of each alternative. */
+export const splitCondition = (condition: string) =>
+  splitAt(/\sor\s|\|\|/gi, condition).map((all) => splitAt(/\sand\s|&&/gi, all));
+
 /** Returns undefined for a condition that the search refuses. */
 function parseCondition(condition: string) {
-  const parts = splitAt(/\sor\s|\|\|/gi, condition).map((all) => splitAt(/\sand\s|&&/gi, all));
+  const parts = splitCondition(condition);
   const isUnclear = (part: string) =>
     /^\s*\(/.test(part) ||
     secondOperator.test(hideQuoted(part)) ||
@@ -34,13 +38,19 @@ function parseCondition(condition: string) {
   return (json: unknown) => tests.some((all) => all.every((test) => test!(json)));
 }
 
-/** Parses a single test such as $.items[*].price > 10. It returns undefined if the syntax is wrong. */
-function parseTest(condition: string) {
+/** Returns the steps of the path at the start of a text, and the remaining text. */
+export function cutPath(condition: string) {
   let rest = /^[$.[]/.test(condition) ? condition.replace(/^\$/, "") : `.${condition}`;
   const steps: string[] = [];
   for (let step; (step = stepPattern.exec(rest)); rest = rest.slice(step[0].length)) {
-    steps.push(step[1] ?? step[2] ?? step[3]);
+    steps.push(step[1] ?? step[2] ?? step[3] ?? step[4]);
   }
+  return { steps, rest };
+}
+
+/** Parses a single test such as $.items[*].price > 10. It returns undefined if the syntax is wrong. */
+export function parseTest(condition: string) {
+  const { steps, rest } = cutPath(condition);
   const comparison = comparisonPattern.exec(rest.trim());
   if (rest && !comparison) return undefined;
   return (json: unknown) =>
@@ -80,11 +90,12 @@ function compare(value: unknown, operator: string, operand: string) {
 
 const fold = (text: string) => text.toLowerCase().replaceAll("ς", "σ");
 const decode = (text: string, escapes: RegExp) => text.replace(escapes, (e) => JSON.parse(`"${e}"`));
+export const unescapeJson = (text: string) => decode(text, /\\(u[\da-fA-F]{4}|["\\/bfnrt])/g);
 
 /** Finds a text in any case, also if JSON has written its characters as escapes. */
 const contains = (data: string, text: string) =>
   fold(data).includes(fold(text)) ||
-  fold(decode(data, /\\(u[\da-fA-F]{4}|["\\/bfnrt])/g)).includes(fold(decode(text, /\\u[\da-fA-F]{4}/g)));
+  fold(unescapeJson(data)).includes(fold(decode(text, /\\u[\da-fA-F]{4}/g)));
 
 /** Returns a filter that tests each row only once. It takes an invalid condition as a single test, or else ignores it. */
 export function compileFilter({ key, text, path }: FilterTexts) {

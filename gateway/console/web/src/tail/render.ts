@@ -12,7 +12,7 @@ const { rawJSON, isRawJSON } = JSON as {
 export const isNumber = (value: unknown) => typeof value === "number" || Boolean(isRawJSON?.(value));
 
 /** Deeper JSON counts as text, because its indentation could take megabytes. */
-const maxDepth = 40;
+export const maxDepth = 40;
 
 function fitsDepth(value: unknown, depth: number): boolean {
   if (!value || typeof value !== "object") return true;
@@ -38,9 +38,9 @@ export const printable = (text: string) => text.replace(/(?![\n\t])[\p{Cc}\p{Bid
 
 const hex = (n: number, digits: number) => n.toString(16).padStart(digits, "0");
 
-function hexDump(bytes: Uint8Array, width: number) {
+export function hexDump(bytes: Uint8Array, start: number, end: number, width: number) {
   const lines = [];
-  for (let at = 0; at < bytes.length; at += width) {
+  for (let at = start; at < end; at += width) {
     const line = [...bytes.subarray(at, at + width)];
     const digits = line.map((byte) => hex(byte, 2)).join(" ");
     const ascii = String.fromCharCode(...line).replace(/[^ -~]/g, ".");
@@ -49,18 +49,11 @@ function hexDump(bytes: Uint8Array, width: number) {
   return lines.join("\n");
 }
 
-/** Returns all data of a row. Data that is not JSON stays text. */
-export function render(row: Row, format: Format) {
-  if (format === "Hex") return hexDump(row.bytes, innerWidth > 700 ? 16 : 8);
-  return (format === "JSON" && JSON.stringify(parseJson(row.text), null, 2)) || row.text;
-}
+export const hexPreview = (bytes: Uint8Array) =>
+  Array.from(bytes.subarray(0, 100), (byte) => hex(byte, 2)).join(" ") + (bytes.length > 100 ? "…" : "");
 
-/** Returns the start of a row's data, for the list. */
-export function preview(row: Row, format: Format) {
-  const text =
-    format === "Hex"
-      ? Array.from(row.bytes.subarray(0, 101), (byte) => hex(byte, 2)).join(" ")
-      : render(row, format);
-  const start = text.slice(0, 300).split("\n", 12).join("\n");
-  return printable(start) + (start.length < text.length ? "…" : "");
+/** Reports whether a record is unreadable as text. Colour codes and a few bytes of Latin-1 don't make it so. */
+export function isBinary({ text }: Row) {
+  const start = text.slice(0, 200);
+  return (start.match(/(?![\t\n\r\x1b])[\p{Cc}\ufffd]/gu)?.length ?? 0) > start.length / 8;
 }

@@ -19,6 +19,8 @@ export interface StoredRecord extends Payload {
   /** A search returns a matching part alone, with its index. */
   part?: number;
   badAggregate?: boolean;
+  /** Where a search has found its text or regular expression, in bytes of the uncut data. */
+  match?: { start: number; end: number; before: string; text: string; after: string };
 }
 
 /** A record, or one part of a KPL aggregate. */
@@ -39,7 +41,7 @@ export function toRows({ parts, ...record }: StoredRecord): Row[] {
     const part = parts ? index : record.part;
     return {
       ...fields,
-      id: `${record.sequence}.${part}`,
+      id: part === undefined ? record.sequence : `${record.sequence}.${part}`,
       size: plainSize ?? fields.size,
       bytes,
       text: utf8.decode(bytes),
@@ -56,10 +58,15 @@ export const byArrival = (a: Row, b: Row) => a.arrivalMs - b.arrivalMs;
 const maxRows = 10_000;
 const maxBytes = 16 << 20;
 
+const bytesOf = (rows: Row[]) => rows.reduce((sum, row) => sum + row.bytes.length, 0);
+
+/** Returns how many more rows fit the page's limits. */
+export const roomAfter = (rows: Row[]) => (bytesOf(rows) < maxBytes ? maxRows - rows.length : 0);
+
 /** Drops the oldest rows until the rest fits the page's limits. Matching rows leave last. */
 export function trim(rows: Row[], matches: (row: Row) => boolean) {
   let count = rows.length;
-  let bytes = rows.reduce((sum, row) => sum + row.bytes.length, 0);
+  let bytes = bytesOf(rows);
   function stays(row: Row) {
     if (count <= maxRows && bytes <= maxBytes) return true;
     count--;

@@ -1,6 +1,7 @@
 import { useRef, useState } from "preact/hooks";
 import { api } from "../lib/api";
 import { usePoll } from "../lib/hooks";
+import { replaceQuery, useRoute } from "../lib/router";
 import type { Filter } from "./filter";
 import { byArrival, toRows, trim, type Row, type StoredRecord } from "./rows";
 
@@ -30,20 +31,22 @@ const replayStep = 400;
 const omittedParts = ({ partCount = 0, parts = [] }: StoredRecord) => partCount - parts.length;
 
 export function useTail(stream: string, filter: Filter) {
-  const [start, setStart] = useState<{ run: number; fromMs?: number }>({ run: 0 });
+  const from = Date.parse(useRoute().query.get("from") ?? "");
+  const fromMs = Number.isNaN(from) ? undefined : from;
+  const [run, setRun] = useState(0);
   const [paused, setPaused] = useState(false);
   const latest = useRef({ paused, filter, pauseMs: 1000, newMatches: 0 }).current;
   Object.assign(latest, { paused, filter });
 
   async function load(previous: Tail | undefined, signal: AbortSignal): Promise<Tail> {
     if (previous && latest.paused) return previous;
-    const body = previous ? { cursor: previous.cursor } : { fromMs: start.fromMs };
+    const body = previous ? { cursor: previous.cursor } : { fromMs };
     const { records, ...answer } = await api<Answer>(`streams/${stream}/tail`, { body, signal });
     if (previous && latest.paused) return previous; // the old cursor gets these records again
     const rows = records.flatMap(toRows);
     latest.pauseMs = answer.pauseMs;
     latest.newMatches += rows.filter(latest.filter.matches).length;
-    if (start.fromMs !== undefined && answer.behind > 0 && latest.newMatches >= replayStep) setPaused(true);
+    if (fromMs !== undefined && answer.behind > 0 && latest.newMatches >= replayStep) setPaused(true);
     return {
       ...answer,
       rows: trim([...(previous?.rows ?? []), ...rows].sort(byArrival), latest.filter.matches),
@@ -53,7 +56,7 @@ export function useTail(stream: string, filter: Filter) {
       omittedParts: records.reduce((sum, record) => sum + omittedParts(record), previous?.omittedParts ?? 0),
     };
   }
-  const poll = usePoll(`${stream}/${start.run}`, latest.pauseMs, load);
+  const poll = usePoll(`${stream}/${fromMs}/${run}`, latest.pauseMs, load);
 
   function resume() {
     latest.newMatches = 0;
@@ -62,8 +65,9 @@ export function useTail(stream: string, filter: Filter) {
   }
   /** Starts a replay at a time, or a live tail without a time. */
   function restart(fromMs?: number) {
-    setStart({ run: start.run + 1, fromMs });
+    replaceQuery({ from: fromMs === undefined ? "" : new Date(fromMs).toISOString(), page: "" });
+    setRun(run + 1);
     resume();
   }
-  return { poll, fromMs: start.fromMs, paused, pause: () => setPaused(true), resume, restart };
+  return { poll, fromMs, paused, pause: () => setPaused(true), resume, restart };
 }

@@ -1,9 +1,18 @@
+import type { ComponentChildren } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { Button } from "./basics";
 
-/** A block of text with a button that copies it. */
-export function Code({ label, children }: { label?: string; children: string }) {
-  const block = useRef<HTMLPreElement>(null);
+/** A block of text with a button that copies it. A view replaces the plain text on the screen. */
+export function Code({
+  label,
+  view,
+  children,
+}: {
+  label?: string;
+  view?: ComponentChildren;
+  children: string;
+}) {
+  const block = useRef<HTMLDivElement>(null);
   const [copied, setCopied] = useState(false);
   async function copy() {
     try {
@@ -11,7 +20,14 @@ export function Code({ label, children }: { label?: string; children: string }) 
     } catch {
       // A page on plain HTTP has no clipboard API.
       getSelection()?.selectAllChildren(block.current!);
-      if (!document.execCommand("copy")) return;
+      const fill = (event: ClipboardEvent) => {
+        event.clipboardData!.setData("text/plain", children);
+        event.preventDefault();
+      };
+      document.addEventListener("copy", fill);
+      const done = document.execCommand("copy");
+      document.removeEventListener("copy", fill);
+      if (!done) return;
     }
     setCopied(true);
     setTimeout(() => setCopied(false), 1500);
@@ -24,9 +40,7 @@ export function Code({ label, children }: { label?: string; children: string }) 
           {copied ? "Copied" : "Copy"}
         </Button>
       </div>
-      <pre ref={block} tabIndex={0}>
-        {children}
-      </pre>
+      <div ref={block}>{view ?? <pre tabIndex={0}>{children}</pre>}</div>
     </div>
   );
 }

@@ -7,6 +7,8 @@ export interface Column<Row> {
   title: string;
   cell: (row: Row) => ComponentChildren;
   numeric?: boolean;
+  /** In pixels. */
+  width?: number;
   /** Narrow screens omit the column. */
   wideOnly?: boolean;
 }
@@ -36,7 +38,11 @@ export function Table<Row>({ label, columns, rows, rowKey, pageSize = 25, empty 
           <thead>
             <tr>
               {columns.map((column) => (
-                <th scope="col" class={classOf(column)}>
+                <th
+                  scope="col"
+                  class={classOf(column)}
+                  style={{ width: column.width && `${column.width}px` }}
+                >
                   {column.title}
                 </th>
               ))}
@@ -68,17 +74,28 @@ interface PagerProps {
 export function Pager({ page, pageSize, total, onPage }: PagerProps) {
   if (total <= pageSize) return null;
   const end = Math.min(total, (page + 1) * pageSize);
+  const lastPage = Math.ceil(total / pageSize) - 1;
   return (
     <div class="actions">
       <small class="muted">
         {formatNumber(page * pageSize + 1)}–{formatNumber(end)} of {formatNumber(total)}
       </small>
+      {lastPage > 4 && (
+        <Button small disabled={page === 0} onClick={() => onPage(0)}>
+          First
+        </Button>
+      )}
       <Button small disabled={page === 0} onClick={() => onPage(page - 1)}>
         Previous
       </Button>
       <Button small disabled={end === total} onClick={() => onPage(page + 1)}>
         Next
       </Button>
+      {lastPage > 4 && (
+        <Button small disabled={end === total} onClick={() => onPage(lastPage)}>
+          Last
+        </Button>
+      )}
     </div>
   );
 }

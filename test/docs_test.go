@@ -55,6 +55,9 @@ func TestDocsLinks(t *testing.T) {
 				target = filepath.Join(filepath.Dir(page), m[1])
 			}
 			checked++
+			if strings.HasPrefix(page, "../docs/") && !strings.HasPrefix(target, "../docs/") {
+				t.Errorf("%s links to %s, which the site lacks: name the path as code", page, m[1])
+			}
 			linked, err := os.ReadFile(target)
 			if info, statErr := os.Stat(target); statErr == nil && info.IsDir() {
 				continue
@@ -71,6 +74,7 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
+// TestDocsIndexListsEveryPage also checks that the site's navigation has the index's groups and pages, in the same order.
 func TestDocsIndexListsEveryPage(t *testing.T) {
 	index, err := os.ReadFile("../docs/README.md")
 	if err != nil {
@@ -81,9 +85,23 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
+	settings, err := os.ReadFile("../tools/site/zensical.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries := func(text []byte, groupOrPage string) (names []string) {
+		for _, m := range regexp.MustCompile(groupOrPage).FindAllStringSubmatch(string(text), -1) {
+			names = append(names, m[1]+m[2])
+		}
+		return names
+	}
+	want := append([]string{"README.md"}, entries(index, `\n## (.+)|\]\(([\w-]+\.md)\)`)...)
+	if got := entries(settings, `"([\w ]+)" = \[|"([\w-]+\.md)"`); !slices.Equal(got, want) {
+		t.Errorf("the navigation in tools/site/zensical.toml is\n%q, but docs/README.md has\n%q", got, want)
+	}
 }
 
-// hasHeading reports whether a page has a heading with this anchor.
+// hasHeading reports whether a page has a heading with this anchor, or an HTML anchor that stands for a moved heading.
 func hasHeading(text, anchor string) bool {
 	for line := range strings.Lines(text) {
 		title, is := strings.CutPrefix(strings.TrimLeft(line, "#"), " ")
@@ -91,7 +109,7 @@ func hasHeading(text, anchor string) bool {
 			return true
 		}
 	}
-	return false
+	return strings.Contains(text, `<a id="`+anchor+`">`)
 }
 
 // slug returns the anchor that GitHub gives a heading.

@@ -2,7 +2,7 @@
 // program under test, and all that it offered to scripts and operators still works.
 //
 // The tests use the command line, HTTP and the files of the repository. They import no package of the
-// product and name none, so packages can move. docs/contributing.md has the steps for a new release.
+// product and name none, so packages can move. CONTRIBUTING.md has the steps for a new release.
 package compat
 
 import (

@@ -156,7 +156,7 @@ func openThree(b *testing.B) []*Broker {
 	return brokers
 }
 
-// BenchmarkLeaseRenewals compares raft with the ledger for docs/performance.md. Run it with -benchtime 100000x.
+// BenchmarkLeaseRenewals compares raft with the ledger for DECISIONS.md. Run it with -benchtime 100000x.
 // Raft gets a command of a renewal's size that changes nothing, so its figures are a best case.
 func BenchmarkLeaseRenewals(b *testing.B) {
 	brokers := openThree(b)

@@ -12,7 +12,8 @@ import (
 )
 
 var (
-	indentedJSON   = regexp.MustCompile(`(?m)^[\[{][ \t{]*[\r\n]\s*["'{\[/]`)
+	indentedJSON   = regexp.MustCompile(`(?m)^(\[[ \t]*[\r\n]\s*["'{\[/]|(\[[ \t]*)?\{[ \t]*[\r\n]\s*["'/])`)
+	logLine        = regexp.MustCompile(`(?m)^[\[<]?\w`) // indented JSON has no such line
 	arrayOfObjects = regexp.MustCompile(`^\[\s*\{\s*"`)
 )
 
@@ -21,16 +22,21 @@ var (
 func (f *file) detectFormat() error {
 	sample, end := f.peekUntil(hasLine)
 	first := firstLine(sample)
-	if _, _, err := scanJSON(first); f.isRegular || len(first) == 0 || err == io.ErrUnexpectedEOF {
+	if f.isRegular || len(first) == 0 || isIncomplete(first) {
 		sample, end = f.sample(patience)
+	}
+	hasTwoLines := func(b []byte) bool { return hasLine(bytes.TrimSpace(b)) }
+	if end == errIdle && len(first) > 0 && !hasTwoLines(sample) {
+		sample, end = f.peekWithin(longPatience, hasTwoLines)
 	}
 	first = firstLine(sample)
 	extension := strings.ToLower(filepath.Ext(f.name))
 	values, spansLines, err := scanJSON(sample)
-	if err == io.ErrUnexpectedEOF && end != io.EOF {
+	if err == io.ErrUnexpectedEOF && end != io.EOF && (end != errIdle || hasTwoLines(sample)) {
 		err = nil
 	}
 	indented := indentedJSON.FindIndex(bytes.TrimSpace(sample))
+	mayBeLog := end == nil || end == errIdle || logLine.Match(sample)
 	switch {
 	case err == nil && spansLines:
 		f.format = JSON
@@ -38,13 +44,15 @@ func (f *file) detectFormat() error {
 	case err == nil && values > 1 && bytes.IndexByte(sample, '\n') < 0 && hasLine(sample):
 		f.format = JSON
 		f.warn(f.here(), "read as JSON, because the lines end with CR alone")
-	case err != nil && indented != nil && (extension == ".json" || indented[0] == 0 && (values == 0 || err != errNoValue)):
+	case err != nil && indented != nil && (extension == ".json" || indented[0] == 0 && !mayBeLog):
 		return fmt.Errorf("%s looks like indented JSON, but is not valid (%v): "+
 			"--format json --dry-run names the bad records, and --format lines puts each line as it is", f.name, err)
 	case err == nil && values <= 1 && arrayOfObjects.Match(first):
 		f.warn(f.here(), "the whole array becomes one record; --format json puts each element, and --format lines ends this warning")
 	case err != nil && (extension == ".json" || extension == ".jsonl" || extension == ".ndjson"):
 		f.warn(f.here(), "not all of the file is JSON, but each line becomes a record; --format json puts only the valid ones")
+	case err != nil && len(first) > 1 && isIncomplete(first):
+		f.warn(f.here(), "this JSON value does not end on its line, but each line becomes a record; --format json reads whole values")
 	case values == 0 && (extension == ".csv" || extension == ".tsv" || startsWithTable(sample)):
 		f.warn(f.here(), "each line becomes a record as it is, also a header; "+
 			"--format csv reads the table, and --format lines ends this warning")
@@ -74,6 +82,11 @@ func scanJSON(b []byte) (values int, spansLines bool, err error) {
 		}
 		spansLines = spansLines || hasLine(value)
 	}
+}
+
+func isIncomplete(line []byte) bool {
+	_, _, err := scanJSON(line)
+	return err == io.ErrUnexpectedEOF
 }
 
 // startsWithTable reports whether the first line has names for columns of numbers.

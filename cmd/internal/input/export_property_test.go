@@ -171,14 +171,15 @@ func (s sheet) options(numbers spelling) (Table, spelling) {
 	return Table{}, numbers
 }
 
-func (e export) read(saved encoding.Encoding, t Table) (records []Record, leftOut int64, err error) {
+func (e export) read(saved encoding.Encoding, t Table) (records []Record, leftOut int64, warnings string, err error) {
 	r := table(t, e.key)
-	r.Files, r.Stdin, r.Limit, r.Warn = []string{"-"}, strings.NewReader(encode(saved, e.text)), 1<<20, func(string) {}
+	r.Files, r.Stdin, r.Limit = []string{"-"}, strings.NewReader(encode(saved, e.text)), 1<<20
+	r.Warn = func(s string) { warnings += s }
 	err = r.Read(func(record Record) bool {
 		records = append(records, record)
 		return true
 	})
-	return records, r.Counts.LeftOut.Load(), err
+	return records, r.Counts.LeftOut.Load(), warnings, err
 }
 
 // compare returns the first difference between the sheet and the records, or between searches in them.
@@ -225,13 +226,15 @@ func TestExportsGiveTheSheetOrStopWithACure(t *testing.T) {
 		saved := pick[encoding.Encoding](r, unicode.UTF8, unicode.UTF8BOM, charmap.Windows1252,
 			unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.UseBOM))
 		options, stored := s.options(numbers)
-		records, leftOut, err := e.read(saved, options)
+		records, leftOut, warnings, err := e.read(saved, options)
+		// One title directly above one column of text is also a clean table, which must not be refused.
+		isQuestioned := len(s.names) == 1 && e.extra == leftOut+1 && strings.Contains(warnings, "read as the header, although line")
 		switch cause := fmt.Sprint(err); {
-		case len(records) == 0 && (strings.Contains(cause, "--skip-lines") || strings.Contains(cause, "--separator") ||
+		case isQuestioned, len(records) == 0 && (strings.Contains(cause, "--skip-lines") || strings.Contains(cause, "--separator") ||
 			strings.Contains(cause, "no column")):
 			if stops++; e.extra > 0 || len(s.names) == 1 { // a table alone never stops
 				options.SkipLines, options.HasNoTitle, options.Separator = e.above, true, e.separator
-				records, _, err = e.read(saved, options)
+				records, _, _, err = e.read(saved, options)
 			}
 		case err == nil && leftOut != e.extra:
 			err = fmt.Errorf("%d lines reported as left out, want %d", leftOut, e.extra)

@@ -33,6 +33,7 @@ type body struct {
 	header   *header
 	columns  []column
 	rows     int  // of data
+	spaced   int  // rows of data that follow a blank row
 	afterGap bool // the previous row is blank
 	footer   []footerRow
 }
@@ -87,6 +88,9 @@ func (a amount) equals(b amount) bool {
 // add takes a row that is well formed and not blank. raw is the row as written.
 func (b *body) add(r *row, raw []byte) error {
 	what := b.classify(r)
+	if b.afterGap && what == "" {
+		b.spaced++
+	}
 	b.afterGap = false
 	switch what {
 	case aSubtotal:
@@ -172,13 +176,6 @@ func (b *body) classify(r *row) string {
 	if b.Table.AllRows || len(r.text) > maxFooterRow {
 		return ""
 	}
-	if b.rows == 0 && b.header.isInFile && len(b.columns) > 1 && bytes.Contains(r.text, []byte("---")) && ruleSyntax.Match(r.text) &&
-		!slices.Contains(r.trimmedCells(), "-") {
-		return aRule
-	}
-	if b.rows == 0 && unitsSyntax.Match(r.text) {
-		b.warn(r.Place, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
-	}
 	first, filled, hasHole := 0, 0, false // a hole is an empty cell in a column that had none
 	for i := range max(len(r.ends), b.header.required) {
 		if i >= len(r.ends) || len(bytes.TrimSpace(r.cell(i))) == 0 {
@@ -193,25 +190,38 @@ func (b *body) classify(r *row) string {
 	label := bytes.TrimSpace(r.cell(first))
 	_, isNumber := parseAmount(label)
 	isMisplaced := !isNumber && b.columns[first].hasNumber && !b.columns[first].hasText
-	isApart, isShort := b.afterGap || len(b.footer) > 0, len(r.ends) < b.header.required
+	isApart := b.afterGap && b.spaced < max(1, b.rows) || len(b.footer) > 0 // some files have a gap before each row
+	isShort := len(r.ends) < b.header.required
 	switch {
+	case b.rows == 0 && b.header.isInFile && len(b.columns) > 1 && (isShort || !hasHole) && isRule(r):
+		return aRule
+	case b.rows == 0 && unitsSyntax.Match(r.text):
+		b.warn(r.Place, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
 	case isNumber:
 		if first > 0 && hasHole && b.rows > 2 && b.hasSum(r, first) {
 			b.warn(r.Place, "read as a row, although it may be a total")
 		}
 	case b.rows > 0 && mayBeTotal(label) && totalSyntax.Match(label):
-		hasSum := b.hasSum(r, first+1)
-		if hasSum && partSyntax.Match(label) && (hasHole || b.rows > 1) {
+		sums, others := b.countSums(r, first+1)
+		addsUp := sums > 0 && (isApart || isMisplaced || isShort || b.rows > 1 && others == 0)
+		if addsUp && partSyntax.Match(label) {
 			return aSubtotal
-		} else if isMisplaced || hasSum && (hasHole || b.rows > 1) || hasHole && filled == 1 {
+		} else if addsUp || isMisplaced && (isApart || isShort || hasHole && others > 0) {
 			return aTotal
 		}
 		b.warn(r.Place, "read as a row, although it may be a total")
+	case b.rows > 1 && len(label) > 6 && bytes.EqualFold(label[:6], []byte("total ")) && !noteSyntax.Match(label) && b.hasSum(r, first+1):
+		b.warn(r.Place, "read as a row, although it may be a total")
+	case isApart && filled > 1 && !noteSyntax.Match(label) && b.namesNumbers(r):
+		b.warn(r.Place, "read as a row, although it may be the header of another table")
 	case filled > 2 && !isShort, !isApart && !hasHole && !isMisplaced:
 	case noteSyntax.Match(label):
-		if isShort || len(r.ends) > len(b.columns) || b.rows > 0 && (filled == 1 || isMisplaced || bytes.HasSuffix(label, []byte(":"))) {
+		isAlone := filled == 1 || bytes.HasSuffix(label, []byte(":"))
+		if isShort || len(r.ends) > len(b.columns) && !hasHole ||
+			b.rows > 0 && (isApart && (isAlone || isMisplaced) || isAlone && isMisplaced && hasHole) {
 			return aNote
 		}
+		b.warn(r.Place, "read as a row, although it may be a note")
 	case isApart && filled == 1 && hasHole:
 		if words := len(bytes.Fields(label)); words > 1 && isMisplaced || words > 3 && isShort {
 			return aNote
@@ -226,14 +236,37 @@ func mayBeTotal(label []byte) bool {
 	return len(label) > 2 && (label[0] > unicode.MaxASCII || strings.IndexByte("gstzGSTZ", label[0]) >= 0)
 }
 
-// hasSum reports whether the cells from the given one on have no text, and one is the sum of its column.
-func (b *body) hasSum(r *row, from int) (found bool) {
+func isRule(r *row) bool {
+	return bytes.Contains(r.text, []byte("---")) && ruleSyntax.Match(r.text) && !slices.Contains(r.trimmedCells(), "-")
+}
+
+// countSums counts the numbers from the given cell on that are the sum of their column, and the others. A row with text has neither.
+func (b *body) countSums(r *row, from int) (sums, others int) {
 	for i := from; i < min(len(r.ends), len(b.columns)); i++ {
-		a, ok := parseAmount(r.cell(i))
-		if !ok && !nullSyntax.Match(bytes.TrimSpace(r.cell(i))) {
+		switch a, ok := parseAmount(r.cell(i)); {
+		case !ok && !nullSyntax.Match(bytes.TrimSpace(r.cell(i))):
+			return 0, 0
+		case a.equals(b.columns[i].sum) || a.equals(b.columns[i].part):
+			sums++
+		case ok && a != b.columns[i].sum:
+			others++
+		}
+	}
+	return sums, others
+}
+
+func (b *body) hasSum(r *row, from int) bool {
+	sums, _ := b.countSums(r, from)
+	return sums > 0
+}
+
+// namesNumbers reports whether a row has no number, but has a new name in a column that had only numbers.
+func (b *body) namesNumbers(r *row) (found bool) {
+	for i, cell := range r.trimmedCells()[:min(len(r.ends), len(b.columns))] {
+		if valueSyntax.MatchString(cell) {
 			return false
 		}
-		found = found || a.equals(b.columns[i].sum) || a.equals(b.columns[i].part)
+		found = found || b.columns[i].hasNumber && !b.columns[i].hasText && !nullSyntax.MatchString(cell) && cell != b.header.names[i]
 	}
 	return found
 }

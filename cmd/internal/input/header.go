@@ -146,13 +146,11 @@ func (f *file) readHeader(r *row) (*header, error) {
 	}
 	h.isInFile = true
 	h.isPadded = len(names) > 1 && !slices.ContainsFunc(names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
-	if i := slices.IndexFunc(h.names, numberSyntax.MatchString); i >= 0 {
+	if i := slices.IndexFunc(h.names, valueSyntax.MatchString); i >= 0 {
 		f.warn(r.Place, "read as the header, although %s looks like data; if the file has no header, name its columns with --columns", h.names[i])
 	}
 	return h, nil
 }
-
-var numberSyntax = regexp.MustCompile(`^-?\d[\d.,]*$`)
 
 func (f *file) newHeader(at Place, names []string) (*header, error) {
 	h := &header{Place: at, size: len("{}"), notations: make([]*notation, len(names))}

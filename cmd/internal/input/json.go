@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 )
 
@@ -26,6 +27,10 @@ func (f *file) readJSON() error {
 			return f.failure()
 		case inArray && (c == ',' || c == ']'):
 			inArray = c == ','
+		case !inArray && f.Format == "" && f.startsText(c):
+			if err := f.readText(at, c); err != nil {
+				return err
+			}
 		case !inArray && c == '[' && f.startsRecords():
 			inArray = true
 		default:
@@ -36,10 +41,44 @@ func (f *file) readJSON() error {
 	}
 }
 
+// startsText reports whether the line that starts with first can't be JSON.
+func (f *file) startsText(first byte) bool {
+	rest := f.peek(hasLine)
+	if i := bytes.IndexAny(rest, "\r\n"); i >= 0 {
+		rest = rest[:i]
+	}
+	_, _, err := scanJSON(append([]byte{first}, rest...))
+	return err != nil && err != io.ErrUnexpectedEOF
+}
+
+// readText yields a line of a log that only starts with indented JSON. f.held has its indentation.
+func (f *file) readText(at Place, first byte) error {
+	for c, ok := first, true; ok && c != '\n'; c, ok = f.next() {
+		f.hold(c)
+	}
+	if err := f.failure(); err != nil {
+		return err
+	}
+	return f.acceptText(at, f.held)
+}
+
+func (f *file) acceptText(at Place, line []byte) error {
+	f.warn(at, "not JSON, so the line is put as text")
+	return f.accept(at, bytes.Clone(line), nil)
+}
+
+// hold adds c to f.held, up to one byte above the limit.
+func (f *file) hold(c byte) {
+	if len(f.held) <= f.Limit {
+		f.held = append(f.grow(f.held, 1), c)
+	}
+}
+
 func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\n' }
 
-// nextToken returns the next byte after white space, and after the BOM of an appended file.
+// nextToken returns the next byte after white space, and after the BOM of an appended file. It leaves the indentation in f.held.
 func (f *file) nextToken() (c byte, ok bool) {
+	f.held = f.held[:0]
 	for {
 		if c, ok = f.next(); ok && c == utf8BOM[0] {
 			if rest, _ := f.in.Peek(2); string(rest) == utf8BOM[1:] {
@@ -49,6 +88,9 @@ func (f *file) nextToken() (c byte, ok bool) {
 		}
 		if !ok || !isSpace(c) {
 			return c, ok
+		}
+		if f.hold(c); c == '\n' {
+			f.held = f.held[:0]
 		}
 	}
 }
@@ -79,9 +121,8 @@ func (f *file) readValue(at Place, first byte, inArray bool) error {
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, value); err != nil {
-		if f.Format == "" && !inArray && at.Last == at.Line { // a log that only starts with indented JSON
-			f.warn(at, "not JSON, so the line is put as text")
-			return f.accept(at, bytes.Clone(value), nil)
+		if f.Format == "" && !inArray && at.Last == at.Line {
+			return f.acceptText(at, value)
 		}
 		return f.refuse(at, fmt.Errorf("not JSON: %w", err))
 	}
@@ -126,9 +167,7 @@ func (f *file) scanValue(first byte, inArray bool) (lastLine int64) {
 		} else if compact && !inString && c != '\n' && strings.IndexByte("{[,:\n ", f.held[len(f.held)-1]) >= 0 {
 			continue // indentation does not count towards the limit
 		}
-		if len(f.held) <= f.Limit {
-			f.held = append(f.grow(f.held, 1), c)
-		}
+		f.hold(c)
 	}
 	return lastLine
 }
@@ -139,5 +178,5 @@ func (f *file) startsObject(expectsElement bool) bool {
 	if ok {
 		f.back(c)
 	}
-	return c == '{' && !expectsElement
+	return !expectsElement && (c == '{' || f.Format == "" && (c == '[' || logLine.Match([]byte{c})))
 }

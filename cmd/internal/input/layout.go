@@ -128,8 +128,9 @@ func (g grid) namesValues(i int) bool {
 type verdict int
 
 const (
-	no verdict = iota
-	maybe
+	no       verdict = iota
+	unlikely         // the first row stays the header, with a warning
+	maybe            // the user must choose
 	yes
 )
 
@@ -198,6 +199,40 @@ func (g grid) judgeSingle(i int, key string) verdict {
 	return no
 }
 
+// weigh corrects the verdict on row i by the first row's own claim. If all rows fit the first,
+// one sign of a title is no reason to refuse the file.
+func (g grid) weigh(v verdict, i int, key string) verdict {
+	first, h := g[0], g[i]
+	isMisfit := func(r gridRow) bool { return !r.fits(first) && !r.isFooter }
+	switch {
+	case v == no && i == 1 && len(g) > 3 && g.startsTable(i) && g.namesValues(i) && !slices.Equal(h.filled, first.filled):
+		return unlikely
+	case v == no:
+		return no
+	case first.hasName(key) && !h.hasName(key) && (len(first.cells) == 1 || !slices.ContainsFunc(g, isMisfit)):
+		return unlikely
+	case v == yes || slices.ContainsFunc(g, isMisfit):
+		return v
+	}
+	isSparse := 2*len(first.filled) <= len(h.filled) || len(first.filled) < len(h.filled) && strings.HasSuffix(first.filled[0], ":")
+	if len(first.filled) > 1 && !isSparse && (!first.isProse || !first.isTitle) {
+		return unlikely
+	}
+	signs := 0 // that the first row is a title
+	for _, sign := range []bool{
+		isSparse, isSparse && len(first.cells) > 2, first.isProse, first.isTitle, noteSyntax.MatchString(first.text),
+		i > 1 && g[1].isTitle, h.afterGap, g.namesValues(i),
+	} {
+		if sign {
+			signs++
+		}
+	}
+	if signs > 1 {
+		return maybe
+	}
+	return unlikely
+}
+
 // A layout holds a sample's grid for each separator that the file can have.
 type layout []grid
 
@@ -258,6 +293,7 @@ func (l layout) betterHeader(key string) (header gridRow, best verdict) {
 			if i+1 == len(g) {
 				v = max(v, g.judge(i, key))
 			}
+			v = g.weigh(v, i, key)
 			if (v > best || v == best && g[i].line < header.line) && !l.isRowElsewhere(n, g[i].line) {
 				header, best = g[i], v
 			}
@@ -283,7 +319,7 @@ func (f *file) checkSingleColumn(byCommas grid) error {
 	return nil
 }
 
-// skipTitles reads up to the header, and reports the lines above it. If two lines can be the header, it returns an error.
+// skipTitles reads up to the header, and reports the lines above it. If the header is in doubt, it warns or fails.
 // separator is 0 if it is unknown.
 func (f *file) skipTitles(separator byte) error {
 	sample, end := f.sample(patience)
@@ -292,14 +328,21 @@ func (f *file) skipTitles(separator byte) error {
 		sample, end = f.sample(longPatience)
 		l = f.newLayout(sample, end, separator)
 	}
-	for {
+	for isBelowTitle := false; ; isBelowTitle = true {
 		header, v := l.betterHeader(f.Keys.Column)
-		if len(l[0]) == 0 || v == no && separator != 0 {
+		if len(l[0]) == 0 {
 			return nil
-		} else if v == no {
-			return f.checkSingleColumn(l[0])
 		}
-		if first := l[0][0]; v == maybe {
+		switch first := l[0][0]; {
+		case v == no && separator != 0:
+			return nil
+		case v == no:
+			return f.checkSingleColumn(l[0])
+		case v == unlikely && !isBelowTitle:
+			f.warn(Place{File: f.name, Line: first.line}, "read as the header, although line %d (%.60q) may be one; "+
+				"--skip-lines %d starts there, and --skip-lines %d ends this warning", header.line, header.text, header.line-1, first.line-1)
+			return nil
+		case v != yes:
 			return fmt.Errorf("%s: the header can be line %d (%.60q) or line %d (%.60q): "+
 				"give the number of lines above it, such as --skip-lines %d or --skip-lines %d",
 				f.name, first.line, first.text, header.line, header.text, first.line-1, header.line-1)

@@ -52,7 +52,7 @@ func TestDoubtsStopBeforeTheFirstRecord(t *testing.T) {
 	for content, want := range map[string]string{
 		"Account;1\nOwner;Ann\n\nday;text;n\n1;a;2\n":             "--skip-lines 0 or --skip-lines 3",
 		",Q1,,Q2,\nk,a,b,c,d\nx,1,2,3,4\n":                        "--skip-lines 1",
-		"k,n\na,1\n\ncity,people\nRome,3\n":                       "--skip-lines 3",
+		"k,n\na,1\n\ncity,land,people\nRome,I,3\n":                "--skip-lines 3",
 		"Sales report\nMarch\n1;2\n3;4\n":                         "--skip-lines",
 		"<html>\n<table>\n":                                       "HTML",
 		"[\n {\n  \"a\": 1,\n":                                    "--format json",
@@ -70,7 +70,7 @@ func TestFormatThatIsNotStated(t *testing.T) {
 	check(t, auto, "\r{}\r{}\r", "warning: …CR alone", "={}", "={}")
 	check(t, stated, "{\n}\n", "={", "=}")
 	check(t, auto, "[INFO] a\n\n{ \"a\": 1 } \n", "=[INFO] a", "=", `={ "a": 1 } `)
-	check(t, auto, "{\"a\":1,\n{\"a\":2}\n", `={"a":1,`, `={"a":2}`)
+	check(t, auto, "{\"a\":1,\n{\"a\":2}\n", "warning: …does not end", `={"a":1,`, `={"a":2}`)
 	check(t, auto, "{\n\"a\":1}\n[INFO] a\n", "warning: …--format json", "={", `="a":1}`, "=[INFO] a")
 	check(t, auto, `[{"a":1},{}]`, "warning: …--format json", `=[{"a":1},{}]`)
 	check(t, auto, "[\n {\"a\": 1},\n]\n", "error: …not valid")
@@ -99,6 +99,7 @@ func TestOpenPipeWaitsOnlyForABoundedTime(t *testing.T) {
 		{content: "{\"a\":1}\n", last: `{"a":1}`},
 		{content: "{\n}\n", last: "{}", wait: patience},
 		{content: "{\n}\n", later: "ready\n", last: "ready", wait: 2 * time.Second},
+		{content: "[\n", later: " {\n }\n]\n", last: "{}", wait: 2 * time.Second},
 		{format: CSV, content: "a;b\r1;2\r", last: `{"a":"1","b":"2"}`, wait: patience},
 		{format: CSV, content: "a\n1\n", last: `{"a":"1"}`, wait: patience + longPatience},
 		{format: CSV, content: "a\n1\n", last: `{"a":"1"}`, stop: true},

@@ -57,7 +57,7 @@ func pattern(expects string) *regexp.Regexp {
 // the tutorial's Java program to test/realclients.
 func TestGuides(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"README.md", "docs/tutorial.md", "docs/tour.md"})
+	followPages(t, []string{"README.md", "docs/tutorial.md", "docs/tour.md", "docs/concepts.md", "docs/consuming.md"})
 }
 
 // TestQueuesPage runs the AWS CLI with the API model of a newer botocore, because version 1 of the CLI
@@ -89,7 +89,7 @@ func followPage(t *testing.T, n *node, path string, moreEnv []string) {
 	must(t, err)
 	programs := []string{filepath.Dir(program), filepath.Dir(pythonTool(t, "aws")), os.Getenv("PATH")}
 	dir := filepath.Dir(n.dir)
-	page := strings.ReplaceAll(string(text), "http://127.0.0.1:4567", n.endpoint)
+	page := strings.NewReplacer("http://127.0.0.1:4567", n.endpoint, "bin/shardstream", program).Replace(string(text))
 	for _, listing := range regexp.MustCompile("(?s)```python\n# (\\w+\\.py)\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		must(t, os.WriteFile(filepath.Join(dir, listing[1]), []byte(listing[2]), 0o600))
 	}

@@ -77,7 +77,7 @@ ifeq ($(and $(NPM),$(SHARDSTREAM_BROWSER)),)
 	@$(call skip,needs node and Chromium)
 else
 	@$(MAKE) --no-print-directory -s $(WEB)/node_modules/installed
-	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
+	SHORT=$(SHORT) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/all.mjs
 endif
 
 ## Check that all in the releases' lists still works. It needs no git history.

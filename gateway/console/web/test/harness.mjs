@@ -14,6 +14,7 @@
 //   SHARDSTREAM_ASSETS       a folder of built assets that replace those in the binary
 //   SHARDSTREAM_SCREENSHOTS  a folder; without it, screenshot does nothing
 //   SHARDSTREAM_BASE_PORT    the playground looks for free ports from here; default: 9000
+//   SHORT                    if it is not empty, as in `make test`, the slow cases are skipped
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { aggregate, putRecords } from "./clients.mjs";
 import { screenshot, startDev } from "./harness.mjs";
 
+const slow = { skip: process.env.SHORT ? "`make test-long` runs it" : false };
 const markup = "<img src=x onerror=alert(1)>";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const column = (page, n) => page.locator(`tbody td:nth-child(${n})`).allTextContents();
@@ -85,31 +86,38 @@ test("the record view", async (t) => {
   });
 
   for (const tab of ["search", "tail"]) {
-    await t.test(`${tab}: the address keeps columns, conditions and the open record`, async () => {
-      await visit(page, tab, { text: "" });
-      for (const path of ["id", "status", "customer.name"]) await button(page, path).click();
-      await button(page, "More…").click();
-      await page.getByLabel("Find or type a field").fill("items[1].price");
-      await button(page, "items[1].price").click();
-      await button(page, "Fewer").click();
-      assert.match(await button(page, "101").getAttribute("title"), /items\[1\].price = 101$/);
-      await screenshot(page, `records-${tab}`);
-      await button(page, "user-1").first().click();
-      await found(page, 3);
-      await button(page, "paid").first().click();
-      await found(page, 2);
-      await button(page, "9007199254740993").click();
-      await found(page, 1);
-      await openRecord(page);
-      await page.reload();
-      await button(dialog, '"01234"').waitFor();
-      assert.equal(await page.getByLabel(/^JSON/).inputValue(), 'status = "paid" and id = 9007199254740993');
-      assert.deepEqual(await column(page, 7), ["101"]);
-      if (tab === "tail") await screenshot(page, "records-tree");
-    });
+    await t.test(
+      `${tab}: the address keeps columns, conditions and the open record`,
+      tab === "tail" ? slow : {},
+      async () => {
+        await visit(page, tab, { text: "" });
+        for (const path of ["id", "status", "customer.name"]) await button(page, path).click();
+        await button(page, "More…").click();
+        await page.getByLabel("Find or type a field").fill("items[1].price");
+        await button(page, "items[1].price").click();
+        await button(page, "Fewer").click();
+        assert.match(await button(page, "101").getAttribute("title"), /items\[1\].price = 101$/);
+        await screenshot(page, `records-${tab}`);
+        await button(page, "user-1").first().click();
+        await found(page, 3);
+        await button(page, "paid").first().click();
+        await found(page, 2);
+        await button(page, "9007199254740993").click();
+        await found(page, 1);
+        await openRecord(page);
+        await page.reload();
+        await button(dialog, '"01234"').waitFor();
+        assert.equal(
+          await page.getByLabel(/^JSON/).inputValue(),
+          'status = "paid" and id = 9007199254740993',
+        );
+        assert.deepEqual(await column(page, 7), ["101"]);
+        if (tab === "tail") await screenshot(page, "records-tree");
+      },
+    );
   }
 
-  await t.test("the keyboard moves in the list and in the tree", async () => {
+  await t.test("the keyboard moves in the list and in the tree", slow, async () => {
     const press = async (...keys) => {
       for (const key of keys) await page.keyboard.press(key);
     };
@@ -130,7 +138,7 @@ test("the record view", async (t) => {
     await found(page, 6);
   });
 
-  await t.test("a condition joins a pattern and a lone path", async () => {
+  await t.test("a condition joins a pattern and a lone path", slow, async () => {
     for (const [json, count] of [
       ['{"status":["paid"]}', 2],
       ["coupon", 3],
@@ -154,7 +162,7 @@ test("the record view", async (t) => {
     assert.deepEqual(await visibleMarks(page), ["250.00"]);
   });
 
-  await t.test("binary data opens as hex, and a link opens a part that the list lacks", async () => {
+  await t.test("binary data opens as hex, and a link opens a part that the list lacks", slow, async () => {
     await visit(page, "search", { key: "sensor" });
     await page.getByRole("button", { name: /^00 25 4a .* Binary$/ }).click();
     await dialog.getByText("0000 00 25 4a").first().waitFor();
@@ -210,7 +218,7 @@ test("the record view", async (t) => {
     await found(page, 1);
   });
 
-  await t.test("a record of 1 MiB shows a match at its end, and opens whole", async () => {
+  await t.test("a record of 1 MiB shows a match at its end, and opens whole", slow, async () => {
     const rows = Array.from({ length: 40_000 }, (_, n) => ({ n, s: n === 39_990 ? "needle" : "ok" }));
     const data = (pad) => JSON.stringify({ batch: 47, pad, rows });
     await put([["k", data("x".repeat((1 << 20) - 1 - data("").length))]]);
@@ -232,7 +240,7 @@ test("the record view", async (t) => {
     }
   });
 
-  await t.test("10,000 results have pages, and a change of the view repeats no search", async () => {
+  await t.test("10,000 results have pages, and a change of the view repeats no search", slow, async () => {
     for (let n = 0; n < 10_000; n += 500)
       await put(Array.from({ length: 500 }, (_, i) => ["many", `{"n":${n + i}}`]));
     await visit(page, "search", { key: "many" });

@@ -33,7 +33,12 @@ test("a shop on three nodes", async (t) => {
   await dialog(page, "tail-record", /"order"/);
   await dialog(page, "tail-jump", "Jump to a time");
   await dialog(page, "put-record", "Put a record");
-  await view(page, "search", "streams/orders/search?from=15m&json=$.items[*].price+>+199", /^Found \d/);
+  await view(
+    page,
+    "search",
+    "streams/orders/search?from=15m&json=$.items[*].price+>+195&column=order&column=status&column=items[*].price",
+    /^Found \d/,
+  );
   await dialog(page, "search-download", "Download", () => page.getByText(/^Saved/).waitFor());
   await dialog(page, "search-command", "CLI command");
   await view(page, "search-none", "streams/orders/search?key=customer-7&text=refund", "Found no record.");

@@ -33,7 +33,7 @@ export function Excerpt({
 }: Props) {
   const inside = marks.filter((mark) => overlap(mark, span));
   const wholeCharacter = (at: number) => (/[\udc00-\udfff]/.test(text.charAt(at)) ? at - 1 : at);
-  const isFar = inside.length > 0 && inside[0].start - span.start > head.length + 1.5 * lead;
+  const isFar = inside.length > 0 && inside[0].start - span.start > 2 * head.length + 1.5 * lead;
   const start = wholeCharacter(isFar ? wordStart(text, inside[0].start - lead, lead / 2) : span.start);
   const end = wholeCharacter(Math.min(span.end, start + length));
   let at = start;

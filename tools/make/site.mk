@@ -17,7 +17,8 @@ $(ZENSICAL)/installed: tools/site/requirements.txt
 ## Build the pages. A link to a missing page or heading fails.
 site.pages: $(ZENSICAL)/installed
 	@rm -rf $(SITE) $(CACHE)/site && mkdir -p bin $(CACHE)/site && cp -R docs tools/site/zensical.toml $(CACHE)/site
-	@cp $(WEB)/public/icon.svg $(CACHE)/site/docs
+	@cp $(WEB)/public/icon.svg tools/site/site.css $(CACHE)/site/docs
+	@for page in docs/*.md; do sed -E -f tools/site/pipes.sed $$page >$(CACHE)/site/$$page || exit; done
 	$(ZENSICAL)/bin/zensical build --strict --config-file $(CACHE)/site/zensical.toml
 	@mv $(CACHE)/site/site $(SITE)
 	@echo 'To read the site, run: python3 -m http.server --bind 127.0.0.1 --directory $(SITE)'

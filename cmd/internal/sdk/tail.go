@@ -62,6 +62,7 @@ type Tail struct {
 
 	readers sync.WaitGroup
 	sample  recordfilter.Sample
+	matched atomic.Bool           // a record has passed Filter, even if it was not printed
 	walked  atomic.Int64          // records read in the search for the last ones
 	stalled atomic.Pointer[error] // why a reader was waiting when the tail ended
 	skew    time.Duration         // of the endpoint's clock against ours; up to a second too small

@@ -17,7 +17,7 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 	kept := records[:0]
 	for _, r := range records {
 		data, _ := payload.Gunzip(r.data, payload.MaxPrinted) // r stays packed, because a decoded page can be huge
-		if payload.IsGzip(data) {
+		if payload.IsGzip(r.data) && payload.IsPacked(data) {
 			t.mu.Lock()
 			t.hintLocked("gzip data that is damaged, too large or packed twice is tested as stored")
 			t.mu.Unlock()
@@ -27,6 +27,7 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 			break
 		} else if matches {
 			kept = append(kept, r)
+			t.matched.Store(true)
 		}
 	}
 	return kept
@@ -38,7 +39,7 @@ func (t *Tail) explainFilter(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), quietFor) // Ctrl-C is the usual end of a tail
 	defer cancel()
 	sentences := t.Filter.Warnings(ctx, &t.sample)
-	if t.out.printed == 0 && !t.Quiet {
+	if !t.matched.Load() && !t.Quiet {
 		sentences = append(sentences, t.Filter.Explain(ctx, &t.sample, complete)...)
 	}
 	for _, sentence := range sentences {

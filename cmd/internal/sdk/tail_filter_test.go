@@ -1,6 +1,10 @@
 package sdk
 
 import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,11 +24,49 @@ func TestTailFiltersStoredAndNewRecords(t *testing.T) {
 			f.reshard(0, false, time.Now())
 			f.put("k", pack.Aggregate(`k={"n":0}`, "k="+pack.Gzip(`{"n":4}`), `k={"n":5}`), time.Now())
 		}()
-		filter, err := recordfilter.New(recordfilter.Conditions{Where: "n > 0"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, _ := f.run(t, &Tail{Filter: filter, Last: 2, Count: 3, Selection: Selection{Until: time.Now().Add(time.Minute)}})
+		got, _ := f.run(t, &Tail{Filter: where(t, "n > 0"), Last: 2, Count: 3, Selection: Selection{Until: time.Now().Add(time.Minute)}})
 		wantLines(t, got, `{"n":"2.0"} {"n":3} {"n":4}`)
 	})
+}
+
+func TestTailReportsAggregateInsideGzip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newReadableStream(1, time.Now().Add(-time.Hour))
+		f.put("k", pack.Gzip(pack.Aggregate(`k={"n":1}`)), time.Now().Add(-time.Minute))
+		f.put("k", `{"n":2}`, time.Now().Add(-time.Minute))
+		if _, log := f.run(t, &Tail{Filter: where(t, "n > 0"), From: TrimHorizon, NoFollow: true}); !strings.Contains(log, "packed twice") {
+			t.Errorf("no warning of the record that the filter can't read: %q", log)
+		}
+	})
+}
+
+// TestInterruptedLastIsNoVerdict interrupts a walk that has found a match, but has not printed it yet.
+func TestInterruptedLastIsNoVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newReadableStream(1, time.Now().Add(-time.Hour))
+		f.put("k", `{"n":1}`, time.Now().Add(-time.Minute))
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		var log strings.Builder
+		tail := &Tail{Stream: "s", From: TrimHorizon, Filter: where(t, "n > 0"), Last: 2, NoFollow: true, Limit: 100, Log: &log}
+		tail.Client = inProcess(func(w http.ResponseWriter, r *http.Request) error {
+			if tail.walked.Load() > 0 {
+				interrupt()
+			}
+			return f.serve(w, r)
+		}).client()
+		err := tail.Run(ctx, &log)
+		if got := log.String(); !errors.Is(err, context.Canceled) || !strings.Contains(got, "not complete") || strings.Count(got, "\n") != 1 {
+			t.Errorf("got %v and %q; want only a line that the search is not complete", err, got)
+		}
+	})
+}
+
+func where(t *testing.T, condition string) *recordfilter.Filter {
+	t.Helper()
+	filter, err := recordfilter.New(recordfilter.Conditions{Where: condition})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filter
 }

@@ -121,6 +121,7 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 	t.readers.Wait()
 	stopProgress()
 	if ctx.Err() != nil {
+		t.hintLocked("the search for the newest records is not complete, so none are printed")
 		return
 	}
 	slices.SortFunc(all.records, compareRanked)

@@ -40,6 +40,7 @@ func TestDoubtsAboutACleanTableOnlyWarn(t *testing.T) {
 		"--skip-lines": {
 			"Issue summary\nslow\nbroken\n", "Sales 2025\nhigh\nlow\n", "score\nabsent\n1\n2\n", "Full name\n\nAnn\nBob\n",
 			"k,n\na,1\n\nb,pending\nc,2\n", ",a,b\nx,low,u\ny,1,v\n", "a,b,\nx,open,c\ny,1,\n", "k,\nAnn,\nBob,late\nEve,\n",
+			"Orders\nname\nAnn\n", "name  city\nAnn   Rome\nBob   Oslo\n",
 			"k, n\na,open\nb,1\n", "Name:,Age\nAnn,old\nBob,3\n", "Sales,EMEA,Q1\nk,n,m\na,1,2\nb,2,3\n",
 		},
 		"another table":   {"k,n\n" + strings.Repeat("a,1\n", sampleRows) + "\ncity,people\nRome,3\n"},

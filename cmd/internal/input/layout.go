@@ -333,6 +333,10 @@ func (f *file) skipTitles(separator byte) error {
 		if len(l[0]) == 0 {
 			return nil
 		}
+		if v == no && f.Keys.Column == "" && l.isOneColumnOfText() {
+			f.warn(Place{File: f.name, Line: l[0][0].line}, "%.60q is read as the header of the only column; "+
+				"--skip-lines %d skips it as a title, and --skip-lines %d ends this warning", l[0][0].text, l[0][0].line, l[0][0].line-1)
+		}
 		switch first := l[0][0]; {
 		case v == no && separator != 0:
 			return nil
@@ -361,4 +365,10 @@ func (f *file) skipTitles(separator byte) error {
 			l[i] = g[g.count(func(r gridRow) bool { return r.line < header.line }):]
 		}
 	}
+}
+
+// isOneColumnOfText reports whether nothing in the rows can tell a title from the header.
+func (l layout) isOneColumnOfText() bool {
+	isDivided := func(g grid) bool { return len(g) < 3 || len(g[0].cells) > 1 || len(g[1].cells) > 1 }
+	return !slices.ContainsFunc(l, isDivided) && !l[0][1].hasValue()
 }

@@ -36,7 +36,7 @@ test("a shop on three nodes", async (t) => {
   await view(
     page,
     "search",
-    "streams/orders/search?from=15m&json=$.items[*].price+>+195&column=order&column=status&column=items[*].price",
+    "streams/orders/search?from=15m&json=$.items[*].price+>+195&column=status&column=items[*].price",
     /^Found \d/,
   );
   await dialog(page, "search-download", "Download", () => page.getByText(/^Saved/).waitFor());

@@ -72,6 +72,11 @@ func TestChannelsPage(t *testing.T) {
 	followPages(t, []string{"docs/channels.md"})
 }
 
+func TestRecordsPage(t *testing.T) {
+	t.Parallel()
+	followPages(t, []string{"docs/records.md"})
+}
+
 // followPages starts a node, and follows each page in a new shell.
 func followPages(t *testing.T, paths []string, moreEnv ...string) {
 	t.Helper()

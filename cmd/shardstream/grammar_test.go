@@ -7,7 +7,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-func TestOnlyPlainDevSkipsOtherCommands(t *testing.T) {
+func TestOnlyAWholeCommandSkipsTheOthers(t *testing.T) {
 	for _, c := range []struct {
 		args, config string
 		skips        bool
@@ -16,12 +16,16 @@ func TestOnlyPlainDevSkipsOtherCommands(t *testing.T) {
 		{"dev", "file", false},
 		{"dev --config=file", "", false},
 		{"--config file dev", "", false},
-		{"tail dev", "", false},
+		{"tail dev", "", true},
+		{"cluster status --json", "", true},
+		{"cluster", "", false},
+		{"stream put", "", false},
+		{"help dev", "", false},
 		{"", "", false},
 	} {
 		t.Setenv("SHARDSTREAM_CONFIG", c.config)
 		commands := kong.Must(new(commandLine), skipOtherCommands(strings.Fields(c.args))).Model.Children
-		if skips := len(commands) == 1; skips != c.skips || commands[0].Name != "dev" {
+		if skips := len(commands) == 1; skips != c.skips || skips && !strings.HasPrefix(c.args, commands[0].Name) {
 			t.Errorf("%+v: %d commands", c, len(commands))
 		}
 	}

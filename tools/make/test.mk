@@ -91,8 +91,9 @@ RACE_ENV = $(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0)
 # start processes, so only `make test-long ONLY=soak` runs them with it.
 PLAIN := /(cmd/shardstream|cmd/internal/(cli|connect|serve|use|operate)|admin/lag|metadata|placement.*|stream|internal/leasestore)$$
 PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|deploy|chaos/lab|kubernetes|oracles|realclients|statefulset))$$
-# It slows these tests of the gateway down most.
+# It slows these tests down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
+LARGE := $(LARGE)|TestExportsGiveTheSheetOrStopWithACure
 # The gateway's models run only three seeds, and property tests a fifth of their cases.
 RACED = GOGC=400 SHARDSTREAM_SEEDS=3 RAPID_CHECKS=20 RAPID_STEPS=15 $(RACE_ENV) $(GOTEST) -race
 

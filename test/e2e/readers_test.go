@@ -77,6 +77,7 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 						r.put("g")
 					}
 					r.leader.scripts.Store(r.view().StreamByName(r.name).Id, &r.script)
+					defer r.now(0) // a search can end while its event still runs, and the event must not outlive t
 					if reader.read(r); r.got != r.want || !r.happened.Load() || r.settling.Load() > 0 {
 						t.Errorf("got %q, want %q; the reader has met the event: %v", r.got, r.want, r.happened.Load() && r.settling.Load() <= 0)
 					}

@@ -40,6 +40,7 @@ func TestDoubtsAboutACleanTableOnlyWarn(t *testing.T) {
 		"--skip-lines": {
 			"Issue summary\nslow\nbroken\n", "Sales 2025\nhigh\nlow\n", "score\nabsent\n1\n2\n", "Full name\n\nAnn\nBob\n",
 			"k,n\na,1\n\nb,pending\nc,2\n", ",a,b\nx,low,u\ny,1,v\n", "a,b,\nx,open,c\ny,1,\n", "k,\nAnn,\nBob,late\nEve,\n",
+			"tags\na\nb;c\nd;e\nf;g\n", "tags\nb|c\nd|e\n", "Path\nroot\nx\ty\tz\nu\tv\tw\n",
 			"Orders\nname\nAnn\n", "name  city\nAnn   Rome\nBob   Oslo\n",
 			"k, n\na,open\nb,1\n", "Name:,Age\nAnn,old\nBob,3\n", "Sales,EMEA,Q1\nk,n,m\na,1,2\nb,2,3\n",
 		},
@@ -74,6 +75,21 @@ func TestGeneratedCleanTablesKeepEachRow(t *testing.T) {
 			}
 			cells[0] = pick(r, "Acme", "Page 2", "Note: call", "March 2026")
 			content += strings.Join(cells, separator) + "\n"
+		}
+		checkRows(t, content, "")
+	}
+}
+
+func TestGeneratedColumnsOfListsKeepEachRow(t *testing.T) {
+	for seed := range uint64(1000) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		content, separator := pick(r, "tags", "Full name", "2025", "Total", "# of items")+"\n", pick(r, ";", "|", "\t", "; ")
+		for range 1 + r.IntN(6) {
+			items := make([]string, 1+r.IntN(3))
+			for i := range items {
+				items[i] = pick(r, "red", "blue", "Ann Smith", "n/a", "a@example.com")
+			}
+			content += strings.Join(items, separator) + "\n"
 		}
 		checkRows(t, content, "")
 	}

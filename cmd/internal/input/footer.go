@@ -21,7 +21,8 @@ var (
 		`totale|totaal|合計|合计|итого)(:| \(.*\))?$`)
 	unitsSyntax = regexp.MustCompile(`^([- ]|\[[^\]\d"]+\]|\([^)\d]+\))+$`) // the cells of a row, joined
 	partSyntax  = regexp.MustCompile(`(?i)^(sub|zwischen)`)
-	noteSyntax  = regexp.MustCompile(`(?i)^(# |\x60{3}|\*+ ?\pL|©|copyright |confidential\b|` +
+	// "# of items" is a name, and no comment.
+	noteSyntax = regexp.MustCompile(`(?i)^(# ([^o]|o[^f]|of\S)|\x60{3}|\*+ ?\pL|©|copyright |confidential\b|` +
 		`(sources?|notes?|quelle|stand|filters?|totals?( \w+)?|rows):|` +
 		`(report )?(generated|exported|printed|created|downloaded)(:| (on|at|by|from|with):? \S| \d)|end of (report|file|data)|page \d|` +
 		`\(?\d+ (rows?|records?)\b)`)

@@ -267,6 +267,12 @@ func (l layout) hasTable() bool {
 	return false
 }
 
+// isCleanColumn reports whether the sample is a correct CSV file of one column.
+func (l layout) isCleanColumn() bool {
+	return len(l[0]) > 0 && !strings.ContainsAny(l[0][0].text, separators) &&
+		!slices.ContainsFunc(l[0], func(r gridRow) bool { return len(r.cells) > 1 })
+}
+
 // isRowElsewhere reports whether a grid other than l[own] has the line as a row below a header.
 func (l layout) isRowElsewhere(own int, line int64) bool {
 	for n, g := range l {
@@ -283,7 +289,7 @@ func (l layout) isRowElsewhere(own int, line int64) bool {
 
 // betterHeader returns the first of the rows that have the best claim to be the header instead of the first row.
 func (l layout) betterHeader(key string) (header gridRow, best verdict) {
-	judge := grid.judgeSingle
+	judge, isColumn := grid.judgeSingle, l.isCleanColumn()
 	if l.hasTable() {
 		judge = grid.judge
 	}
@@ -293,7 +299,9 @@ func (l layout) betterHeader(key string) (header gridRow, best verdict) {
 			if i+1 == len(g) {
 				v = max(v, g.judge(i, key))
 			}
-			v = g.weigh(v, i, key)
+			if v = g.weigh(v, i, key); v == maybe && isColumn && !g[i].afterGap && !g.namesValues(i) && !slices.ContainsFunc(g[:i], isTitle) {
+				v = unlikely // the values of the column may be lists
+			}
 			if (v > best || v == best && g[i].line < header.line) && !l.isRowElsewhere(n, g[i].line) {
 				header, best = g[i], v
 			}

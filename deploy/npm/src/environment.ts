@@ -1,6 +1,7 @@
 // The variables that lead AWS's SDKs to a node. deploy/python/src/shardstream/_environment.py has the same rules.
 
 import { devNull } from "node:os";
+import { guardOption } from "./guard";
 
 export type Environment = Record<string, string | undefined>;
 
@@ -62,6 +63,7 @@ export function forClients(endpoint: string, operator: string, certificate: stri
     SHARDSTREAM_BROKER: operator,
     NO_PROXY: direct,
     no_proxy: direct,
+    NODE_OPTIONS: [env.NODE_OPTIONS, guardOption].filter(Boolean).join(" "),
     ...(certificate ? { AWS_CA_BUNDLE: certificate, NODE_EXTRA_CA_CERTS: certificate } : {}),
   };
 }

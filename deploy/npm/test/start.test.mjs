@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
+import dns from "node:dns";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
@@ -11,8 +12,10 @@ import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Kinesis } from "@aws-sdk/client-kinesis";
 import { S3 } from "@aws-sdk/client-s3";
+import { SQS } from "@aws-sdk/client-sqs";
 import { binary, start } from "shardstream";
 
 const record = { StreamName: "orders", PartitionKey: "a", Data: Buffer.from("hello") };
@@ -122,6 +125,18 @@ test("S3's calls go to its mock", { skip }, async (t) => {
 test("the node refuses a call that nobody mocks", { skip }, async (t) => {
   (await started(t)).useEnv();
   await assert.rejects(new S3({ maxAttempts: 1 }).createBucket({ Bucket: "reports" }), (error) => error.$metadata.httpStatusCode >= 400);
+});
+
+test("a QueueUrl does not lead past the node", { skip }, async (t) => {
+  const node = await started(t);
+  const message = { QueueUrl: "https://sqs.eu-west-1.amazonaws.com/123456789012/jobs", MessageBody: "a" };
+  const refusal = /shardstream keeps this test from calling sqs/;
+  await assert.rejects(new SQS(node.clientConfig).sendMessage(message), (error) => error.$metadata.httpStatusCode >= 400);
+  const script = `new (require("@aws-sdk/client-sqs").SQS)().sendMessage(${JSON.stringify(message)})`;
+  assert.match(String(spawnSync(process.execPath, ["-e", script], { env: node.env }).stderr), refusal);
+  node.useEnv();
+  await assert.rejects(new SQS().sendMessage(message), refusal);
+  assert.deepEqual(await promisify(dns.lookup)("localhost", 4), { address: "127.0.0.1", family: 4 });
 });
 
 test("a child process and the reset trust the node's certificate", async (t) => {

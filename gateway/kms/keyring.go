@@ -256,7 +256,7 @@ func parseKeyID(text string) (name string, alias, ok bool) {
 		}
 	}
 	if name, alias = strings.CutPrefix(name, "alias/"); alias {
-		return name, true, aliasPattern.MatchString(name)
+		return name, true, aliasPattern().MatchString(name)
 	}
 	return name, false, keyIDPattern.MatchString(name)
 }

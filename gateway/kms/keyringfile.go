@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/internal/durable"
+	"shardstream/internal/lazy"
 	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
@@ -57,7 +58,7 @@ const (
 
 var (
 	keyIDPattern = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
-	aliasPattern = regexp.MustCompile(`^[A-Za-z0-9/_-]{1,250}$`)
+	aliasPattern = lazy.Regexp(`^[A-Za-z0-9/_-]{1,250}$`)
 )
 
 const keyringHead = `# A keyring of Shardstream. Its keys wrap the data keys of encrypted streams.
@@ -100,7 +101,7 @@ func (f *KeyringFile) check() error {
 		ids[k.ID] = true
 		for _, a := range k.Aliases {
 			switch {
-			case !aliasPattern.MatchString(a) || strings.HasPrefix(a, "aws/"):
+			case !aliasPattern().MatchString(a) || strings.HasPrefix(a, "aws/"):
 				return fmt.Errorf("key %s: an alias is 1 to 250 letters, digits, '/', '_' or '-', without \"alias/\" and not below \"aws/\"", k.ID)
 			case aliases[a]:
 				return fmt.Errorf("alias %s occurs twice", a)

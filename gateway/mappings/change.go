@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"regexp"
 
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
@@ -15,6 +14,7 @@ import (
 	"shardstream/gateway/mappings/pump"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
+	"shardstream/internal/lazy"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -27,7 +27,7 @@ var (
 	errChanging   = &kinesis.Error{Status: http.StatusBadRequest, Code: codeInUse, Message: "Cannot update the event source mapping because it is in use."}
 
 	// sourceARN matches the ARN of a stream or a consumer. Its groups are region, account, stream and consumer.
-	sourceARN = regexp.MustCompile(`^arn:aws[-a-z]*:kinesis:([-a-z0-9]{1,32}):(\d{12}):stream/([\w.-]{1,128})(?:/consumer/([\w.-]{1,128}:[1-9]\d{0,17}))?$`)
+	sourceARN = lazy.Regexp(`^arn:aws[-a-z]*:kinesis:([-a-z0-9]{1,32}):(\d{12}):stream/([\w.-]{1,128})(?:/consumer/([\w.-]{1,128}:[1-9]\d{0,17}))?$`)
 )
 
 // Behaviour: CreateEventSourceMapping fixes the starting position before it answers. So it needs the
@@ -49,7 +49,7 @@ func create(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	account, source := m.Cluster.AccountId, sourceARN.FindStringSubmatch(in.EventSourceArn)
+	account, source := m.Cluster.AccountId, sourceARN().FindStringSubmatch(in.EventSourceArn)
 	address := operation.Address{Name: source[3], Account: source[2]}
 	if failure := cmp.Or(c.AuthorizeSource(m, address, s.Consumer, ""), in.apply(s, account), c.checkTargets(m, address.Name, s)); failure != nil {
 		return nil, failure
@@ -95,7 +95,7 @@ func (in *createInput) settings(latestMs int64) (*pb.MappingSettings, *kinesis.E
 	if in.StartingPosition != nil {
 		vs.oneOf(*in.StartingPosition, "startingPosition", kinesis.ShardIteratorTypeLatest, kinesis.ShardIteratorTypeAtTimestamp, kinesis.ShardIteratorTypeTrimHorizon)
 	}
-	source, at := sourceARN.FindStringSubmatch(in.EventSourceArn), in.StartingPositionTimestamp
+	source, at := sourceARN().FindStringSubmatch(in.EventSourceArn), in.StartingPositionTimestamp
 	switch failure := cmp.Or(vs.failure(), checkTags(in.Tags)); {
 	case failure != nil:
 		return nil, failure

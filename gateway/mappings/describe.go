@@ -134,7 +134,7 @@ func list(c call) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	source, function := sourceARN.FindStringSubmatch(query.Get("EventSourceArn")), functionName.FindStringSubmatch(query.Get("FunctionName"))
+	source, function := sourceARN().FindStringSubmatch(query.Get("EventSourceArn")), functionName().FindStringSubmatch(query.Get("FunctionName"))
 	var all []found
 	for v, mapping := range m.Mappings {
 		s := mapping.Settings

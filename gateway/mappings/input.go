@@ -7,12 +7,12 @@ import (
 	"maps"
 	"net/http"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/mappings/pump"
+	"shardstream/internal/lazy"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -136,10 +136,10 @@ func missing(member string) string {
 }
 
 // functionName matches a name, a partial ARN or an ARN. Its groups are account, name and qualifier.
-var functionName = regexp.MustCompile(`^(?:(?:arn:aws[-a-z]*:lambda:[-a-z0-9]+:)?(\d{12}):function:)?([\w.-]{1,64})(?::(\$LATEST|[\w-]{1,128}))?$`)
+var functionName = lazy.Regexp(`^(?:(?:arn:aws[-a-z]*:lambda:[-a-z0-9]+:)?(\d{12}):function:)?([\w.-]{1,64})(?::(\$LATEST|[\w-]{1,128}))?$`)
 
 func (in *updateInput) violations() (vs violations) {
-	if in.FunctionName != nil && !functionName.MatchString(*in.FunctionName) {
+	if in.FunctionName != nil && !functionName().MatchString(*in.FunctionName) {
 		vs.add(*in.FunctionName, "functionName", "be the name or the ARN of a function")
 	}
 	vs.within(in.BatchSize, "batchSize", 1, 10_000)
@@ -177,7 +177,7 @@ func set[T int32 | uint32](field *T, value *int64) {
 // apply changes settings by an input without violations, and checks the result.
 func (in *updateInput) apply(s *pb.MappingSettings, account string) *kinesis.Error {
 	if in.FunctionName != nil {
-		parts := functionName.FindStringSubmatch(*in.FunctionName)
+		parts := functionName().FindStringSubmatch(*in.FunctionName)
 		if s.Function, s.Qualifier = parts[2], parts[3]; parts[1] != "" && parts[1] != account {
 			return errNoFunction
 		}

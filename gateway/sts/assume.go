@@ -15,13 +15,14 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/lazy"
 	"shardstream/stream"
 )
 
 const minSession = 15 * time.Minute
 
 var (
-	roleARNForm     = regexp.MustCompile(`^arn:[a-z-]+:iam::([0-9]{12}):role/(?:[!-~]{0,510}/)?([\w+=,.@-]{1,64})$`)
+	roleARNForm     = lazy.Regexp(`^arn:[a-z-]+:iam::([0-9]{12}):role/(?:[!-~]{0,510}/)?([\w+=,.@-]{1,64})$`)
 	sessionNameForm = regexp.MustCompile(`^[\w+=,.@-]{2,64}$`)
 )
 
@@ -66,7 +67,7 @@ func parseAssumption(body []byte, withToken bool) (a operation.Assumption, failu
 		return kinesis.Validation(fmt.Sprintf("1 validation error detected: Value '%.200s' at '%s' failed to satisfy constraint: Member must %s",
 			form.Get(name), strings.ToLower(name[:1])+name[1:], constraint))
 	}
-	role := roleARNForm.FindStringSubmatch(form.Get("RoleArn"))
+	role := roleARNForm().FindStringSubmatch(form.Get("RoleArn"))
 	if role == nil {
 		return a, invalid("RoleArn", "have the form arn:aws:iam::ACCOUNT:role/NAME")
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"shardstream/internal/jsonscan"
+	"shardstream/internal/lazy"
 	"shardstream/internal/typo"
 )
 
@@ -24,7 +25,7 @@ const (
 
 var (
 	// formattedNumber matches numbers as spreadsheets show them: 19,90 or 1'250.50 or $5 or 12 % or (7).
-	formattedNumber = regexp.MustCompile(`^[-+−(\p{Sc}\pZ]*\d[\d.,'’\pZ]*[-)%\p{Sc}\pZ]*$`)
+	formattedNumber = lazy.Regexp(`^[-+−(\p{Sc}\pZ]*\d[\d.,'’\pZ]*[-)%\p{Sc}\pZ]*$`)
 	plainName       = regexp.MustCompile(`^[^\s.[\]=!<>$]+$`)
 )
 
@@ -50,7 +51,7 @@ func (c Condition) UnreadNumbers(ctx context.Context, docs [][]byte) (warnings [
 	m := &meter{ctx: ctx}
 	for _, t := range c.firstTests() {
 		isUnread := func(value []byte) bool {
-			if _, ok := numberIn(value); ok || len(value) > shownRunes || !formattedNumber.Match(jsonscan.Text(value)) {
+			if _, ok := numberIn(value); ok || len(value) > shownRunes || !formattedNumber().Match(jsonscan.Text(value)) {
 				return false
 			}
 			warnings = appendNew(warnings, fmt.Sprintf("The field %s has values such as %s, which do not count as numbers. "+

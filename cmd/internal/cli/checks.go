@@ -8,15 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/internal/lazy"
 	"shardstream/internal/values"
 
 	"github.com/alecthomas/kong"
 )
 
-var nameForm = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,128}$`)
+var nameForm = lazy.Regexp(`^[a-zA-Z0-9_.-]{1,128}$`)
 
 // ValidName reports whether a stream, a queue or a channel can have the name.
-func ValidName(name string) bool { return nameForm.MatchString(name) }
+func ValidName(name string) bool { return nameForm().MatchString(name) }
 
 var accountForm = regexp.MustCompile(`^[0-9]{12}$`)
 

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"shardstream/internal/lazy"
 )
 
 // These bound the rows that wait for the end of the table.
@@ -22,7 +24,7 @@ var (
 	unitsSyntax = regexp.MustCompile(`^([- ]|\[[^\]\d"]+\]|\([^)\d]+\))+$`) // the cells of a row, joined
 	partSyntax  = regexp.MustCompile(`(?i)^(sub|zwischen)`)
 	// "# of items" is a name, and no comment.
-	noteSyntax = regexp.MustCompile(`(?i)^(# ([^o]|o[^f]|of\S)|\x60{3}|\*+ ?\pL|©|copyright |confidential\b|` +
+	noteSyntax = lazy.Regexp(`(?i)^(# ([^o]|o[^f]|of\S)|\x60{3}|\*+ ?\pL|©|copyright |confidential\b|` +
 		`(sources?|notes?|quelle|stand|filters?|totals?( \w+)?|rows):|` +
 		`(report )?(generated|exported|printed|created|downloaded)(:| (on|at|by|from|with):? \S| \d)|end of (report|file|data)|page \d|` +
 		`\(?\d+ (rows?|records?)\b)`)
@@ -211,12 +213,12 @@ func (b *body) classify(r *row) string {
 			return aTotal
 		}
 		b.warn(r.Place, "read as a row, although it may be a total")
-	case b.rows > 1 && len(label) > 6 && bytes.EqualFold(label[:6], []byte("total ")) && !noteSyntax.Match(label) && b.hasSum(r, first+1):
+	case b.rows > 1 && len(label) > 6 && bytes.EqualFold(label[:6], []byte("total ")) && !noteSyntax().Match(label) && b.hasSum(r, first+1):
 		b.warn(r.Place, "read as a row, although it may be a total")
-	case isApart && filled > 1 && !noteSyntax.Match(label) && b.namesNumbers(r):
+	case isApart && filled > 1 && !noteSyntax().Match(label) && b.namesNumbers(r):
 		b.warn(r.Place, "read as a row, although it may be the header of another table")
 	case filled > 2 && !isShort, !isApart && !hasHole && !isMisplaced:
-	case noteSyntax.Match(label):
+	case noteSyntax().Match(label):
 		isAlone := filled == 1 || bytes.HasSuffix(label, []byte(":"))
 		if isShort || len(r.ends) > len(b.columns) && !hasHole ||
 			b.rows > 0 && (isApart && (isAlone || isMisplaced) || isAlone && isMisplaced && hasHole) {
@@ -264,7 +266,7 @@ func (b *body) hasSum(r *row, from int) bool {
 // namesNumbers reports whether a row has no number, but has a new name in a column that had only numbers.
 func (b *body) namesNumbers(r *row) (found bool) {
 	for i, cell := range r.trimmedCells()[:min(len(r.ends), len(b.columns))] {
-		if valueSyntax.MatchString(cell) {
+		if valueSyntax().MatchString(cell) {
 			return false
 		}
 		found = found || b.columns[i].hasNumber && !b.columns[i].hasText && !nullSyntax.MatchString(cell) && cell != b.header.names[i]

@@ -146,7 +146,7 @@ func (f *file) readHeader(r *row) (*header, error) {
 	}
 	h.isInFile = true
 	h.isPadded = len(names) > 1 && !slices.ContainsFunc(names[1:], func(name string) bool { return !strings.HasPrefix(name, " ") })
-	if i := slices.IndexFunc(h.names, valueSyntax.MatchString); i >= 0 {
+	if i := slices.IndexFunc(h.names, valueSyntax().MatchString); i >= 0 {
 		f.warn(r.Place, "read as the header, although %s looks like data; if the file has no header, name its columns with --columns", h.names[i])
 	}
 	return h, nil

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"shardstream/internal/lazy"
 )
 
 // The search for a header tries maxAbove rows, and judges them by the first sampleRows rows.
@@ -17,9 +19,9 @@ const (
 )
 
 var (
-	valueSyntax = regexp.MustCompile(`^[-+−(\p{Sc} ]*\d[-+\d.,:/'’eETZ\p{Zs}]*[%)\p{Sc}]*$`) // a number, a date or a time
+	valueSyntax = lazy.Regexp(`^[-+−(\p{Sc} ]*\d[-+\d.,:/'’eETZ\p{Zs}]*[%)\p{Sc}]*$`) // a number, a date or a time
 	nullSyntax  = regexp.MustCompile(`(?i)^(#?n/?a|nan|null|none|unknown|\\N|[-?]*)$`)
-	titleSyntax = regexp.MustCompile(`(?i)\pL (report|export|statement|summary)$|^(report|export) (of|for|from) |\pL,? (19|20)\d\d\b`)
+	titleSyntax = lazy.Regexp(`(?i)\pL (report|export|statement|summary)$|^(report|export) (of|for|from) |\pL,? (19|20)\d\d\b`)
 	ruleSyntax  = regexp.MustCompile(`^[-=+:| ]*(---|===)[-=+:| ]*$`)
 )
 
@@ -56,11 +58,11 @@ func parseGrid(sample []byte, separator byte, line int64) (g grid) {
 		next.isProse = len(next.cells) > 1 && strings.Count(next.text, string(separator)+" ") == strings.Count(next.text, string(separator))
 		if afterGap = next.extent == 0; !afterGap && !ruleSyntax.MatchString(strings.Join(next.filled, " ")) {
 			words := next.filled[0]
-			next.isFooter = noteSyntax.MatchString(words) || totalSyntax.MatchString(words)
+			next.isFooter = noteSyntax().MatchString(words) || totalSyntax.MatchString(words)
 			if next.isProse {
 				words = next.text
 			}
-			next.isTitle = titleSyntax.MatchString(words) || noteSyntax.MatchString(words)
+			next.isTitle = titleSyntax().MatchString(words) || noteSyntax().MatchString(words)
 			g = append(g, next)
 		}
 	}
@@ -71,7 +73,7 @@ func (r gridRow) fits(header gridRow) bool {
 	return r.extent <= len(header.cells) && len(r.cells) >= header.extent
 }
 
-func (r gridRow) hasValue() bool { return slices.ContainsFunc(r.filled, valueSyntax.MatchString) }
+func (r gridRow) hasValue() bool { return slices.ContainsFunc(r.filled, valueSyntax().MatchString) }
 
 func (r gridRow) hasName(name string) bool {
 	return slices.ContainsFunc(r.filled, func(cell string) bool { return strings.EqualFold(cell, strings.TrimSpace(name)) })
@@ -115,7 +117,7 @@ func (g grid) namesValues(i int) bool {
 	}
 	rows := g.below(i)
 	for c, name := range g[i].cells {
-		isValue := func(r gridRow) bool { return c < len(r.cells) && valueSyntax.MatchString(r.cells[c]) }
+		isValue := func(r gridRow) bool { return c < len(r.cells) && valueSyntax().MatchString(r.cells[c]) }
 		isText := func(r gridRow) bool { return c < len(r.cells) && !isValue(r) && !nullSyntax.MatchString(r.cells[c]) }
 		if !nullSyntax.MatchString(name) && !slices.ContainsFunc(rows, isText) && slices.ContainsFunc(rows, isValue) {
 			return true
@@ -220,7 +222,7 @@ func (g grid) weigh(v verdict, i int, key string) verdict {
 	}
 	signs := 0 // that the first row is a title
 	for _, sign := range []bool{
-		isSparse, isSparse && len(first.cells) > 2, first.isProse, first.isTitle, noteSyntax.MatchString(first.text),
+		isSparse, isSparse && len(first.cells) > 2, first.isProse, first.isTitle, noteSyntax().MatchString(first.text),
 		i > 1 && g[1].isTitle, h.afterGap, g.namesValues(i),
 	} {
 		if sign {

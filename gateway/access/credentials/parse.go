@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"shardstream/gateway/access/quota"
+	"shardstream/internal/lazy"
 	"shardstream/internal/values"
 	"shardstream/internal/yamlfile"
 )
@@ -76,9 +76,9 @@ type missingValue struct{ error }
 func missingf(format string, args ...any) error { return missingValue{fmt.Errorf(format, args...)} }
 
 var (
-	accessKeyForm = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
-	userForm      = regexp.MustCompile(`^[A-Za-z0-9_+=,.@/-]{1,128}$`)
-	userARNForm   = regexp.MustCompile(`^arn:[a-z-]+:(iam|sts)::[0-9]{12}:[A-Za-z0-9_+=,.@/-]{1,512}$`)
+	accessKeyForm = lazy.Regexp(`^[A-Za-z0-9_.-]{1,128}$`)
+	userForm      = lazy.Regexp(`^[A-Za-z0-9_+=,.@/-]{1,128}$`)
+	userARNForm   = lazy.Regexp(`^arn:[a-z-]+:(iam|sts)::[0-9]{12}:[A-Za-z0-9_+=,.@/-]{1,512}$`)
 )
 
 // Settings has what the meaning of a file depends on.
@@ -177,7 +177,7 @@ func (e *entry) credential(tenants *quota.Tenants) (*Credential, error) {
 	switch {
 	case e.AccessKey == "":
 		return nil, missingf("access-key is missing")
-	case !accessKeyForm.MatchString(e.AccessKey):
+	case !accessKeyForm().MatchString(e.AccessKey):
 		return nil, errors.New("access-key must be 1 to 128 letters, digits, '_', '.' or '-'")
 	case e.SecretKey == "":
 		return nil, missingf("secret-key of %s is missing", e.AccessKey)
@@ -214,9 +214,9 @@ func (c *Credential) setExpires(text string, line int) (err error) {
 
 func (c *Credential) checkUser() error {
 	switch {
-	case c.hasARN() && !userARNForm.MatchString(c.user):
+	case c.hasARN() && !userARNForm().MatchString(c.user):
 		return fmt.Errorf("user %q of %s is not the ARN of a user or role", c.user, c.AccessKey)
-	case !c.hasARN() && !userForm.MatchString(c.user):
+	case !c.hasARN() && !userForm().MatchString(c.user):
 		return fmt.Errorf("user %q of %s must be letters, digits and _+=,.@/-", c.user, c.AccessKey)
 	}
 	return nil

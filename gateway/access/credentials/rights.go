@@ -12,6 +12,7 @@ import (
 	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/kinesis"
+	"shardstream/internal/lazy"
 	"shardstream/internal/yamlfile"
 )
 
@@ -32,9 +33,9 @@ func (e *rightsEntry) limits() members {
 const actionPrefix = "kinesis:"
 
 var (
-	streamForm    = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,128}$`)
-	leaseForm     = regexp.MustCompile(`^[A-Za-z0-9_.*?-]{1,255}$`)
-	roleForm      = regexp.MustCompile(`^(arn:[^:]+:iam::[^:]+:role/)?[A-Za-z0-9_+=,.@/*?-]{1,512}$`)
+	streamForm    = lazy.Regexp(`^[A-Za-z0-9_.*?-]{1,128}$`)
+	leaseForm     = lazy.Regexp(`^[A-Za-z0-9_.*?-]{1,255}$`)
+	roleForm      = lazy.Regexp(`^(arn:[^:]+:iam::[^:]+:role/)?[A-Za-z0-9_+=,.@/*?-]{1,512}$`)
 	streamARNForm = regexp.MustCompile(`^arn:[^:]+:[^:]+:[^:]*:[^:]*:.+$`)
 )
 
@@ -71,19 +72,19 @@ func withService(action string) string {
 
 func (c *rights) checkLists() error {
 	for _, p := range c.streams {
-		if !streamForm.MatchString(p) && !streamARNForm.MatchString(p) {
+		if !streamForm().MatchString(p) && !streamARNForm.MatchString(p) {
 			return c.place.WrapAt("streams", p, fmt.Errorf(
 				"stream %q of %s must be a name or an ARN; it may contain the wildcards * and ?", p, c.Owner))
 		}
 	}
 	for _, p := range c.leases {
-		if !leaseForm.MatchString(p) {
+		if !leaseForm().MatchString(p) {
 			return c.place.WrapAt("leases", p, fmt.Errorf(
 				"leases %q of %s must be the name of a table; it may contain the wildcards * and ?", p, c.Owner))
 		}
 	}
 	for _, p := range c.roles {
-		if !roleForm.MatchString(p) {
+		if !roleForm().MatchString(p) {
 			return c.place.WrapAt("roles", p, fmt.Errorf(
 				"role %q of %s must be the name or the ARN of a role; it may contain the wildcards * and ?", p, c.Owner))
 		}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"shardstream/internal/lazy"
 	"shardstream/internal/values"
 )
 
@@ -88,7 +89,7 @@ const maxPatterns = 2000
 
 var (
 	nameForm    = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
-	patternForm = regexp.MustCompile(`^(\*|[A-Za-z0-9_.-]{1,128}\*?)$`)
+	patternForm = lazy.Regexp(`^(\*|[A-Za-z0-9_.-]{1,128}\*?)$`)
 )
 
 // Parse checks the tenants of a credentials file. Its errors have one line.
@@ -125,7 +126,7 @@ func (e Entry) tenant() (*Tenant, error) {
 		return nil, errors.New("name must be 1 to 64 letters, digits, '_', '.' or '-'")
 	}
 	for _, p := range e.Streams {
-		if !patternForm.MatchString(p) {
+		if !patternForm().MatchString(p) {
 			return nil, fmt.Errorf("stream %q must be a name, or the beginning of a name followed by *", p)
 		}
 	}

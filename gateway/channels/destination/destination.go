@@ -10,13 +10,13 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/bucket"
+	"shardstream/internal/lazy"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -94,10 +94,10 @@ func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
 }
 
 // plainName excludes paths, and the ARNs and host names from which the SDK would make addresses.
-var plainName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,254}$`)
+var plainName = lazy.Regexp(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,254}$`)
 
 func (r *Role) allows(name string) error {
-	if !plainName.MatchString(name) || !r.covers(name) {
+	if !plainName().MatchString(name) || !r.covers(name) {
 		return fmt.Errorf("the role may not use the bucket %q", name)
 	}
 	return nil

@@ -186,7 +186,7 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 		return err
 	}
 	for _, pattern := range r.buckets {
-		if !plainName.MatchString(strings.ReplaceAll(pattern, "*", "x")) {
+		if !plainName().MatchString(strings.ReplaceAll(pattern, "*", "x")) {
 			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"shardstream/internal/lazy"
 )
 
 // Config describes a function. Only Name and URL are required.
@@ -36,7 +38,7 @@ const (
 
 var (
 	functionName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
-	streamName   = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,128}$`)
+	streamName   = lazy.Regexp(`^[a-zA-Z0-9_.-]{1,128}$`)
 )
 
 // New returns a function. It makes no call. Its errors quote no value, because a URL can hold a secret.
@@ -54,7 +56,7 @@ func New(c Config) (*Function, error) {
 		return nil, errors.New("the URL must be aws, http://HOST:PORT[/PATH] or https://HOST:PORT[/PATH], without a user or a query")
 	case isServer && !validPort(u.Port()):
 		return nil, errors.New("the URL's port must be 1 to 65535")
-	case c.Protocol == "kinesis" && !streamName.MatchString(c.Stream):
+	case c.Protocol == "kinesis" && !streamName().MatchString(c.Stream):
 		return nil, errors.New("stream must be a stream's name: 1 to 128 letters, digits, _ . or -")
 	case c.Protocol == "rie" && c.Concurrency > 1:
 		return nil, errors.New("the emulator takes one call at a time: remove concurrency")

@@ -58,7 +58,7 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 		quick int // which of the 6 runs belongs to the quick tests; -1 if none does
 		act   func(c *bubbleCluster, i int, wrong time.Duration)
 	}{
-		{"two of three restart", 3, 0, func(c *bubbleCluster, i int, wrong time.Duration) {
+		{"two of three restart", 3, form.Size(-1, 0), func(c *bubbleCluster, i int, wrong time.Duration) {
 			third := c.nodes[(i+2)%3]
 			third.kill()
 			c.await("the other nodes serve all shards without the third", func() bool {
@@ -102,7 +102,7 @@ func TestBubbleWrongClock_I17(t *testing.T) {
 				n.setClock(0)
 			}
 		}},
-		{"a lone node, then its clock is corrected", 1, 0, func(c *bubbleCluster, i int, wrong time.Duration) {
+		{"a lone node, then its clock is corrected", 1, form.Size(-1, 0), func(c *bubbleCluster, i int, wrong time.Duration) {
 			if i == 0 {
 				c.killAll()
 			}
@@ -203,6 +203,7 @@ const refreshEvery = metadata.MaxStep * 2 / 3
 func TestBubbleIdleTimeIsLived_I17(t *testing.T) {
 	for nodes, d := range map[int]time.Duration{1: form.Size(3*refreshEvery, 24*time.Hour), 3: refreshEvery + time.Minute} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+			longUnless(t, nodes == 1 || !testing.Short())
 			inBubbleCluster(t, nodes, func(c *bubbleCluster) {
 				index := c.state().Index()
 				time.Sleep(d)

@@ -22,6 +22,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // After a fault, each shard must accept writes again within these times. Fake time stands
@@ -340,7 +341,7 @@ var errKilledThere = errors.New("killed at this step")
 // a function that may change the disk when the node is down.
 func (n *bubbleNode) restartInSteps(prepare func() (change func()), check func()) {
 	defer onDurableStep.Store(nil)
-	for last := 1; ; last++ {
+	for last := 1; ; last += form.Size(4, 1) {
 		change := prepare()
 		n.killAndWait()
 		change()

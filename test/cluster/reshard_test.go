@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -315,7 +316,7 @@ func (r *reshards) latest(t *testing.T) []types.Shard {
 func (r *reshards) list(ctx context.Context, t *testing.T) {
 	lists, failed := 0, map[string]int{}
 	defer func() { t.Logf("%s: %d lists of shards, failed %v", r.stream, lists, failed) }()
-	for ticks := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-ticks {
+	for ticks := time.Tick(form.Size(60*time.Millisecond, 10*time.Millisecond)); ctx.Err() == nil; <-ticks {
 		now := time.Now()
 		then, just := r.created.Add(rand.N(now.Sub(r.created)+1)), now.Add(-rand.N(20*time.Millisecond))
 		for _, f := range []types.ShardFilter{

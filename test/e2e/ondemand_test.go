@@ -14,7 +14,7 @@ import (
 // scaledInSeconds are flags that shorten the times of on-demand streams from days to seconds.
 // Their split rate is far below the load of steadyLoad.
 var scaledInSeconds = []string{
-	"--transition-delay", "0s", "--on-demand-split-rate", "5000", "--on-demand-interval", "1s", "--on-demand-peak-window", "6s", "--on-demand-quiet", "3s",
+	"--transition-delay", "0s", "--on-demand-split-rate", "1000", "--on-demand-interval", "1s", "--on-demand-peak-window", "6s", "--on-demand-quiet", "3s",
 }
 
 // TestOnDemandStreamFollowsItsLoad puts to an on-demand stream. The node must split the shards

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 		floods[index].run(target, process, conns)
 		return
 	}
+	_ = os.Unsetenv("GOGC") // the limit is for the default
 	if program != "" {
 		os.Exit(m.Run())
 	}

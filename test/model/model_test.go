@@ -38,9 +38,11 @@ var features = []func(*world){
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-// With -short, seed 101 stops before it repeats the faults of seed 100.
+// With -short, one seed of each kind runs, and seed 101 stops before it repeats the faults of seed 100.
 func shortSeeds() map[uint64]int {
-	return map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: form.Size(2, len(scripts[101]))}
+	return form.Size(
+		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2},
+		map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101])})
 }
 
 // program is the path of the shardstream program.

@@ -193,6 +193,7 @@ func (w *world) await(try func() error) {
 	patience := w.patience()
 	deadline := time.Now().Add(patience)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+		began := time.Now()
 		err := try()
 		if err == nil {
 			return
@@ -200,7 +201,7 @@ func (w *world) await(try func() error) {
 		if time.Now().After(deadline) {
 			w.failf("after %v: %v", patience, err)
 		}
-		time.Sleep(pause)
+		time.Sleep(proctest.Rest(pause, began))
 	}
 }
 

@@ -13,7 +13,12 @@ $(GOTESTSUM): tools/go.mod
 
 # With -short, a test runs fewer seeds and rounds. `make test-long` runs the same suites without it.
 SHORT := -short
-JOBS  := 4
+JOBS  := 3
+# Some unit tests wait, so more packages run at once than there are cores.
+PACKAGES = -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
+
+# Most processes of a test live for moments, and need not collect their garbage.
+test-quick test.unit test.conformance test.e2e test.cluster test.model test.sweep test.console test.compat: export GOGC := 400
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
@@ -30,7 +35,7 @@ SIMULATIONS := Bubble|Mutants|Sweep|Slips|Schedules|EachRecordOnce|PutsAreStored
 
 ## For the edit loop: the fast tests of the product's packages. It repeats only what a change affects.
 test-quick: $(GOTESTSUM)
-	@GOGC=400 $(GOTEST) -short -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) -skip '$(SIMULATIONS)' \
+	@$(GOTEST) -short $(PACKAGES) -skip '$(SIMULATIONS)' \
 	  $$($(UNITS) | grep -vE '/(test|cmd/shardstream)(/|$$)')
 
 # The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
@@ -44,7 +49,7 @@ test:
 
 ## The tests of every package, and the simulations.
 test.unit: build $(GOTESTSUM)
-	@GOGC=400 $(GOTEST) $(SHORT) $$($(UNITS))
+	@$(GOTEST) $(SHORT) $(PACKAGES) $$($(UNITS))
 
 # The suites below share bin/shardstream. They need -count=1, because the test cache does not notice changes of that file.
 # Their tests mostly wait, so -parallel does not follow the number of cores.

@@ -29,6 +29,7 @@ func Poll(ctx context.Context, pause time.Duration, check func(context.Context) 
 	defer cancel()
 	for {
 		one, cancel := context.WithTimeout(ctx, 30*time.Second)
+		began := time.Now()
 		err := check(one)
 		if last == nil || one.Err() == nil { // an interrupted check says less than the one before
 			last = err
@@ -37,7 +38,7 @@ func Poll(ctx context.Context, pause time.Duration, check func(context.Context) 
 		if err == nil || errors.Is(err, ErrFinal) {
 			return err
 		}
-		if ended := wait.For(ctx, pause); ended != nil {
+		if ended := wait.For(ctx, proctest.Rest(pause, began)); ended != nil {
 			return fmt.Errorf("%w: %w", ended, last)
 		}
 	}

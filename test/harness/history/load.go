@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"github.com/aws/smithy-go"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -65,15 +66,9 @@ type Load struct {
 	took    []time.Duration // latency of each request since the last call of Phase
 }
 
-// pace returns the interval at which StartLoad's writers put. It is short enough that faults hit
-// requests, and long enough that the test can read all records at the end. It is longer with -short,
-// because the load uses most of a test's processor time.
-func pace() time.Duration {
-	if testing.Short() {
-		return 30 * time.Millisecond
-	}
-	return 10 * time.Millisecond
-}
+// pace is the interval at which StartLoad's writers put. It is short enough that faults hit
+// requests, and long enough that the test can read all records at the end.
+const pace = 10 * time.Millisecond
 
 // StartLoad starts writers. Each writer alternates between PutRecord and PutRecords, one request at
 // a time. name makes the keys and values unique.
@@ -83,7 +78,7 @@ func (h *History) StartLoad(t *testing.T, k *kinesis.Client, stream, name string
 	t.Cleanup(l.Stop)
 	for w := range writers {
 		life := 0 // number of unknown outcomes; after each, the writer uses new keys
-		l.Every(pace(), func(n int) {
+		l.Every(pace, func(n int) {
 			entries := make([]types.PutRecordsRequestEntry, 1+n%2*7)
 			for i := range entries {
 				entries[i].PartitionKey = aws.String(fmt.Sprintf("%s-w%d-%d-key%d", name, w, life, i))
@@ -97,10 +92,11 @@ func (h *History) StartLoad(t *testing.T, k *kinesis.Client, stream, name string
 	return l
 }
 
-// Every starts a writer that calls write once per interval, with n = 0, 1, 2 and so on.
+// Every starts a writer that calls write once per interval, with n = 0, 1, 2 and so on. With -short it is
+// slower, because the load uses most of a test's processor time.
 func (l *Load) Every(interval time.Duration, write func(n int)) {
 	l.writers.Go(func() {
-		ticks := time.Tick(interval)
+		ticks := time.Tick(form.Size(6*interval, interval))
 		for n := 0; l.ctx.Err() == nil; n++ {
 			write(n)
 			<-ticks

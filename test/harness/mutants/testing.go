@@ -29,11 +29,11 @@ func (m Mutant) Apply(t *testing.T) (overlay string) {
 }
 
 // Catch checks in a subtest that the mutant fits the code. If always or SHARDSTREAM_LONG is set, `go test` with
-// these arguments must also fail, and its output must match the regular expression want.
+// these arguments must also fail, and its output must match the regular expression want. -short overrules always.
 func (m Mutant) Catch(t *testing.T, always bool, want string, args ...string) {
 	t.Run(m.Name, func(t *testing.T) {
 		overlay := m.Apply(t)
-		if !always && os.Getenv("SHARDSTREAM_LONG") == "" {
+		if (!always || testing.Short()) && os.Getenv("SHARDSTREAM_LONG") == "" {
 			return
 		}
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "-overlay", overlay, "-vet=off", "-failfast"}, args...)...)

@@ -63,6 +63,7 @@ func Eventually(t *testing.T, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(MaxWait)
 	for {
+		began := time.Now()
 		err := check()
 		if err == nil {
 			return
@@ -70,8 +71,14 @@ func Eventually(t *testing.T, check func() error) {
 		if time.Now().After(deadline) {
 			t.Fatalf("after %s: %v", MaxWait, err)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(Rest(20*time.Millisecond, began))
 	}
+}
+
+// Rest returns the pause after a check that began at a time. It grows with the check's cost, or polls would
+// take the processors from the work that they wait for.
+func Rest(least time.Duration, began time.Time) time.Duration {
+	return max(least, min(4*time.Since(began), time.Second))
 }
 
 // Count returns the positive integer in an environment variable. The default is otherwise.

@@ -50,6 +50,8 @@ const (
 	FeatureCopies = 11
 	// FeatureVerdicts is the feature level at which a verdict on a replica ends with its reason.
 	FeatureVerdicts = 12
+	// FeatureCompression is the feature level that adds compressed batches and chunks.
+	FeatureCompression = FeatureVerdicts
 )
 
 // FeatureLevel is the feature level of this release.

@@ -15,7 +15,7 @@ import (
 //	  4    4  length of the whole batch, header included, bytes
 //	  8    4  CRC32C of bytes 12..length
 //	 12    1  version (1)
-//	 13    1  flags: 1 = records are encrypted (encrypted.go)
+//	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go)
 //	 14    2  attempt of the SDK (amz-sdk-request), 0 if it sent none
 //	 16    8  stream id
 //	 24    4  shard number
@@ -53,6 +53,9 @@ const (
 
 	// FlagEncrypted marks a batch whose records are encrypted.
 	FlagEncrypted = 1
+
+	// KnownFlags has the flags of a batch that this release can read.
+	KnownFlags = FlagEncrypted | uint32(S2|Zstd)
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -112,6 +115,9 @@ func (b Batch) Len() int { return int(binary.LittleEndian.Uint32(b[4:])) }
 
 func (b Batch) CRC() uint32 { return binary.LittleEndian.Uint32(b[8:]) }
 
+// Flags returns the header's flags, which say in what form the batch has its records.
+func (b Batch) Flags() byte { return b[13] }
+
 // Attempt returns the SDK's attempt number, 0 if the SDK sent none.
 func (b Batch) Attempt() uint16 { return binary.LittleEndian.Uint16(b[14:]) }
 
@@ -148,11 +154,11 @@ type Record struct {
 	ExplicitHash bool   // routed by an explicit hash key
 }
 
-// Records returns the records in order, with their offsets. It panics if the batch is encrypted,
+// Records returns the records in order, with their offsets. It panics if the batch is encrypted or compressed,
 // because an empty result would silently lose the records.
 func (b Batch) Records() func(yield func(Offset, Record) bool) {
-	if b.Encrypted() {
-		panic("stream: Records called on an encrypted batch")
+	if !b.isPlain() {
+		panic("stream: Records called on an encrypted or compressed batch")
 	}
 	return func(yield func(Offset, Record) bool) {
 		rest, offset := b[BatchHeaderSize:], b.Base()
@@ -247,16 +253,21 @@ func CheckUnstamped(b []byte) (Batch, error) {
 // checkRecords verifies the flags, and that the records fill the batch exactly. A
 // correct checksum does not prove either.
 func (b Batch) checkRecords() error {
-	if b[13]&^FlagEncrypted != 0 || b.Encrypted() != (b.DataKey() != 0) {
+	if uint32(b[13])&^KnownFlags != 0 || b.Codec() == S2|Zstd || b.Encrypted() != (b.DataKey() != 0) {
 		return fmt.Errorf("flags %#x with data key %d", b[13], b.DataKey())
 	}
-	if !b.Encrypted() {
+	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
+	case b.isPlain():
 		return b.walkRecords()
+	case count == 0 || rest < 0 || b.Encrypted() && rest < encryptedNonce+encryptedTag:
+		return fmt.Errorf("%d records in a batch of %d bytes", count, len(b))
+	case b.DataBytes() < 0 || b.UnpackedLen() > MaxBatchSize:
+		return fmt.Errorf("%d records of %d bytes", count, b.RecordBytes())
+	case b.Encrypted():
+		return nil
 	}
-	if count := b.Count(); count == 0 || b.RecordBytes() < count*RecordHeaderSize {
-		return fmt.Errorf("%d encrypted records in %d bytes", count, b.RecordBytes())
-	}
-	return nil
+	_, err := b.packedRecords()
+	return err
 }
 
 func (b Batch) walkRecords() error {

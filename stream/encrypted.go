@@ -13,8 +13,9 @@ import (
 //
 //	off size
 //	 88  2*n  ordinals of the n records
+//	       4  only if the batch is compressed: size of the unpacked records
 //	      24  nonce, random
-//	          records as in batch.go, encrypted
+//	          records as in batch.go or compressed.go, encrypted
 //	      16  tag
 //
 // Brokers never have the key. They can read the number of records, which they need
@@ -22,7 +23,7 @@ import (
 // neither partition keys nor the sizes of single records. If the shard has limits,
 // the gateway also sends those sizes to the leader, which does not store them.
 //
-// The AEAD authenticates the ordinals, and all fields of the header from the version on except those
+// The AEAD authenticates the ordinals, the size, and all fields of the header from the version on except those
 // that the leader stamps. Decrypt therefore detects a changed stream, shard, request or data key.
 // Nothing authenticates the epoch, offset and arrival time.
 const (
@@ -60,6 +61,24 @@ func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
 		rest = rest[n:]
 	}
 	binary.LittleEndian.PutUint32(b[48:], uint32(count))
+	return b.seal(aead)
+}
+
+// EncryptCopy returns an encrypted copy of a finished batch, which may be compressed.
+func (b Batch) EncryptCopy(aead cipher.AEAD, key uint32) Batch {
+	out := append(make(Batch, 0, len(b)+EncryptedSize(b.Count())), b[:b.prefixLen()]...)
+	out[13] |= FlagEncrypted
+	binary.LittleEndian.PutUint32(out[52:], key)
+	out = append(out[:out.prefixLen()+encryptedNonce], b[b.prefixLen():]...)
+	if b.Compressed() {
+		return out.seal(aead)
+	}
+	return out.Encrypt(aead, b.Count())
+}
+
+// seal chooses the nonce, encrypts what follows it, and writes the length.
+func (b Batch) seal(aead cipher.AEAD) Batch {
+	from := b.prefixLen() + encryptedNonce
 	nonce := b[from-encryptedNonce : from]
 	rand.Read(nonce) // never fails
 	b = aead.Seal(b[:from], nonce, b[from:], b.bound())
@@ -68,14 +87,16 @@ func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
 }
 
 // Decrypt appends the decrypted batch to dst, which must not overlap b, and returns that batch. The
-// result is for reading only: CheckBatch and CheckUnstamped refuse it. Errors have Kind Corrupt: the
+// result may be compressed, and is for reading only: CheckBatch and CheckUnstamped refuse it. Errors have Kind Corrupt: the
 // batch is damaged, or the key is wrong.
 func (b Batch) Decrypt(dst []byte, aead cipher.AEAD) (Batch, error) {
 	const op = "stream.Decrypt"
 	count := b.Count()
-	from := BatchHeaderSize + 2*count + encryptedNonce
-	begin := len(dst)
-	dst = append(slices.Grow(dst, BatchHeaderSize+b.RecordBytes()), b[:BatchHeaderSize]...)
+	from, begin, kept := b.prefixLen()+encryptedNonce, len(dst), BatchHeaderSize
+	if b.Compressed() {
+		kept = b.prefixLen()
+	}
+	dst = append(slices.Grow(dst, kept+len(b)-from-encryptedTag), b[:kept]...)
 	out, err := aead.Open(dst, b[from-encryptedNonce:from], b[from:], b.bound())
 	if err != nil {
 		return nil, Errorf(Corrupt, op, "%d records of shard %s at offset %d: %w", count, b.Shard(), b.Base(), err)
@@ -83,7 +104,12 @@ func (b Batch) Decrypt(dst []byte, aead cipher.AEAD) (Batch, error) {
 	plain := Batch(out[begin:len(out):len(out)])
 	plain[13] &^= FlagEncrypted
 	FinishBatch(plain, count)
-	if err := plain.walkRecords(); err != nil {
+	if plain.Compressed() {
+		_, err = plain.packedRecords()
+	} else {
+		err = plain.walkRecords()
+	}
+	if err != nil {
 		return nil, &Error{Kind: Corrupt, Op: op, Err: err}
 	}
 	return plain, nil
@@ -91,11 +117,7 @@ func (b Batch) Decrypt(dst []byte, aead cipher.AEAD) (Batch, error) {
 
 // bound returns the data that the AEAD authenticates in addition to the records.
 func (b Batch) bound() []byte {
-	ordinals := b[BatchHeaderSize : BatchHeaderSize+2*b.Count()]
-	data := make([]byte, 0, BatchHeaderSize-12-20+len(ordinals))
-	data = append(data, b[12:28]...) // version to shard number
-	data = append(data, b[48:BatchHeaderSize]...)
-	return append(data, ordinals...)
+	return slices.Concat(b[12:28], b[48:b.prefixLen()]) // the leader stamps the bytes between
 }
 
 func (b Batch) Encrypted() bool { return b[13]&FlagEncrypted != 0 }
@@ -103,32 +125,3 @@ func (b Batch) Encrypted() bool { return b[13]&FlagEncrypted != 0 }
 // DataKey returns the number of the stream's data key that encrypted the records,
 // 0 if none did. A batch that Decrypt returned still has the number.
 func (b Batch) DataKey() uint32 { return binary.LittleEndian.Uint32(b[52:]) }
-
-// RecordBytes returns the size of the unencrypted records in bytes, with their
-// headers.
-func (b Batch) RecordBytes() int {
-	n := len(b) - BatchHeaderSize
-	if b.Encrypted() {
-		n -= EncryptedSize(b.Count())
-	}
-	return n
-}
-
-// Ordinals returns the records' positions in their request. It also works on an
-// encrypted batch.
-func (b Batch) Ordinals() func(yield func(uint16) bool) {
-	return func(yield func(uint16) bool) {
-		if !b.Encrypted() {
-			// Records would be slower, and each replica does this for each batch.
-			for at := BatchHeaderSize; at+RecordHeaderSize <= len(b) && yield(binary.LittleEndian.Uint16(b[at+6:])); {
-				at += RecordHeaderSize + int(binary.LittleEndian.Uint32(b[at:])) + int(binary.LittleEndian.Uint16(b[at+4:]))
-			}
-			return
-		}
-		for i := range b.Count() {
-			if !yield(binary.LittleEndian.Uint16(b[BatchHeaderSize+2*i:])) {
-				return
-			}
-		}
-	}
-}

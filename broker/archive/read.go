@@ -232,11 +232,11 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 			if uint64(b.Base()) >= min(c.To, p.end) {
 				break
 			}
-			if len(batches) > 0 && (maxBytes < len(b) || maxRecords <= 0) {
+			if len(batches) > 0 && (maxBytes < b.UnpackedLen() || maxRecords <= 0) {
 				return batches, nil
 			}
 			batches = append(batches, b)
-			maxBytes -= len(b)
+			maxBytes -= b.UnpackedLen()
 			maxRecords -= int(b.End() - max(stream.Offset(from), b.Base()))
 		}
 		if from = c.To; maxRecords >= 0 { // otherwise the reader comes back for the rest of the last batch

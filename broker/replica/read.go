@@ -146,8 +146,11 @@ type ReadResult struct {
 // missing records are smaller.
 const readStep = 1 << 20
 
+// savingUnit is the denominator of Replica.saving.
+const savingUnit = 256
+
 // Read returns whole batches from an offset up to the high watermark (I12). It returns at least one
-// batch if one exists and maxRecords is positive, and stops after maxRecords records or maxBytes bytes.
+// batch if one exists and maxRecords is positive, and stops after maxRecords records or maxBytes unpacked bytes.
 // If the offset is below the first visible offset, the batches begin there. If the offset is at or above
 // the high watermark, the result has no batches. Kinds: NotLeader, and those of the log.
 func (r *Replica) Read(from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
@@ -172,7 +175,8 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 	from = max(from, res.Start)
 	recordSize := 1 << 10 // a guess until the first batch is read
 	for from < hw && maxRecords > 0 && (maxBytes > 0 || len(res.Batches) == 0) {
-		batches, err := readLog(from, hw, min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize))
+		want := min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize)
+		batches, err := readLog(from, hw, want-want*int(r.saving.Load())/savingUnit)
 		if !searched && len(res.Batches) == 0 && (len(batches) == 0 || batches[0].Base() > from || batches[0].Arrival() < cutoff) {
 			if res.Start, searched = r.firstVisible(cutoff, hw), true; res.Start > from {
 				from = res.Start
@@ -190,14 +194,15 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 			}
 			break
 		}
+		r.saving.Store(int32(max(0, savingUnit*(batches[0].UnpackedLen()-len(batches[0]))/batches[0].UnpackedLen())))
 		for _, b := range batches {
-			if len(res.Batches) > 0 && (maxBytes < len(b) || maxRecords <= 0) {
+			if len(res.Batches) > 0 && (maxBytes < b.UnpackedLen() || maxRecords <= 0) {
 				return res, nil
 			}
 			res.Batches = append(res.Batches, b)
-			maxBytes -= len(b)
+			maxBytes -= b.UnpackedLen()
 			maxRecords -= int(b.End() - max(from, b.Base()))
-			from, recordSize = b.End(), len(b)/b.Count()+1
+			from, recordSize = b.End(), b.UnpackedLen()/b.Count()+1
 		}
 	}
 	return res, nil

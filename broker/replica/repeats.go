@@ -184,11 +184,11 @@ func beginsWith(b stream.Batch, n, bytes int) bool {
 	if b.Encrypted() {
 		return bytes <= b.RecordBytes()-(b.Count()-n)*stream.RecordHeaderSize
 	}
-	for _, r := range b.Records() {
+	for size := range b.Sizes() {
 		if n--; n < 0 {
 			break
 		}
-		bytes -= stream.RecordHeaderSize + len(r.PartitionKey) + len(r.Data)
+		bytes -= stream.RecordHeaderSize + size
 	}
 	return bytes == 0
 }

@@ -14,6 +14,7 @@ package replica
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"shardstream/broker/recordlog"
@@ -184,6 +185,8 @@ type Replica struct {
 	up      upstream    // used while following
 	lead    *leadership // nil unless comparing or leading
 	repeats repeats
+
+	saving atomic.Int32 // the share that compression saved in the last read; the next read asks the log for that much less
 }
 
 // New returns a replica on a node with the given incarnation. All replicas of a node share the

@@ -183,6 +183,9 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}
+	if b.Compressed() && !s.Host.meta.State().AllHave(metadata.FeatureCompression) {
+		return stream.Errorf(stream.Stale, "broker.Append", "not all brokers can store a compressed batch")
+	}
 	options.Repeat, options.Part = sb.Repeat, sb.Part
 	if s.Host.Limits != nil {
 		sizes, err := recordSizes(b, sb.Sizes)
@@ -191,7 +194,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 		}
 		options.Admit = func(b stream.Batch) int { return s.Host.Limits.admit(b.Shard(), sizes) }
 	}
-	size, records := dataBytes(b), b.Count()
+	size, records := b.DataBytes(), b.Count()
 	base, arrival, err := h.Append(b, options, r.done)
 	if err != nil || b.Epoch() != 0 {
 		r.traffic, r.bytes, r.records = &h.traffic, size, records
@@ -225,6 +228,9 @@ func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse,
 func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Space) (*pb.ReadResponse, error) {
 	r, err := s.read(ctx, space, shardOf(req.Shard), stream.Offset(req.Offset),
 		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
+	if err == nil {
+		r.Batches, err = forReader(r.Batches, req.KnownFlags)
+	}
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
 	}

@@ -91,14 +91,14 @@ func (s *fanOutLimit) add(batches []stream.Batch, from stream.Offset) {
 // match the batch, recordSizes returns Kind Invalid. Gateways of older releases send no sizes.
 func recordSizes(b stream.Batch, sent []uint32) (iter.Seq[int], error) {
 	if !b.Encrypted() || len(sent) == 0 {
-		return sizesOf(b), nil
+		return b.Sizes(), nil
 	}
 	sum := uint64(0)
 	for _, size := range sent {
 		sum += uint64(size)
 	}
-	if len(sent) != b.Count() || sum != uint64(dataBytes(b)) {
-		return nil, stream.Errorf(stream.Invalid, "broker.limits", "the batch has %d records of %d bytes, but the gateway sent sizes for %d records of %d bytes", b.Count(), dataBytes(b), len(sent), sum)
+	if len(sent) != b.Count() || sum != uint64(b.DataBytes()) {
+		return nil, stream.Errorf(stream.Invalid, "broker.limits", "the batch has %d records of %d bytes, but the gateway sent sizes for %d records of %d bytes", b.Count(), b.DataBytes(), len(sent), sum)
 	}
 	return func(yield func(int) bool) {
 		for _, size := range sent {
@@ -109,50 +109,14 @@ func recordSizes(b stream.Batch, sent []uint32) (iter.Seq[int], error) {
 	}, nil
 }
 
-// dataBytes returns the size of all data and partition keys of a batch.
-func dataBytes(b stream.Batch) int { return b.RecordBytes() - b.Count()*stream.RecordHeaderSize }
-
-// sizesOf returns the size of each record of a batch. Only the total size of encrypted records is
-// known, so each encrypted record counts with an equal share.
-func sizesOf(b stream.Batch) iter.Seq[int] {
-	if !b.Encrypted() {
-		return func(yield func(int) bool) {
-			for _, r := range b.Records() {
-				if !yield(len(r.PartitionKey) + len(r.Data)) {
-					return
-				}
-			}
-		}
-	}
-	return func(yield func(int) bool) {
-		total, n := dataBytes(b), b.Count()
-		for i := range n {
-			if !yield(total*(i+1)/n - total*i/n) {
-				return
-			}
-		}
-	}
-}
-
 // bytesRead returns the size of the records that a gateway returns from these batches:
 // records from an offset on, up to maxRecords and maxBytes, but at least one.
 func bytesRead(batches []stream.Batch, from stream.Offset, maxRecords, maxBytes int) (bytes int) {
 	records := 0
 	for _, b := range batches {
-		at := b.Base()
-		if at >= from && b.Count() <= maxRecords-records && dataBytes(b) <= maxBytes-bytes {
-			records, bytes = records+b.Count(), bytes+dataBytes(b) // avoids a cache miss for each record
-			continue
-		}
-		for size := range sizesOf(b) {
-			if at++; at <= from {
-				continue
-			}
-			if records == maxRecords || records > 0 && bytes+size > maxBytes {
-				return bytes
-			}
-			records++
-			bytes += size
+		n, size := b.Fit(from, maxRecords-records, maxBytes-bytes, records == 0)
+		if records, bytes = records+n, bytes+size; max(from, b.Base())+stream.Offset(n) < b.End() {
+			break
 		}
 	}
 	return bytes

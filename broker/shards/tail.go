@@ -32,6 +32,7 @@ type tailReader struct {
 	host          *Host
 	stopped       <-chan struct{} // closed when the broker stops
 	shard         stream.ShardID
+	knownFlags    uint32
 	maxSilence    time.Duration // time after which an empty event is due; 0 for never
 	sub           *pb.Subscription
 	subscriptions *subscriptions
@@ -61,7 +62,7 @@ func (s *Data) openTail(req *pb.TailRequest) (*tailReader, error) {
 	t := &tailReader{
 		host: s.Host, stopped: s.Stopped, shard: shard, maxSilence: time.Duration(req.MaxSilenceMs) * time.Millisecond,
 		sub: req.Subscription, subscriptions: &h.subscriptions, watch: replica.NewWatch(),
-		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour),
+		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), knownFlags: req.KnownFlags,
 	}
 	if t.sub != nil {
 		if t.subscription, err = t.subscriptions.start(t.sub, s.Host.clock.Since()); err != nil {
@@ -201,6 +202,9 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 		}
 	}
 	r, err := t.host.Archive.Read(ctx, t.host.whole(h), t.from, records, maxTailBytes)
+	if err == nil {
+		r.Batches, err = forReader(r.Batches, t.knownFlags)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func (t *traffic) addRead(bytes int, took time.Duration) {
 func (t *traffic) addFanOut(batches []stream.Batch, from stream.Offset) {
 	bytes := bytesRead(batches[:1], from, math.MaxInt, math.MaxInt)
 	for _, b := range batches[1:] {
-		bytes += dataBytes(b)
+		bytes += b.DataBytes()
 	}
 	t.add(stream.FanOutBytes, bytes)
 }

@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
+	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -302,7 +303,7 @@ func (s *subscription) gone() *kinesis.Error {
 
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
-	s.tip = shardread.OfEvent(e).Tip
+	s.tip = shardread.OfEvent(e, nil).Tip
 }
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
@@ -331,7 +332,9 @@ const (
 
 // deliver sends the client one event with the next pending records.
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
-	stored, limits := shardread.OfEvent(s.pending), shardread.Limits{Records: maxEventRecords, Bytes: s.c.ReadLimit(maxEventBytes)}
+	var loan rpc.Loan
+	defer loan.Return()
+	stored, limits := shardread.OfEvent(s.pending, &loan), shardread.Limits{Records: maxEventRecords, Bytes: s.c.ReadLimit(maxEventBytes)}
 	run, err := stored.Open(uint64(s.next), limits, func(b stream.Batch) (stream.Batch, error) {
 		return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
 	})
@@ -353,7 +356,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
 	if size > smallEvent {
-		raw := stored.Size()
+		raw := stored.Size() + run.Unpacked
 		budget := s.c.SmallEvents
 		if size+raw > largeEvent {
 			budget = s.c.LargeEvents
@@ -499,7 +502,7 @@ func (s *subscription) connect(until time.Time) error {
 	g.Inflight.Begin(g.Metacache.Load, m, note)
 	in := &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: v.Id, Shard: shard.Number}, Offset: uint64(s.next),
-		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()),
+		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()), KnownFlags: stream.KnownFlags,
 		Subscription: &pb.Subscription{Consumer: s.consumer.Name, ConsumerCreatedS: s.consumer.CreatedS, Id: s.c.ID[:]},
 	}
 	if !s.began.IsZero() {

@@ -204,7 +204,7 @@ func (a *RecordRun) records(each func(o stream.Offset, b stream.Batch, r stream.
 func (a *RecordRun) size() (count, size int) {
 	for _, b := range a.Batches {
 		if a.From <= b.Base() && b.End() <= a.To {
-			count, size = count+b.Count(), size+b.RecordBytes()-b.Count()*stream.RecordHeaderSize
+			count, size = count+b.Count(), size+b.DataBytes()
 			continue
 		}
 		for o, r := range b.Records() {

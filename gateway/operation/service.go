@@ -42,6 +42,8 @@ type Config struct {
 	// KeyProvider wraps the data keys of encrypted streams. Without it, the
 	// gateway can neither encrypt nor decrypt records.
 	KeyProvider kms.Provider
+	// Compression applies to streams that have no setting of their own and are not encrypted. Default: fast.
+	Compression pb.Compression
 
 	Logger     *slog.Logger          // if nil, the gateway discards its logs
 	Registerer prometheus.Registerer // if nil, the gateway does not export its metrics

@@ -77,6 +77,7 @@ type putGroup struct {
 	// stored the batch despite an error.
 	repeat, sent, doubt bool
 	part                bool // the batch is the admitted part of a throttled batch
+	compresses          bool // build tries to compress the batch
 
 	kind     stream.Kind // the outcome; 0 means stored
 	detail   string
@@ -309,17 +310,25 @@ const decodeSlack = 3
 // Every attempt allocates new batches, because an in-process broker may still
 // use the bytes of a canceled attempt. The new batches have the same ids, so
 // the leader recognises a repeat (I22).
-func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
+func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
+	space := p.chooseCompression(v.Id, codec)
+	if space != nil {
+		defer transport.PutBuffer(space)
+	}
 	for i := range p.groups {
 		g := &p.groups[i]
 		g.number, g.created = g.shard.Number, metadata.CreatedSecond(g.shard)
 		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}
-		if p.key != nil {
+		switch {
+		case g.compresses:
+			size := g.size + decodeSlack
+			g.batch, space = stream.NewBatch(space[:0:size], id, p.request, p.invocation, p.attempt), space[size:]
+		case p.key != nil:
 			size := g.size + stream.EncryptedSize(g.count)
 			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, p.request, p.invocation, p.attempt, p.keyID, g.count)
-			continue
+		default:
+			g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
 		}
-		g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
 	}
 	for i := range p.records {
 		r := &p.records[i]
@@ -336,9 +345,13 @@ func (p *put) build(c *operation.Call, v *metadata.Stream) bool {
 		g.batch = grown
 	}
 	for i := range p.groups {
-		if g := &p.groups[i]; p.key != nil {
+		switch g := &p.groups[i]; {
+		case g.compresses:
+			stream.FinishBatch(g.batch, g.count)
+			g.batch = p.compress(g.batch, codec)
+		case p.key != nil:
 			g.batch = g.batch.Encrypt(p.key, g.count)
-		} else {
+		default:
 			stream.FinishBatch(g.batch, g.count)
 		}
 	}

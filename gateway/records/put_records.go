@@ -239,6 +239,7 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 type shared struct {
 	retries  closedRetries
 	balances balances
+	attempts attempts
 }
 
 func Operations() operation.Table {

@@ -186,8 +186,8 @@ func TestCallsBetweenBothCodecs(t *testing.T) {
 			}
 			in := &pb.ReadRequest{Offset: i}
 			got, err := pb.NewDataClient(conn).Read(t.Context(), in, lend...)
-			if err != nil || (loan.buffer != nil) != (lend != nil) {
-				t.Fatalf("%+v, call %d: loan used: %v; error: %v", ours, i, loan.buffer != nil, err)
+			if err != nil || (loan.taken != nil) != (lend != nil) {
+				t.Fatalf("%+v, call %d: loan used: %v; error: %v", ours, i, loan.taken != nil, err)
 			}
 			defer func() {
 				if want, _ := (reader{}).Read(t.Context(), in); !proto.Equal(got, want) {

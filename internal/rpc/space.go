@@ -10,7 +10,7 @@ const maxSpaceBuffers = 4
 // must not use the answer's batches after Return. The zero value is ready to use.
 type Space struct {
 	grpc.EmptyCallOption
-	taken []*[]byte
+	loan Loan
 }
 
 // SpaceOf returns the Space among a call's options, or nil.
@@ -25,18 +25,11 @@ func SpaceOf(options []grpc.CallOption) *Space {
 
 // Take returns n bytes, which the caller must overwrite. A nil Space returns new memory.
 func (s *Space) Take(n int) []byte {
-	if s == nil || len(s.taken) == maxSpaceBuffers {
+	if s == nil || len(s.loan.taken) == maxSpaceBuffers {
 		return make([]byte, n)
 	}
-	b := buffers.Get(n)
-	s.taken = append(s.taken, b)
-	return *b
+	return s.loan.Take(n)
 }
 
 // Return returns the memory to the pool.
-func (s *Space) Return() {
-	for _, b := range s.taken {
-		buffers.Put(b)
-	}
-	s.taken = nil
-}
+func (s *Space) Return() { s.loan.Return() }

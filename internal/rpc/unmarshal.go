@@ -14,17 +14,41 @@ import (
 
 // A Loan provides reused memory for the large fields of a unary call's response. The zero value is
 // ready for use. A response is valid until Return, or until the next call with the same loan.
-type Loan struct{ buffer *[]byte }
+type Loan struct{ taken []*[]byte }
 
 // Option returns the option that makes a call use the loan.
 func (l *Loan) Option() grpc.CallOption { return grpc.ForceCodecV2(codec{l}) }
 
+// LoanOf returns the Loan among a call's options, or nil.
+func LoanOf(options []grpc.CallOption) *Loan {
+	for _, o := range options {
+		forced, _ := o.(grpc.ForceCodecV2CallOption)
+		if c, ok := forced.CodecV2.(codec); ok {
+			return c.loan
+		}
+	}
+	return nil
+}
+
+// Take lends n more bytes, which the caller must overwrite. A nil Loan returns new memory.
+func (l *Loan) Take(n int) []byte {
+	if l == nil {
+		return make([]byte, n)
+	}
+	b := buffers.Get(n)
+	l.taken = append(l.taken, b)
+	return *b
+}
+
 // Return returns the memory to the pool.
 func (l *Loan) Return() {
-	if l.buffer != nil {
-		buffers.Put(l.buffer)
-		l.buffer = nil
+	if l == nil {
+		return
 	}
+	for _, b := range l.taken {
+		buffers.Put(b)
+	}
+	l.taken = nil
 }
 
 // Unmarshal copies each large bytes field once, out of gRPC's frames. Without a loan each field gets
@@ -42,8 +66,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	defer d.Close()
 	if c.loan != nil {
 		c.loan.Return()
-		c.loan.buffer = buffers.Get(d.Remaining())
-		d.lent = *c.loan.buffer
+		d.lent = c.loan.Take(d.Remaining())
 	}
 	return d.merge(m.ProtoReflect(), d.Remaining(), 0)
 }

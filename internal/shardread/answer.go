@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -50,14 +51,17 @@ type Answer struct {
 	RawBatches [][]byte // as they are stored, and not verified yet
 	LogStart   uint64
 
-	goneTo uint64 // the offsets from the wanted one up to here have expired, or are a hole
+	goneTo uint64    // the offsets from the wanted one up to here have expired, or are a hole
+	loan   *rpc.Loan // for unpacked batches; may be nil
 }
 
 // Read calls a leader once. A refusal has the leader's Kind. options choose the memory for the batches.
 func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.CallOption) (Answer, error) {
+	loan := rpc.LoanOf(options)
+	loan.Return()
 	out, err := leader.Read(ctx, &pb.ReadRequest{
 		Shard:  &pb.ShardRef{StreamId: uint64(r.Shard.Stream), Shard: r.Shard.Number},
-		Offset: r.From, MaxRecords: uint32(r.Records), MaxBytes: uint32(r.Bytes), ForQueue: !r.Metered,
+		Offset: r.From, MaxRecords: uint32(r.Records), MaxBytes: uint32(r.Bytes), ForQueue: !r.Metered, KnownFlags: stream.KnownFlags,
 	}, options...)
 	if err != nil {
 		return Answer{}, err
@@ -65,7 +69,7 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 	if out.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		return Answer{}, stream.Errorf(stream.Kind(out.Error), "broker", "%s", out.Detail)
 	}
-	a := Answer{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart}
+	a := Answer{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart, loan}
 	if len(out.Batches) == 0 {
 		a.goneTo = max(out.LogStart, out.HighWatermark)
 	}
@@ -74,8 +78,9 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 
 // OfEvent returns the answer in an event of a subscription. An event without batches does not prove a hole
 // up to the high watermark, because a leader also sends it while it holds records back for the rate limit.
-func OfEvent(e *pb.TailEvent) Answer {
-	return Answer{Tip{e.HighWatermark, e.LastArrivalMs, e.Settling}, e.Batches, e.LogStart, e.LogStart}
+// Open unpacks into the loan, which may be nil.
+func OfEvent(e *pb.TailEvent, loan *rpc.Loan) Answer {
+	return Answer{Tip{e.HighWatermark, e.LastArrivalMs, e.Settling}, e.Batches, e.LogStart, e.LogStart, loan}
 }
 
 // IsEarly reports whether the answer has no batches, and the leader may have some once it has settled.

@@ -26,11 +26,12 @@ type Page struct {
 	From, End uint64
 	Records   int
 	Bytes     int   // of the data and the partition keys
+	Unpacked  int   // bytes of the batches that were compressed, in addition to the answer's
 	ArrivalMs int64 // of the last record
 	More      bool  // the answer has records after End
 }
 
-// Open turns the stored batches into records: it verifies each batch (I14), and decrypts it. Other batches
+// Open turns the stored batches into records: it verifies each batch (I14), decrypts it and unpacks it. Plain batches
 // stay in the answer's memory. The page begins at from, and has at least one record if the answer has any.
 // With an error, the page has the records before the failed batch.
 func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
@@ -54,18 +55,21 @@ func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 				return p, err
 			}
 		}
-		p.Batches = append(p.Batches, b)
-		for o, r := range b.Records() {
-			if uint64(o) < from {
-				continue
+		records, bytes := b.Fit(stream.Offset(from), maxRecords-p.Records, maxBytes-p.Bytes, p.Records == 0)
+		if records == 0 {
+			return p, nil
+		}
+		end := max(from, uint64(b.Base())) + uint64(records)
+		if b.Compressed() {
+			if b, err = a.unpack(b, uint64(b.Base()) >= from, end == uint64(b.End())); err != nil {
+				return p, err
 			}
-			size := len(r.Data) + len(r.PartitionKey)
-			if p.Records == maxRecords || p.Records > 0 && p.Bytes+size > maxBytes {
-				return p, nil
-			}
-			p.Records++
-			p.Bytes += size
-			p.End, p.ArrivalMs = uint64(o)+1, b.Arrival()
+			p.Unpacked += len(b)
+		}
+		p.Batches, p.End, p.ArrivalMs = append(p.Batches, b), end, b.Arrival()
+		p.Records, p.Bytes = p.Records+records, p.Bytes+bytes
+		if end < uint64(b.End()) {
+			return p, nil
 		}
 	}
 	p.More = false

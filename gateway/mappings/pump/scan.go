@@ -356,7 +356,9 @@ func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
 	data, err := s.Pages.Broker(m, metadata.LeaderNode(sh))
 	if err == nil {
 		var tail interface{ Recv() (*pb.TailEvent, error) }
-		tail, err = data.Tail(ctx, &pb.TailRequest{Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offset: offset})
+		tail, err = data.Tail(ctx, &pb.TailRequest{
+			Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offset: offset, KnownFlags: stream.KnownFlags,
+		})
 		for e := (*pb.TailEvent)(nil); err == nil && e.GetHighWatermark() <= offset; {
 			e, err = tail.Recv()
 		}

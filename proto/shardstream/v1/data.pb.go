@@ -861,12 +861,15 @@ func (x *AppendResult) GetAdmitted() uint32 {
 }
 
 type ReadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shard         *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // first offset wanted
-	MaxRecords    uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
-	MaxBytes      uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of batches; the answer has at least one batch
-	ForQueue      bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Shard      *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Offset     uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"` // first offset wanted
+	MaxRecords uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	MaxBytes   uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of unpacked batches; the answer has at least one batch
+	ForQueue   bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
+	// The flags of a batch that the reader knows. All readers know encryption. The broker unpacks
+	// a batch with another flag, or fails if it can't.
+	KnownFlags    uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -934,6 +937,13 @@ func (x *ReadRequest) GetForQueue() bool {
 		return x.ForQueue
 	}
 	return false
+}
+
+func (x *ReadRequest) GetKnownFlags() uint32 {
+	if x != nil {
+		return x.KnownFlags
+	}
+	return 0
 }
 
 type ReadResponse struct {
@@ -1039,6 +1049,7 @@ type TailRequest struct {
 	MaxSilenceMs uint32                 `protobuf:"varint,3,opt,name=max_silence_ms,json=maxSilenceMs,proto3" json:"max_silence_ms,omitempty"` // maximum time between two events; 0: no limit
 	// The consumer's subscription. Absent: the reader is no consumer, and has no limits.
 	Subscription  *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	KnownFlags    uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1099,6 +1110,13 @@ func (x *TailRequest) GetSubscription() *Subscription {
 		return x.Subscription
 	}
 	return nil
+}
+
+func (x *TailRequest) GetKnownFlags() uint32 {
+	if x != nil {
+		return x.KnownFlags
+	}
+	return 0
 }
 
 // Subscription is the subscription of a registered consumer to a shard. The shard's
@@ -2067,14 +2085,16 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"baseOffset\x12\x1d\n" +
 	"\n" +
 	"arrival_ms\x18\x04 \x01(\x03R\tarrivalMs\x12\x1a\n" +
-	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xb0\x01\n" +
+	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xd1\x01\n" +
 	"\vReadRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1f\n" +
 	"\vmax_records\x18\x03 \x01(\rR\n" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x1b\n" +
-	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\"\xf9\x01\n" +
+	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\x12\x1f\n" +
+	"\vknown_flags\x18\x06 \x01(\rR\n" +
+	"knownFlags\"\xf9\x01\n" +
 	"\fReadResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -2082,12 +2102,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\tlog_start\x18\x04 \x01(\x04R\blogStart\x12%\n" +
 	"\x0ehigh_watermark\x18\x05 \x01(\x04R\rhighWatermark\x12&\n" +
 	"\x0flast_arrival_ms\x18\x06 \x01(\x03R\rlastArrivalMs\x12\x1a\n" +
-	"\bsettling\x18\a \x01(\bR\bsettling\"\xbd\x01\n" +
+	"\bsettling\x18\a \x01(\bR\bsettling\"\xde\x01\n" +
 	"\vTailRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12$\n" +
 	"\x0emax_silence_ms\x18\x03 \x01(\rR\fmaxSilenceMs\x12@\n" +
-	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\"\x99\x01\n" +
+	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\x12\x1f\n" +
+	"\vknown_flags\x18\x05 \x01(\rR\n" +
+	"knownFlags\"\x99\x01\n" +
 	"\fSubscription\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\tR\bconsumer\x12,\n" +
 	"\x12consumer_created_s\x18\x02 \x01(\x03R\x10consumerCreatedS\x12\x0e\n" +

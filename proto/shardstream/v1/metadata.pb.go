@@ -395,6 +395,58 @@ func (BrokerState) EnumDescriptor() ([]byte, []int) {
 	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
+type Compression int32
+
+const (
+	Compression_COMPRESSION_DEFAULT Compression = 0 // the gateway's setting, or none if the stream is encrypted
+	Compression_COMPRESSION_OFF     Compression = 1
+	Compression_COMPRESSION_FAST    Compression = 2 // S2
+	Compression_COMPRESSION_SMALL   Compression = 3 // zstd
+)
+
+// Enum value maps for Compression.
+var (
+	Compression_name = map[int32]string{
+		0: "COMPRESSION_DEFAULT",
+		1: "COMPRESSION_OFF",
+		2: "COMPRESSION_FAST",
+		3: "COMPRESSION_SMALL",
+	}
+	Compression_value = map[string]int32{
+		"COMPRESSION_DEFAULT": 0,
+		"COMPRESSION_OFF":     1,
+		"COMPRESSION_FAST":    2,
+		"COMPRESSION_SMALL":   3,
+	}
+)
+
+func (x Compression) Enum() *Compression {
+	p := new(Compression)
+	*p = x
+	return p
+}
+
+func (x Compression) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Compression) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardstream_v1_metadata_proto_enumTypes[6].Descriptor()
+}
+
+func (Compression) Type() protoreflect.EnumType {
+	return &file_shardstream_v1_metadata_proto_enumTypes[6]
+}
+
+func (x Compression) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Compression.Descriptor instead.
+func (Compression) EnumDescriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+}
+
 type ConsumerStatus int32
 
 const (
@@ -431,11 +483,11 @@ func (x ConsumerStatus) String() string {
 }
 
 func (ConsumerStatus) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardstream_v1_metadata_proto_enumTypes[6].Descriptor()
+	return file_shardstream_v1_metadata_proto_enumTypes[7].Descriptor()
 }
 
 func (ConsumerStatus) Type() protoreflect.EnumType {
-	return &file_shardstream_v1_metadata_proto_enumTypes[6]
+	return &file_shardstream_v1_metadata_proto_enumTypes[7]
 }
 
 func (x ConsumerStatus) Number() protoreflect.EnumNumber {
@@ -444,7 +496,7 @@ func (x ConsumerStatus) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ConsumerStatus.Descriptor instead.
 func (ConsumerStatus) EnumDescriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 // ShardMetric is a shard-level metric of the Kinesis API.
@@ -496,11 +548,11 @@ func (x ShardMetric) String() string {
 }
 
 func (ShardMetric) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardstream_v1_metadata_proto_enumTypes[7].Descriptor()
+	return file_shardstream_v1_metadata_proto_enumTypes[8].Descriptor()
 }
 
 func (ShardMetric) Type() protoreflect.EnumType {
-	return &file_shardstream_v1_metadata_proto_enumTypes[7]
+	return &file_shardstream_v1_metadata_proto_enumTypes[8]
 }
 
 func (x ShardMetric) Number() protoreflect.EnumNumber {
@@ -509,7 +561,7 @@ func (x ShardMetric) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShardMetric.Descriptor instead.
 func (ShardMetric) EnumDescriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 type ClusterInfo struct {
@@ -1555,17 +1607,18 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs  int64      `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue            *Queue     `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
-	Ledgers          []uint64   `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
-	LeaseStore       bool       `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
-	AutoDistribution bool       `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
-	AutoEndedMs      int64      `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
-	Protected        bool       `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
-	Deletion         *Deletion  `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
-	Channels         []*Channel `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
-	ForgottenMs      int64      `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
-	Mappings         []*Mapping `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
+	ExpiredBeforeMs  int64       `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue            *Queue      `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
+	Ledgers          []uint64    `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
+	LeaseStore       bool        `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
+	AutoDistribution bool        `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
+	AutoEndedMs      int64       `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
+	Protected        bool        `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
+	Deletion         *Deletion   `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
+	Channels         []*Channel  `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
+	ForgottenMs      int64       `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
+	Mappings         []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
+	Compression      Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`   // of new batches. Feature level 12.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1836,6 +1889,13 @@ func (x *Stream) GetMappings() []*Mapping {
 		return x.Mappings
 	}
 	return nil
+}
+
+func (x *Stream) GetCompression() Compression {
+	if x != nil {
+		return x.Compression
+	}
+	return Compression_COMPRESSION_DEFAULT
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -3023,7 +3083,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xe6\v\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xa5\f\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3062,7 +3122,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdeletion\x18! \x01(\v2\x18.shardstream.v1.DeletionR\bdeletion\x123\n" +
 	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x12!\n" +
 	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x123\n" +
-	"\bmappings\x18$ \x03(\v2\x17.shardstream.v1.MappingR\bmappings\x1a7\n" +
+	"\bmappings\x18$ \x03(\v2\x17.shardstream.v1.MappingR\bmappings\x12=\n" +
+	"\vcompression\x18% \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -3235,7 +3296,12 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x13BROKER_STATE_FENCED\x10\x03\x12\x19\n" +
 	"\x15BROKER_STATE_DRAINING\x10\x04\x12\x19\n" +
 	"\x15BROKER_STATE_STOPPING\x10\x05\x12\x15\n" +
-	"\x11BROKER_STATE_GONE\x10\x06*\x85\x01\n" +
+	"\x11BROKER_STATE_GONE\x10\x06*h\n" +
+	"\vCompression\x12\x17\n" +
+	"\x13COMPRESSION_DEFAULT\x10\x00\x12\x13\n" +
+	"\x0fCOMPRESSION_OFF\x10\x01\x12\x14\n" +
+	"\x10COMPRESSION_FAST\x10\x02\x12\x15\n" +
+	"\x11COMPRESSION_SMALL\x10\x03*\x85\x01\n" +
 	"\x0eConsumerStatus\x12\x1b\n" +
 	"\x17CONSUMER_STATUS_UNKNOWN\x10\x00\x12\x1c\n" +
 	"\x18CONSUMER_STATUS_CREATING\x10\x01\x12\x1a\n" +
@@ -3264,7 +3330,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_metadata_proto_rawDescData
 }
 
-var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
@@ -3273,82 +3339,84 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ShardState)(0),      // 3: shardstream.v1.ShardState
 	(ReplicaState)(0),    // 4: shardstream.v1.ReplicaState
 	(BrokerState)(0),     // 5: shardstream.v1.BrokerState
-	(ConsumerStatus)(0),  // 6: shardstream.v1.ConsumerStatus
-	(ShardMetric)(0),     // 7: shardstream.v1.ShardMetric
-	(*ClusterInfo)(nil),  // 8: shardstream.v1.ClusterInfo
-	(*Grouping)(nil),     // 9: shardstream.v1.Grouping
-	(*BrokerGroup)(nil),  // 10: shardstream.v1.BrokerGroup
-	(*Archive)(nil),      // 11: shardstream.v1.Archive
-	(*ArchiveStamp)(nil), // 12: shardstream.v1.ArchiveStamp
-	(*ShardArchive)(nil), // 13: shardstream.v1.ShardArchive
-	(*ArchiveSize)(nil),  // 14: shardstream.v1.ArchiveSize
-	(*ArchiveSpan)(nil),  // 15: shardstream.v1.ArchiveSpan
-	(*Quota)(nil),        // 16: shardstream.v1.Quota
-	(*Commitment)(nil),   // 17: shardstream.v1.Commitment
-	(*Limits)(nil),       // 18: shardstream.v1.Limits
-	(*Broker)(nil),       // 19: shardstream.v1.Broker
-	(*Stream)(nil),       // 20: shardstream.v1.Stream
-	(*Deletion)(nil),     // 21: shardstream.v1.Deletion
-	(*Queue)(nil),        // 22: shardstream.v1.Queue
-	(*QueueStart)(nil),   // 23: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),   // 24: shardstream.v1.DemandPeak
-	(*Consumer)(nil),     // 25: shardstream.v1.Consumer
-	(*DataKey)(nil),      // 26: shardstream.v1.DataKey
-	(*Resharding)(nil),   // 27: shardstream.v1.Resharding
-	(*HashRange)(nil),    // 28: shardstream.v1.HashRange
-	(*Replica)(nil),      // 29: shardstream.v1.Replica
-	(*Shard)(nil),        // 30: shardstream.v1.Shard
-	(*LastCopy)(nil),     // 31: shardstream.v1.LastCopy
-	(*Recovery)(nil),     // 32: shardstream.v1.Recovery
-	nil,                  // 33: shardstream.v1.Stream.TagsEntry
-	nil,                  // 34: shardstream.v1.Queue.StartsEntry
-	nil,                  // 35: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 36: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 37: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 38: shardstream.v1.Channel
-	(*Mapping)(nil),      // 39: shardstream.v1.Mapping
+	(Compression)(0),     // 6: shardstream.v1.Compression
+	(ConsumerStatus)(0),  // 7: shardstream.v1.ConsumerStatus
+	(ShardMetric)(0),     // 8: shardstream.v1.ShardMetric
+	(*ClusterInfo)(nil),  // 9: shardstream.v1.ClusterInfo
+	(*Grouping)(nil),     // 10: shardstream.v1.Grouping
+	(*BrokerGroup)(nil),  // 11: shardstream.v1.BrokerGroup
+	(*Archive)(nil),      // 12: shardstream.v1.Archive
+	(*ArchiveStamp)(nil), // 13: shardstream.v1.ArchiveStamp
+	(*ShardArchive)(nil), // 14: shardstream.v1.ShardArchive
+	(*ArchiveSize)(nil),  // 15: shardstream.v1.ArchiveSize
+	(*ArchiveSpan)(nil),  // 16: shardstream.v1.ArchiveSpan
+	(*Quota)(nil),        // 17: shardstream.v1.Quota
+	(*Commitment)(nil),   // 18: shardstream.v1.Commitment
+	(*Limits)(nil),       // 19: shardstream.v1.Limits
+	(*Broker)(nil),       // 20: shardstream.v1.Broker
+	(*Stream)(nil),       // 21: shardstream.v1.Stream
+	(*Deletion)(nil),     // 22: shardstream.v1.Deletion
+	(*Queue)(nil),        // 23: shardstream.v1.Queue
+	(*QueueStart)(nil),   // 24: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),   // 25: shardstream.v1.DemandPeak
+	(*Consumer)(nil),     // 26: shardstream.v1.Consumer
+	(*DataKey)(nil),      // 27: shardstream.v1.DataKey
+	(*Resharding)(nil),   // 28: shardstream.v1.Resharding
+	(*HashRange)(nil),    // 29: shardstream.v1.HashRange
+	(*Replica)(nil),      // 30: shardstream.v1.Replica
+	(*Shard)(nil),        // 31: shardstream.v1.Shard
+	(*LastCopy)(nil),     // 32: shardstream.v1.LastCopy
+	(*Recovery)(nil),     // 33: shardstream.v1.Recovery
+	nil,                  // 34: shardstream.v1.Stream.TagsEntry
+	nil,                  // 35: shardstream.v1.Queue.StartsEntry
+	nil,                  // 36: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 37: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil), // 38: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 39: shardstream.v1.Channel
+	(*Mapping)(nil),      // 40: shardstream.v1.Mapping
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
-	18, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
-	17, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
-	16, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
-	11, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	36, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	37, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
-	9,  // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
-	10, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
-	12, // 8: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
-	15, // 9: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	14, // 10: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
+	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
+	18, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
+	17, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
+	12, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
+	37, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	38, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	10, // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
+	11, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
+	13, // 8: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
+	16, // 9: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	15, // 10: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
 	5,  // 11: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 12: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 13: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	33, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	27, // 15: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	25, // 16: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	7,  // 17: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	26, // 18: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	24, // 19: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	22, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	21, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	38, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	39, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
-	34, // 24: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	6,  // 25: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	35, // 26: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 27: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	28, // 28: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 29: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	29, // 30: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	32, // 31: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	13, // 32: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	31, // 33: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	23, // 34: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	34, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	28, // 15: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	26, // 16: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	8,  // 17: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	27, // 18: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	25, // 19: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	23, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	22, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	39, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	40, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	6,  // 24: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
+	35, // 25: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 26: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	36, // 27: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 28: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	29, // 29: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 30: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	30, // 31: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	33, // 32: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 33: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	32, // 34: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	24, // 35: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3364,7 +3432,7 @@ func file_shardstream_v1_metadata_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -1,0 +1,24 @@
+package shards
+
+import "shardstream/stream"
+
+// forReader returns the batches in a form that a reader with the known flags understands. They end before a
+// batch that has no such form. If that is the first one, forReader fails.
+func forReader(batches []stream.Batch, known uint32) (_ []stream.Batch, err error) {
+	unknown := ^(byte(known) | stream.FlagEncrypted)
+	for i, b := range batches {
+		if b.Flags()&unknown == 0 {
+			continue
+		}
+		if batches[i], err = b.Plain(); err == nil && batches[i].Flags()&unknown != 0 {
+			err = stream.Errorf(stream.Invalid, "broker.Read", "shard %s has records that are both compressed and encrypted, "+
+				"which this gateway or command can't read: update it to the brokers' release", b.Shard())
+		}
+		if err != nil && i > 0 {
+			return batches[:i], nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return batches, nil
+}

@@ -20,11 +20,11 @@ var layers = [][]string{{"cmd"}, {"gateway", "broker"}, {"admin", "raftfsm"}, {"
 
 // arrows lists the packages of this module that each package may import outside its tests.
 var arrows = map[string][]string{
-	"cmd/internal/cli":        {"admin/support", "internal/foreign", "internal/text", "internal/tracing", "internal/typo", "internal/values", "internal/yamlfile"},
+	"cmd/internal/cli":        {"admin/support", "internal/foreign", "internal/lazy", "internal/text", "internal/tracing", "internal/typo", "internal/values", "internal/yamlfile"},
 	"cmd/internal/connect":    {"admin", "admin/health", "cmd/internal/cli", "cmd/internal/sdk", "gateway/kms", "internal/bucket", "internal/mtls", "internal/values", "proto/shardstream/v1"},
 	"cmd/internal/discard":    {"gateway/kinesis", "stream"},
 	"cmd/internal/function":   {"cmd/internal/work", "internal/wait"},
-	"cmd/internal/input":      {"internal/jsonmatch", "internal/jsonscan", "internal/text", "internal/values"},
+	"cmd/internal/input":      {"internal/jsonmatch", "internal/jsonscan", "internal/lazy", "internal/text", "internal/values"},
 	"cmd/internal/kubernetes": {"internal/mtls", "internal/mtls/authority"},
 	"cmd/internal/operate":    {"admin", "admin/health", "admin/lag", "admin/support", "broker/backup", "broker/datadir", "broker/recordlog", "cmd/internal/cli", "cmd/internal/connect", "cmd/internal/kubernetes", "cmd/internal/sdk", "gateway/access/credentials", "gateway/access/policy", "gateway/kms", "gateway/operation", "internal/bucket", "internal/mtls", "internal/mtls/authority", "internal/shardread", "internal/text", "internal/values", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"cmd/internal/playground": {"admin/health", "cmd/internal/work", "gateway/faults", "internal/child", "internal/tcp", "internal/text", "internal/wait"},
@@ -36,16 +36,16 @@ var arrows = map[string][]string{
 
 	"gateway":                           {"gateway/channels", "gateway/channels/destination", "gateway/channels/rounds", "gateway/cloudwatch", "gateway/console", "gateway/consumers", "gateway/leases", "gateway/mappings", "gateway/metrics", "gateway/operation", "gateway/queues", "gateway/records", "gateway/resources", "gateway/streams", "gateway/sts", "gateway/transport", "metadata", "stream"},
 	"gateway/access/audit":              {"internal/throttle"},
-	"gateway/access/credentials":        {"gateway/access/issuer", "gateway/access/policy", "gateway/access/quota", "gateway/access/sigv4", "gateway/kinesis", "internal/values", "internal/yamlfile"},
+	"gateway/access/credentials":        {"gateway/access/issuer", "gateway/access/policy", "gateway/access/quota", "gateway/access/sigv4", "gateway/kinesis", "internal/lazy", "internal/values", "internal/yamlfile"},
 	"gateway/access/issuer":             {"gateway/kinesis", "internal/values", "internal/wait"},
 	"gateway/access/policy":             {"stream"},
-	"gateway/access/quota":              {"internal/throttle", "internal/values"},
+	"gateway/access/quota":              {"internal/lazy", "internal/throttle", "internal/values"},
 	"gateway/access/sigv4":              {},
 	"gateway/awsquery":                  {"gateway/access/issuer", "gateway/kinesis", "gateway/transport"},
 	"gateway/brokers":                   {"internal/mtls", "internal/rpc", "internal/tcp", "internal/wait", "proto/shardstream/v1", "stream"},
 	"gateway/channels":                  {"admin/lag", "gateway/channels/delivery", "gateway/channels/destination", "gateway/channels/iceberg/columns", "gateway/channels/keys", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "internal/values", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/channels/delivery":         {"internal/foreign", "proto/shardstream/v1"},
-	"gateway/channels/destination":      {"gateway/mappings/function", "internal/bucket", "internal/values", "internal/yamlfile", "proto/shardstream/v1"},
+	"gateway/channels/destination":      {"gateway/mappings/function", "internal/bucket", "internal/lazy", "internal/values", "internal/yamlfile", "proto/shardstream/v1"},
 	"gateway/channels/iceberg":          {"gateway/channels/delivery", "gateway/channels/iceberg/catalog", "gateway/channels/iceberg/columns", "gateway/channels/iceberg/manifest", "gateway/channels/iceberg/rows", "internal/bucket", "proto/shardstream/v1"},
 	"gateway/channels/iceberg/avro":     {},
 	"gateway/channels/iceberg/catalog":  {"internal/foreign"},
@@ -61,14 +61,14 @@ var arrows = map[string][]string{
 	"gateway/console/search":            {"gateway/console/tail", "gateway/kinesis", "gateway/operation", "gateway/records", "internal/parallel", "internal/payload", "internal/recordfilter", "internal/rpc", "internal/shardread", "internal/text", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/console/tail":              {"gateway/kinesis", "gateway/operation", "internal/payload", "internal/shardread", "internal/throttle", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/console/traffic":           {"gateway/metrics", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/consumers":                 {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "internal/shardread", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/consumers":                 {"gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "internal/rpc", "internal/shardread", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/faults":                    {"internal/wait", "stream"},
 	"gateway/kinesis":                   {"stream"},
-	"gateway/kms":                       {"internal/durable", "internal/foreign", "internal/values", "internal/yamlfile", "stream"},
+	"gateway/kms":                       {"internal/durable", "internal/foreign", "internal/lazy", "internal/values", "internal/yamlfile", "stream"},
 	"gateway/leases":                    {"gateway/kinesis", "gateway/leases/dynamodb", "gateway/operation", "gateway/transport", "internal/mappingstate", "internal/leasestore", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/leases/dynamodb":           {"gateway/kinesis", "internal/leasestore", "proto/shardstream/v1"},
-	"gateway/mappings":                  {"admin/lag", "gateway/channels/destination", "gateway/kinesis", "gateway/leases", "gateway/mappings/function", "gateway/mappings/pump", "gateway/operation", "gateway/records", "gateway/transport", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/mappings/function":         {"internal/foreign", "internal/payload", "internal/tcp", "internal/text", "internal/wait", "stream"},
+	"gateway/mappings":                  {"admin/lag", "gateway/channels/destination", "gateway/kinesis", "gateway/leases", "gateway/mappings/function", "gateway/mappings/pump", "gateway/operation", "gateway/records", "gateway/transport", "internal/lazy", "metadata", "proto/shardstream/v1", "stream"},
+	"gateway/mappings/function":         {"internal/foreign", "internal/lazy", "internal/payload", "internal/tcp", "internal/text", "internal/wait", "stream"},
 	"gateway/mappings/pump":             {"gateway/kinesis", "gateway/mappings/function", "gateway/operation", "gateway/transport", "internal/foreign", "internal/jsonmatch", "internal/jsonscan", "internal/mappingstate", "internal/payload", "internal/rpc", "internal/shardread", "internal/text", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/metrics":                   {"gateway/access/quota", "gateway/kinesis", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/metacache":                 {"gateway/metrics", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
@@ -77,7 +77,7 @@ var arrows = map[string][]string{
 	"gateway/records":                   {"gateway/faults", "gateway/kinesis", "gateway/metrics", "gateway/operation", "gateway/transport", "internal/parallel", "internal/prefetch", "internal/rpc", "internal/shardread", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/resources":                 {"gateway/access/policy", "gateway/kinesis", "gateway/operation", "metadata", "proto/shardstream/v1", "stream"},
 	"gateway/streams":                   {"gateway/kinesis", "gateway/kms", "gateway/operation", "gateway/resources", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/sts":                       {"gateway/access/credentials", "gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport", "stream"},
+	"gateway/sts":                       {"gateway/access/credentials", "gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport", "internal/lazy", "stream"},
 	"gateway/transport":                 {"gateway/kinesis", "gateway/metrics", "internal/tcp", "stream"},
 
 	"broker":                 {"admin/lag", "admin/support", "broker/archive", "broker/ballast", "broker/controller", "broker/datadir", "broker/founding", "broker/leases", "broker/link", "broker/load", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/restart", "broker/shards", "internal/durable", "internal/mappingstate", "internal/mtls", "internal/openfiles", "internal/rpc", "internal/tcp", "internal/tracing", "internal/wait", "metadata", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
@@ -123,9 +123,10 @@ var arrows = map[string][]string{
 	"internal/durable":        {},
 	"internal/foreign":        {},
 	"internal/jsonscan":       {},
-	"internal/jsonmatch":      {"internal/jsonscan", "internal/typo"},
+	"internal/jsonmatch":      {"internal/jsonscan", "internal/lazy", "internal/typo"},
 	"internal/recordfilter":   {"internal/jsonmatch", "internal/jsonscan", "internal/text"},
 	"internal/typo":           {},
+	"internal/lazy":           {},
 	"internal/leasestore":     {"proto/shardstream/v1"},
 	"internal/memo":           {},
 	"internal/mtls":           {"internal/reload", "internal/tcp", "internal/values"},
@@ -136,7 +137,7 @@ var arrows = map[string][]string{
 	"internal/prefetch":       {},
 	"internal/reload":         {"internal/values"},
 	"internal/rpc":            {"proto/shardstream/v1", "stream"},
-	"internal/shardread":      {"proto/shardstream/v1", "stream"},
+	"internal/shardread":      {"internal/rpc", "proto/shardstream/v1", "stream"},
 	"internal/tcp":            {},
 	"internal/text":           {},
 	"internal/throttle":       {},
@@ -182,7 +183,7 @@ var arrows = map[string][]string{
 	"test/harness/datadir":             {},
 	"test/harness/fileerrors":          {},
 	"test/harness/form":                {},
-	"test/harness/history":             {"test/harness/proctest"},
+	"test/harness/history":             {"test/harness/form", "test/harness/proctest"},
 	"test/harness/idp":                 {},
 	"test/harness/lake":                {"test/harness/proctest"},
 	"test/harness/mutants":             {},
@@ -254,8 +255,8 @@ func TestArrows(t *testing.T) {
 			if is && !slices.Contains(allowed, ours) {
 				t.Errorf("%s imports %s, which arrows does not allow", p.name(), ours)
 			}
-			if p.name() == "stream" && strings.Contains(imported, ".") {
-				t.Errorf("stream imports %s, but may import only the standard library", imported)
+			if p.name() == "stream" && strings.Contains(imported, ".") && !strings.HasPrefix(imported, "github.com/klauspost/compress/") {
+				t.Errorf("stream imports %s, but may import only the standard library and the codecs of batches", imported)
 			}
 		}
 	}

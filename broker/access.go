@@ -77,6 +77,8 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		roles = operators
 	} else if r.GetCommand().GetNoteBackup() != nil {
 		roles = mtls.Roles
+	} else if r.GetCommand().GetSetCompression() != nil && who.role == mtls.Operator {
+		roles = operators // gateways may send it too, and have their own audit log
 	}
 	lease, _ := request.(*pb.LeaseRequest)
 	switch lease.GetCall().(type) {

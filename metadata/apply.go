@@ -56,6 +56,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.removeStream(op.RemoveStream)
 	case *pb.Command_ProtectStream:
 		return d.protectStream(op.ProtectStream)
+	case *pb.Command_SetCompression:
+		return d.setCompression(op.SetCompression)
 	case *pb.Command_UndeleteStream:
 		return d.undeleteStream(op.UndeleteStream)
 	case *pb.Command_PurgeStream:

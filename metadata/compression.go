@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"cmp"
+	"strings"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -20,4 +21,39 @@ func CodecOf(s *pb.Stream, brokers []*pb.Broker, standard pb.Compression, encryp
 		return stream.Zstd
 	}
 	return stream.S2
+}
+
+// CompressionName returns the word that users know a setting by.
+func CompressionName(c pb.Compression) string {
+	return strings.ToLower(strings.TrimPrefix(c.String(), "COMPRESSION_"))
+}
+
+// ParseCompression is the inverse of CompressionName.
+func ParseCompression(name string) (_ pb.Compression, ok bool) {
+	c, ok := pb.Compression_value["COMPRESSION_"+strings.ToUpper(name)]
+	return pb.Compression(c), ok
+}
+
+// CompressionInUse returns the setting that CodecOf applies now. It is never the default.
+func CompressionInUse(s *pb.Stream, brokers []*pb.Broker, standard pb.Compression) pb.Compression {
+	switch CodecOf(s, brokers, standard, s.GetDataKey() != 0) {
+	case stream.S2:
+		return pb.Compression_COMPRESSION_FAST
+	case stream.Zstd:
+		return pb.Compression_COMPRESSION_SMALL
+	}
+	return pb.Compression_COMPRESSION_OFF
+}
+
+func (d *draft) setCompression(c *pb.SetCompression) *pb.CommandResult {
+	s, refusal := d.liveStream(c.GetName())
+	switch setting := c.GetCompression(); {
+	case refusal != nil:
+		return refusal
+	case setting < 0 || setting > pb.Compression_COMPRESSION_SMALL:
+		return refuse(stream.Invalid, "compression %d is not known", setting)
+	case setting != s.GetCompression():
+		d.editStream(s.GetId()).Compression = setting
+	}
+	return &pb.CommandResult{StreamId: s.GetId()}
 }

@@ -125,10 +125,19 @@ func (d *draft) rename(id uint64, name string) *pb.Stream {
 	return s
 }
 
-func (d *draft) protectStream(c *pb.ProtectStream) *pb.CommandResult {
-	s := d.StreamByName(c.GetName())
+// liveStream returns a stream of the clients that is not deleted, or a refusal.
+func (d *draft) liveStream(name string) (*pb.Stream, *pb.CommandResult) {
+	s := d.StreamByName(name)
 	if s == nil || IsLedger(s) || IsDeleted(s) {
-		return refuse(stream.NotFound, "there is no stream %s (see 'shardstream stream list')", c.GetName())
+		return nil, refuse(stream.NotFound, "there is no stream %s (see 'shardstream stream list')", name)
+	}
+	return s, nil
+}
+
+func (d *draft) protectStream(c *pb.ProtectStream) *pb.CommandResult {
+	s, refusal := d.liveStream(c.GetName())
+	if refusal != nil {
+		return refusal
 	}
 	if s.GetProtected() != c.GetProtected() {
 		d.editStream(s.GetId()).Protected = c.GetProtected()

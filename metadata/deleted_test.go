@@ -50,7 +50,7 @@ func drawDeletion(t *rapid.T, s *State, name string, id uint64) *pb.Command {
 	}
 	return rapid.SampledFrom([]*pb.Command{
 		deleteAndKeep(id, 0), deleteAndKeep(id, 100), remove(id), remove(id), undelete(id, name), undelete(id, name),
-		purge(id, false), purge(id, true), protect(name, true), protect(name, false),
+		purge(id, false), purge(id, true), protect(name, true), protect(name, false), compress(name, pb.Compression_COMPRESSION_SMALL),
 	}).Draw(t, "deletion")
 }
 

@@ -170,7 +170,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
-		Mappings: s.GetMappings(),
+		Mappings: s.GetMappings(), Compression: s.GetCompression(),
 	}
 }
 

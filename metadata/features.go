@@ -117,6 +117,8 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		}
 	case *pb.Command_KeepCopy, *pb.Command_ReleaseCopy:
 		newer, level = true, FeatureVerdicts
+	case *pb.Command_SetCompression:
+		newer, level = true, FeatureCompression
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
 	}

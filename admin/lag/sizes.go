@@ -11,8 +11,13 @@ import (
 // Size describes one copy of a stream's retained records, on disks and in the archive.
 type Size struct {
 	Records uint64 `json:"records"`
-	Bytes   uint64 `json:"bytes"`             // an estimate; includes keys and headers
+	Bytes   uint64 `json:"bytes"`             // as stored, with keys and headers; an estimate
 	Partial bool   `json:"partial,omitempty"` // the leader of a shard did not answer
+	// CompressionRatio is about how many times larger the records on the disks would be without compression.
+	// It covers the shards that their leaders have sampled, and is 0 if these have no records.
+	CompressionRatio float64 `json:"compressionRatio,omitempty"`
+
+	logBytes, savedBytes uint64
 }
 
 // MeasureSizes returns the sizes of streams by id. It makes one call for each leader, and reads
@@ -23,7 +28,7 @@ func (c Cluster) MeasureSizes(ctx context.Context, streams ...*metadata.Stream) 
 		sizes[s.Id] = Size{}
 		for _, shard := range listed(s) {
 			q := &probes.of(shard).query
-			q.Offsets, q.SpanBytes = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64
+			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
 		}
 	}
 	c.ask(ctx, probes, "")
@@ -41,6 +46,9 @@ func (s *Size) add(shard *pb.Shard, p *pb.ShardProgress) {
 	s.Partial = s.Partial || p.Problem != ""
 	if len(p.Readers) == 0 {
 		return
+	}
+	if s.logBytes, s.savedBytes = s.logBytes+p.LogBytes, s.savedBytes+p.SavedBytes; s.logBytes > 0 {
+		s.CompressionRatio = math.Round(10*float64(s.logBytes+s.savedBytes)/float64(s.logBytes)) / 10
 	}
 	span := p.Readers[0]
 	from := min(max(p.Start, span.Offset), p.HighWatermark)

@@ -121,6 +121,7 @@ func TestOneCommandReachesOneCluster(t *testing.T) {
 	t.Setenv("SHARDSTREAM_BROKER", first.broker)
 	for _, command := range []string{
 		"create x", "list", "describe first", "delete second --yes", "protect first", "undelete x", "purge --all", "list --deleted",
+		"compression first off",
 	} {
 		expectCLI(t, "stream "+command, exitFailure, `\(from AWS_ENDPOINT_URL\) and .* \(from SHARDSTREAM_BROKER\) are different clusters`)
 	}

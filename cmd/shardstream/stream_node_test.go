@@ -117,6 +117,15 @@ func TestRoutesForSizesRewindAndProtection(t *testing.T) {
 	n.expect("ADMIN", protection, `{"protected":false}`, "403", "shardstream stream unprotect orders")
 	n.expect("APP", "GET streams", "", `"protected":true`)
 
+	const compression = "PUT streams/orders/compression"
+	n.expect("APP", compression, `{"compression":"small"}`, "403")
+	n.expect("ADMIN", compression, `{}`, "400")
+	n.expect("ADMIN", "PUT streams/none/compression", `{"compression":"small"}`, "404")
+	n.expect("APP", "GET streams", "", `"compression":"default","compressionInUse":"fast"`)
+	n.expect("ADMIN", compression, `{"compression":"small"}`, "200")
+	n.expect("APP", "GET streams", "", `"compression":"small","compressionInUse":"small"`)
+	n.printed(`console:SetCompression.*orders/compression/small"`)
+
 	open := startNode(t, "--stream", "orders:1")
 	for _, body := range []string{`{"protected":true}`, `{"protected":false}`} {
 		open.expect("", protection, body, "200")

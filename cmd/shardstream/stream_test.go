@@ -71,6 +71,29 @@ func TestStreamSettingsAndShards(t *testing.T) {
 	cli("consumers list", exitFailure, "serves the console.*--broker")
 }
 
+func TestStreamCompression(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "--transition-delay=0s", "--stream=orders:1", "--compression=off")
+	cli, atBroker := n.at(t), " --broker "+n.broker
+	put := func() {
+		n.expect("", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"`+strings.Repeat("A", 40_000)+`"}`, "200")
+	}
+	put()
+	cli("stream describe orders", exitOK, `compression: default \(off\), .* their own size`)
+	cli("stream compression orders gzip", exitUsage, "want fast, small, off or default")
+	cli("stream compression orders SMALL", exitOK, "^compression of stream orders: small\n$")
+	put()
+	cli("stream describe orders"+atBroker, exitOK, `size: 29\.\d KiB`, "compression: small, .* about 2.0 times smaller")
+	cli("stream describe orders --json"+atBroker, exitOK, `"compression": "small"`, `"compressionRatio": 2,`)
+
+	const warning = "warning: stream orders is encrypted and compressed"
+	cli("stream encryption orders on", exitOK, warning)
+	cli("stream compression "+ordersARN+" fast"+atBroker, exitOK, warning)
+	cli("stream compression orders --json", exitOK, `"compression": "fast"`, warning)
+	cli("stream compression orders default", exitOK, `^[^\n]*off, because the stream is encrypted\)\n$`)
+	cli("stream compression none off"+atBroker, exitFailure, "there is no stream none")
+}
+
 func TestStreamDeleteNamesAllObstacles(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "--transition-delay=0s", "--stream=orders:1", "--queues-on-provisioned", "--keep-deleted=1h")

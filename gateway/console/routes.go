@@ -14,6 +14,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap, needs: toSeeShards},
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
 		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
+		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
 
 		// Live tail
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, needs: toRead, readOnly: true},

@@ -28,6 +28,7 @@ type streamSummary struct {
 	AllShards      int               `json:"allShards"` // including closed and expired shards
 	OfflineShards  int               `json:"offlineShards"`
 	Tags           map[string]string `json:"tags,omitzero"` // only on request
+	streamCompression
 }
 
 type streamMap struct {
@@ -70,7 +71,7 @@ func listStreams(c *operation.Call, r Request) (any, *kinesis.Error) {
 	streams := []streamSummary{}
 	for _, name := range m.StreamNames() {
 		if c.May(kinesis.DescribeStreamSummary, name) {
-			summary := summarizeStream(m.StreamByName(name))
+			summary := summarizeStream(c, m, m.StreamByName(name))
 			if r.Query.Has("tags") && c.May(kinesis.ListTagsForStream, name) {
 				summary.Tags = make(map[string]string)
 				maps.Copy(summary.Tags, m.StreamByName(name).Tags)
@@ -91,7 +92,7 @@ func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}
-	answer := streamMap{streamSummary: summarizeStream(v), Revision: shardsRevision(v), Limits: shardLimits{
+	answer := streamMap{streamSummary: summarizeStream(c, m, v), Revision: shardsRevision(v), Limits: shardLimits{
 		WriteBytes: int64(throttle.WriteBytes.PerSecond), WriteRecords: int64(throttle.WriteRecords.PerSecond),
 		ReadBytes: int64(throttle.ReadBytes.PerSecond), Enforced: slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits),
 	}}
@@ -173,11 +174,11 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return in, c.Refused(result, subject)
 }
 
-func summarizeStream(v *metadata.Stream) streamSummary {
+func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) streamSummary {
 	summary := streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
-		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)),
+		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
 	}
 	for _, s := range v.Shards {
 		if metadata.IsOffline(s) {

@@ -51,6 +51,7 @@ func IsRestricted(ctx context.Context, client *kinesis.Client) bool {
 // StreamOverview is a stream as the console's API describes it.
 type StreamOverview struct {
 	Name, Status                         string
+	Compression, CompressionInUse        string // empty from an older gateway
 	ID                                   uint64
 	OnDemand, Auto, Protected            bool
 	OpenShards, AllShards, OfflineShards int
@@ -166,4 +167,19 @@ func Rewind(ctx context.Context, client *kinesis.Client, f lag.Filter, to lag.Ta
 // Protect turns a stream's protection from deletion on or off.
 func Protect(ctx context.Context, client *kinesis.Client, name string, protected bool) error {
 	return CallConsole(ctx, client, http.MethodPut, "streams/"+url.PathEscape(name)+"/protection", map[string]bool{"protected": protected}, new(struct{}))
+}
+
+// Compression returns the stream's setting for compression.
+func (s *Stream) Compression(ctx context.Context) (string, error) {
+	o, err := s.Overview(ctx)
+	if err == nil && o.Compression == "" {
+		err = errOlderGateway
+	}
+	return o.Compression, err
+}
+
+// SetCompression chooses how gateways compress the stream's new records.
+func (s *Stream) SetCompression(ctx context.Context, setting string) error {
+	route := "streams/" + url.PathEscape(*s.StreamName) + "/compression"
+	return CallConsole(ctx, s.client, http.MethodPut, route, map[string]string{"compression": setting}, new(struct{}))
 }

@@ -25,22 +25,23 @@ import (
 
 // StreamCmd is `shardstream stream`.
 type StreamCmd struct {
-	Create     streamCreateCmd     `cmd:"" help:"Create a stream."`
-	List       streamListCmd       `cmd:"" help:"List the streams with their sizes."`
-	Describe   streamDescribeCmd   `cmd:"" help:"Show a stream's size, settings, shards and queues."`
-	Delete     streamDeleteCmd     `cmd:"" help:"Delete a stream and its records."`
-	Scale      streamScaleCmd      `cmd:"" help:"Change the number of shards."`
-	Split      streamSplitCmd      `cmd:"" help:"Split one shard in two."`
-	Merge      streamMergeCmd      `cmd:"" help:"Merge two neighbouring shards."`
-	Retention  streamRetentionCmd  `cmd:"" help:"Show or change how long a stream keeps records."`
-	Mode       streamModeCmd       `cmd:"" help:"Show or change who chooses the shards: on-demand or provisioned."`
-	Tags       streamTagsCmd       `cmd:"" aliases:"tag" help:"Show, set and remove tags."`
-	Encryption streamEncryptionCmd `cmd:"" help:"Show the encryption, or turn it on or off."`
-	RecordSize streamRecordSizeCmd `cmd:"" help:"Show or change the size of the largest record."`
-	Protect    streamProtectCmd    `cmd:"" help:"Protect a stream from deletion."`
-	Unprotect  streamUnprotectCmd  `cmd:"" help:"Let clients delete a protected stream again."`
-	Undelete   streamUndeleteCmd   `cmd:"" help:"Bring a deleted stream back."`
-	Purge      streamPurgeCmd      `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
+	Create      streamCreateCmd      `cmd:"" help:"Create a stream."`
+	List        streamListCmd        `cmd:"" help:"List the streams with their sizes."`
+	Describe    streamDescribeCmd    `cmd:"" help:"Show a stream's size, settings, shards and queues."`
+	Delete      streamDeleteCmd      `cmd:"" help:"Delete a stream and its records."`
+	Scale       streamScaleCmd       `cmd:"" help:"Change the number of shards."`
+	Split       streamSplitCmd       `cmd:"" help:"Split one shard in two."`
+	Merge       streamMergeCmd       `cmd:"" help:"Merge two neighbouring shards."`
+	Retention   streamRetentionCmd   `cmd:"" help:"Show or change how long a stream keeps records."`
+	Mode        streamModeCmd        `cmd:"" help:"Show or change who chooses the shards: on-demand or provisioned."`
+	Tags        streamTagsCmd        `cmd:"" aliases:"tag" help:"Show, set and remove tags."`
+	Encryption  streamEncryptionCmd  `cmd:"" help:"Show the encryption, or turn it on or off."`
+	Compression streamCompressionCmd `cmd:"" help:"Show or change how new records are compressed."`
+	RecordSize  streamRecordSizeCmd  `cmd:"" help:"Show or change the size of the largest record."`
+	Protect     streamProtectCmd     `cmd:"" help:"Protect a stream from deletion."`
+	Unprotect   streamUnprotectCmd   `cmd:"" help:"Let clients delete a protected stream again."`
+	Undelete    streamUndeleteCmd    `cmd:"" help:"Bring a deleted stream back."`
+	Purge       streamPurgeCmd       `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
 }
 
 type streamListCmd struct {
@@ -50,7 +51,8 @@ type streamListCmd struct {
 }
 
 func (streamListCmd) Help() string {
-	return `RECORDS and SIZE cover one copy of the retained records, also those in the archive. '-' means unknown.
+	return `RECORDS and SIZE cover one copy of the retained records, also those in the archive. SIZE is after compression.
+'-' means unknown.
 
 Examples:
   shardstream stream list
@@ -73,6 +75,9 @@ type streamRow struct {
 	Auto      bool              `json:"autoDistribution,omitempty"`
 	Mode      string            `json:"mode"`
 	*lag.Size                   // absent if unknown
+
+	Compression      string `json:"compression,omitempty"`
+	compressionInUse string // empty if unknown
 }
 
 func rowOf(s *metadata.Stream) streamRow {
@@ -81,6 +86,7 @@ func rowOf(s *metadata.Stream) streamRow {
 		Shards:  new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
+		Compression: metadata.CompressionName(s.Compression),
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -107,6 +113,9 @@ func rowsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Str
 	for i, s := range streams {
 		rows[i] = rowOf(s)
 		rows[i].setSize(sizes[s.Id])
+		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureCompression) != nil {
+			rows[i].compressionInUse = "off until all brokers are updated"
+		}
 	}
 	return rows
 }
@@ -220,9 +229,9 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	} else if v == nil {
 		return c.askGateway(e, client)
 	}
-	s := v.Meta.StreamByName(nameIn(v, c.Name))
-	if s == nil {
-		return fmt.Errorf("there is no stream %s (see 'shardstream stream list')", c.Name)
+	s, err := streamIn(v, c.Name)
+	if err != nil {
+		return err
 	}
 	v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true, StreamId: s.Id})
 	rows, queues := shardRows(v, s), streamQueueRows(e.Ctx, v, s)
@@ -241,6 +250,14 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 		printShards(w, rows)
 		printStreamQueues(w, queues)
 	})
+}
+
+// streamIn returns the stream with a name or an ARN.
+func streamIn(v *health.View, name string) (*metadata.Stream, error) {
+	if s := v.Meta.StreamByName(nameIn(v, name)); s != nil {
+		return s, nil
+	}
+	return nil, fmt.Errorf("there is no stream %s (see 'shardstream stream list')", name)
 }
 
 func shardRows(v *health.View, s *metadata.Stream) []shardRow {
@@ -299,6 +316,7 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	}
 	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n",
 		s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
+	printCompression(w, s, limits.KeyID != "")
 	if len(s.Tags) > 0 {
 		fmt.Fprintln(w, "tags:", strings.Join(tagTexts(s.Tags), ", "))
 	}

@@ -182,7 +182,12 @@ func (c *streamEncryptionCmd) Run(e *cli.Env) error {
 		if state == "off" {
 			return s.StopEncryption(e.Ctx)
 		}
-		return s.Encrypt(e.Ctx, cmp.Or(c.KeyID, aws.ToString(s.KeyId), "alias/aws/kinesis"))
+		if err := s.Encrypt(e.Ctx, cmp.Or(c.KeyID, aws.ToString(s.KeyId), "alias/aws/kinesis")); err != nil {
+			return err
+		}
+		setting, _ := s.Compression(e.Ctx) // AWS and gateways without a console do not report it
+		warnOfSizes(e, *s.StreamName, setting)
+		return nil
 	}), func(r settingsRow) string {
 		if r.KeyID == "" {
 			return "does not encrypt new records"

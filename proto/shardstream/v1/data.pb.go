@@ -1486,6 +1486,9 @@ type ProgressQuery struct {
 	Subscriptions bool                   `protobuf:"varint,3,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	FromMs        int64                  `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`          // if set, ignore records that arrived before this time, Unix ms
 	SpanBytes     uint64                 `protobuf:"varint,5,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"` // if set, measure a span of about this size for each reader
+	// If set, spans count stored bytes and not unpacked ones, and the answer has the saving. Older brokers
+	// ignore this field, and have no compressed batches.
+	Stored        bool `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1555,6 +1558,13 @@ func (x *ProgressQuery) GetSpanBytes() uint64 {
 	return 0
 }
 
+func (x *ProgressQuery) GetStored() bool {
+	if x != nil {
+		return x.Stored
+	}
+	return false
+}
+
 type ProgressResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*ShardProgress       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`             // in the order of the request
@@ -1614,6 +1624,10 @@ type ShardProgress struct {
 	HighWatermark uint64                 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	Readers       []*ReaderProgress      `protobuf:"bytes,4,rep,name=readers,proto3" json:"readers,omitempty"` // in the order of the offsets
 	Subscriptions []*ReaderProgress      `protobuf:"bytes,5,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// The size of the leader's log, and how much larger it would be without compression. Both are estimates.
+	// They are 0 if the leader has not sampled the log yet.
+	LogBytes      uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	SavedBytes    uint64 `protobuf:"varint,7,opt,name=saved_bytes,json=savedBytes,proto3" json:"saved_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,6 +1695,20 @@ func (x *ShardProgress) GetSubscriptions() []*ReaderProgress {
 		return x.Subscriptions
 	}
 	return nil
+}
+
+func (x *ShardProgress) GetLogBytes() uint64 {
+	if x != nil {
+		return x.LogBytes
+	}
+	return 0
+}
+
+func (x *ShardProgress) GetSavedBytes() uint64 {
+	if x != nil {
+		return x.SavedBytes
+	}
+	return 0
 }
 
 type ReaderProgress struct {
@@ -2136,23 +2164,27 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
 	"\n" +
-	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xb7\x01\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xcf\x01\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
 	"\rsubscriptions\x18\x03 \x01(\bR\rsubscriptions\x12\x17\n" +
 	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\x12\x1d\n" +
 	"\n" +
-	"span_bytes\x18\x05 \x01(\x04R\tspanBytes\"`\n" +
+	"span_bytes\x18\x05 \x01(\x04R\tspanBytes\x12\x16\n" +
+	"\x06stored\x18\x06 \x01(\bR\x06stored\"`\n" +
 	"\x10ProgressResponse\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xe6\x01\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xa4\x02\n" +
 	"\rShardProgress\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x128\n" +
 	"\areaders\x18\x04 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\areaders\x12D\n" +
-	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\"\xfa\x01\n" +
+	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\x12\x1b\n" +
+	"\tlog_bytes\x18\x06 \x01(\x04R\blogBytes\x12\x1f\n" +
+	"\vsaved_bytes\x18\a \x01(\x04R\n" +
+	"savedBytes\"\xfa\x01\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +

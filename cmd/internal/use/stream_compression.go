@@ -1,0 +1,131 @@
+package use
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/internal/values"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+type streamCompressionCmd struct {
+	streamFlags
+	Setting string `arg:"" optional:"" help:"fast (S2), small (zstd), off, or default."`
+	JSON    bool   `name:"json" help:"Print JSON."`
+}
+
+func (streamCompressionCmd) Help() string {
+	return `A change affects only later records, and needs an unrestricted key or the brokers. With 'default', the gateways'
+--compression applies, and an encrypted stream is not compressed. 'shardstream stream describe' shows the saving.
+
+Examples:
+  shardstream stream compression orders
+  shardstream stream compression orders small`
+}
+
+// compressionRow is a stream's setting as --json prints it.
+type compressionRow struct {
+	Name        string `json:"name"`
+	Compression string `json:"compression"`
+	Encrypted   bool   `json:"encrypted"`
+}
+
+func (c *streamCompressionCmd) Run(e *cli.Env) error {
+	need := connect.ToRead
+	setting, ok := metadata.ParseCompression(values.Word(c.Setting))
+	if ok {
+		need, c.Setting = connect.ToChange, metadata.CompressionName(setting)
+	} else if c.Setting != "" {
+		return cli.Usagef("%s: want fast, small, off or default", c.Setting)
+	}
+	v, client, err := c.Reach(e, need)
+	if err != nil {
+		return err
+	}
+	var r compressionRow
+	if v != nil {
+		r, err = c.askBrokers(e, v, setting)
+	} else {
+		r, err = c.askGateway(e, client)
+	}
+	if err != nil {
+		return err
+	}
+	if r.Encrypted {
+		warnOfSizes(e, r.Name, r.Compression)
+	}
+	return cli.JSONFlag{JSON: c.JSON}.Print(e, r, func(w io.Writer) {
+		fmt.Fprintf(w, "compression of stream %s: %s\n", r.Name, compressionText(r.Compression, "", r.Encrypted))
+	})
+}
+
+func (c *streamCompressionCmd) askBrokers(e *cli.Env, v *health.View, setting pb.Compression) (compressionRow, error) {
+	s, err := streamIn(v, c.Name)
+	if err != nil {
+		return compressionRow{}, err
+	}
+	if c.Setting == "" {
+		setting = s.Compression
+	} else if b := metadata.Lacking(v.Meta.Brokers, metadata.FeatureCompression); b != nil {
+		err = fmt.Errorf("compression is not available until all brokers are updated: broker %s runs an older release", b.NodeId)
+	} else {
+		set := &pb.SetCompression{Name: s.Name, Compression: setting}
+		_, err = c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})
+	}
+	return compressionRow{s.Name, metadata.CompressionName(setting), s.DataKey != 0}, err
+}
+
+func (c *streamCompressionCmd) askGateway(e *cli.Env, client *kinesis.Client) (compressionRow, error) {
+	s, err := c.findAt(e, client)
+	if err != nil {
+		return compressionRow{}, err
+	}
+	r := compressionRow{*s.StreamName, c.Setting, settingsRowOf(s).KeyID != ""}
+	if c.Setting == "" {
+		r.Compression, err = s.Compression(e.Ctx)
+	} else {
+		err = s.SetCompression(e.Ctx, c.Setting)
+	}
+	return r, adviseBrokers(err)
+}
+
+// warnOfSizes warns if an encrypted stream has a setting that compresses.
+func warnOfSizes(e *cli.Env, name, setting string) {
+	if setting == "fast" || setting == "small" {
+		fmt.Fprintf(e.Stderr, "warning: stream %s is encrypted and compressed, so stored sizes tell something about its records; "+
+			"to prevent that: shardstream stream compression %[1]s default\n", name)
+	}
+}
+
+// compressionText returns a setting, and what the default means. inUse is empty if only gateways know it.
+func compressionText(setting, inUse string, encrypted bool) string {
+	switch {
+	case setting != "default":
+		return setting
+	case encrypted:
+		return "default (off, because the stream is encrypted)"
+	case inUse == "":
+		return "default (the gateways' --compression)"
+	}
+	return "default (" + inUse + ")"
+}
+
+// printCompression prints the line of 'stream describe', as far as its facts are known.
+func printCompression(w io.Writer, s streamRow, encrypted bool) {
+	if s.Compression == "" {
+		return
+	}
+	fmt.Fprint(w, "compression: ", compressionText(s.Compression, s.compressionInUse, encrypted))
+	if s.Size != nil && s.CompressionRatio > 1 {
+		fmt.Fprintf(w, ", the records on the disks are about %.1f times smaller", s.CompressionRatio)
+	} else if s.Size != nil && s.CompressionRatio == 1 {
+		fmt.Fprint(w, ", the records on the disks have about their own size")
+	}
+	fmt.Fprintln(w)
+}

@@ -1,0 +1,39 @@
+package metadata
+
+import (
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+func compress(name string, c pb.Compression) *pb.Command {
+	return &pb.Command{Op: &pb.Command_SetCompression{SetCompression: &pb.SetCompression{Name: name, Compression: c}}}
+}
+
+func TestCompressionStaysWithItsStream(t *testing.T) {
+	const small = pb.Compression_COMPRESSION_SMALL
+	w := &world{tb: t, s: NewState()}
+	w.must(initCmd(&pb.Limits{Shards: 6}))
+	for _, level := range []uint32{FeatureCompression - 1, FeatureCompression} {
+		join := register("a", "disk")
+		join.GetRegisterBroker().Broker.FeatureLevel = level
+		w.must(join)
+		if err := w.s.CheckFeature(compress("s", small)); (err == nil) != (level == FeatureCompression) {
+			t.Errorf("at level %d: %v", level, err)
+		}
+	}
+	w.active("s", 1, "a")
+	id := w.must(compress("s", small)).StreamId
+	if res := w.do(compress("s", small+1)); stream.Kind(res.Error) != stream.Invalid {
+		t.Errorf("an unknown setting: %v", res)
+	}
+	w.keep(id)
+	if res := w.do(compress(w.s.Stream(id).Name, 0)); stream.Kind(res.Error) != stream.NotFound {
+		t.Errorf("a deleted stream: %v", res)
+	}
+	w.must(undelete(id, "t"))
+	if got := w.s.Stream(id).Compression; got != small {
+		t.Errorf("the stream came back with %v", got)
+	}
+}

@@ -119,7 +119,7 @@ func TestRoles_I23(t *testing.T) {
 		check("NoteBackup", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: &pb.NoteBackup{}}}})
 		check("Cluster/Propose DeleteStream", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{}}}})
 		compress := &pb.Command{Op: &pb.Command_SetCompression{SetCompression: &pb.SetCompression{}}}
-		check("SetCompression", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: compress})
+		check("command Cluster/Propose SetCompression", pb.Cluster_Propose_FullMethodName, &pb.ProposeRequest{Command: compress})
 		check("Data/DeleteTable", pb.Data_Lease_FullMethodName, &pb.LeaseRequest{Call: &pb.LeaseRequest_DeleteTable{}})
 		for _, c := range []*pb.Command{
 			{Op: &pb.Command_DrainBroker{}},

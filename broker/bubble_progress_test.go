@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -38,6 +39,25 @@ func TestBubbleLazyProgressHasTheStartOnlyForReadersBehind(t *testing.T) {
 			must(c.t, err)
 			if p := r.Shards[0]; p.Start != row.start || p.HighWatermark != 3 || len(p.Readers) != len(row.offsets) {
 				c.t.Errorf("%+v: got %v", row, p)
+			}
+		}
+	})
+}
+
+func TestBubbleSpansCountUnpackedBytesByDefault(t *testing.T) {
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		ref, _ := c.shardWithRecords(0)
+		data, id := c.nodes[0].broker().Data(), stream.ShardID{Stream: stream.StreamID(ref.StreamId)}
+		for i := range byte(5) {
+			b := stream.Batch(newBubbleBatch(id, [16]byte{i + 1}, strings.Repeat("0", 10_000))).Compress(nil, stream.S2)
+			_, err := data.Append(c.t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: ref, Batch: b}}})
+			must(c.t, err)
+		}
+		for stored, want := range map[bool]uint64{false: 2, true: 5} {
+			q := &pb.ProgressQuery{Shard: ref, Offsets: []uint64{0}, SpanBytes: 20_000, Stored: stored}
+			r, err := data.Progress(c.t.Context(), &pb.ProgressRequest{Shards: []*pb.ProgressQuery{q}})
+			if must(c.t, err); r.Shards[0].Readers[0].SpanEnd != want {
+				c.t.Errorf("%v: got %v, want a span of %d records", q, r, want)
 			}
 		}
 	})

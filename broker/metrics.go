@@ -25,7 +25,7 @@ var metrics = []struct {
 	value      func(scrape) float64
 }{
 	{"shardstream_log_appends_total", "Record batches appended.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Appends) }},
-	{"shardstream_log_appended_bytes_total", "Bytes of record batches appended.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.AppendBytes) }},
+	{"shardstream_log_appended_bytes_total", "Bytes of record batches appended, after compression.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.AppendBytes) }},
 	{"shardstream_journal_frames_total", "Journal frames written: groups of batches that share one write and one fdatasync.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Frames) }},
 	{"shardstream_journal_syncs_total", "fdatasync calls on the journal.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.Fdatasyncs) }},
 	{"shardstream_journal_bytes", "Bytes of journal that a restart would replay.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.JournalSize) }},

@@ -54,6 +54,7 @@ type Replica struct {
 	holes        []stream.OffsetRange
 	damage       []Damage
 	doubts       []doubt
+	tallies      tallies
 
 	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
 	// shared files. recent holds the newest batches in memory, including all from spilled to end.
@@ -268,6 +269,7 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	}
 	r.end, r.lastMs, r.lastMsUnsure = b.End(), b.Arrival(), false
 	r.recent = append(r.recent, recentBatch{batch: b, base: b.Base(), end: b.End(), file: file})
+	r.tallyLocked(b)
 	r.unspilled += int64(len(b))
 	r.log.recentBytes.Add(int64(len(b)))
 	r.log.unspilled.Add(int64(len(b)))

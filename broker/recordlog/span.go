@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"math"
 	"sort"
 
 	"shardstream/stream"
@@ -10,21 +11,34 @@ import (
 const assumedRecordSize = 1 << 10
 
 // Span returns the offset, at most limit, up to which the records from an offset on have about
-// maxBytes, and their estimated size. The span has at least one record. Span does not read the disk:
+// maxBytes, and their estimated stored size. The span has at least one record. Span does not read the disk:
 // it assumes that the records of a segment have equal sizes.
 func (r *Replica) Span(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	end = from
+	return r.spanLocked(from, limit, float64(maxBytes), nil)
+}
+
+// UnpackedSpan is like Span, but counts the bytes that the records would have without compression. For
+// records from before the start, call Sample first.
+func (r *Replica) UnpackedSpan(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.spanLocked(from, limit, float64(maxBytes), r.tallies)
+}
+
+func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, savings tallies) (stream.Offset, int64) {
+	end, bytes := from, 0.0
 	// extend adds the records below an offset, and reports whether the span has room for more.
-	extend := func(to stream.Offset, recordSize int64) bool {
-		if to = min(to, limit); to > end {
-			n := min(int64(to-end), (maxBytes-bytes+recordSize-1)/recordSize)
-			end, bytes = end+stream.Offset(n), bytes+n*recordSize
+	extend := func(to stream.Offset, stored float64) bool {
+		for to = min(to, limit); end < to && bytes < maxBytes; {
+			saved, until := savings.savedAt(end)
+			n := min(min(to, until)-end, stream.Offset(math.Ceil((maxBytes-bytes)/(stored+saved))))
+			end, bytes = end+n, bytes+float64(n)*(stored+saved)
 		}
 		return end < limit && bytes < maxBytes
 	}
-	average := func(bytes int64, records stream.Offset) int64 { return max(1, bytes/max(1, int64(records))) }
+	average := func(bytes int64, records stream.Offset) float64 { return max(1, float64(bytes)/float64(max(1, records))) }
 	spilled, first := r.start, average(r.unspilled, r.end-r.start)
 	if n := len(r.segs); n > 0 {
 		spilled, first = r.segs[n-1].end, average(r.segs[0].size(), r.segs[0].end-r.segs[0].base)
@@ -37,5 +51,5 @@ func (r *Replica) Span(from, limit stream.Offset, maxBytes int64) (end stream.Of
 	if more {
 		extend(limit, average(r.unspilled, r.end-min(spilled, r.end)))
 	}
-	return end, bytes
+	return end, int64(math.Round(bytes))
 }

@@ -37,3 +37,52 @@ func TestSpanFollowsTheSizesOfRecords(t *testing.T) {
 		t.Errorf("a span below the log's start ends at %d", end)
 	}
 }
+
+func TestUnpackedSpanCountsTheRecordsOwnBytes(t *testing.T) {
+	const size, want = 16 << 10, 10 * 16 << 10
+	cfg := small(vfs.NewMem())
+	cfg.JournalBudget = 64 << 20
+	r := create(t, open(t, cfg), key(0))
+	fill := func(to stream.Offset, compressed bool) {
+		for r.End() < to {
+			b := batch(r.key.Shard, r.Epoch(), r.End(), 1, 1, size)
+			if compressed {
+				b = b.Compress(nil, stream.S2)
+				b.Stamp(r.Epoch(), r.End(), 1)
+			}
+			must(t, r.log.Admit(t.Context(), len(b)))
+			must(t, appendWait(r, b))
+		}
+		must(t, flushNow(r))
+	}
+	check := func(when string, maxReads int) {
+		t.Helper()
+		if !r.Sample(r.Start(), r.End(), func() bool { maxReads--; return maxReads >= 0 }) {
+			t.Fatalf("%s: too many reads", when)
+		}
+		for from := r.Start(); from+20 < r.End(); from++ {
+			if end, bytes := r.UnpackedSpan(from, r.End(), want); end < from+5 || end > from+15 || bytes < want {
+				t.Fatalf("%s: the span [%d,%d) has %d bytes, want about 10 records", when, from, end, bytes)
+			}
+		}
+	}
+	fill(60, true)
+	must(t, r.Cut(30))
+	fill(50, false)
+	fill(100, true)
+	check("after a cut", 0)
+
+	must(t, r.log.Close())
+	r = open(t, cfg).Replica(key(0))
+	if r.Sample(0, r.End(), func() bool { return false }) {
+		t.Error("after a start, Sample needs no reads")
+	}
+	check("after a start", samplesPerRange)
+	fill(130, true)
+	check("with the samples", 1)
+
+	r.TrimTo(129)
+	if fill(131, true); len(r.tallies) > 2 {
+		t.Errorf("%d tallies remain for two records", len(r.tallies))
+	}
+}

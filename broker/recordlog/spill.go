@@ -272,6 +272,11 @@ func (r *Replica) spilledToLocked(to stream.Offset) {
 // records stay on the disk until their whole segment has expired.
 const segmentsPerRetention = 8
 
+// segmentAge returns how long a segment takes batches.
+func (r *Replica) segmentAge() time.Duration {
+	return max(r.log.cfg.SegmentAge, time.Duration(r.retention.Load()/segmentsPerRetention))
+}
+
 // segmentFor returns the segment for a run. If the last segment is full, is old, or does not end
 // where the run begins, segmentFor seals it and starts a new segment.
 func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err error) {
@@ -287,7 +292,7 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		return s, false, errCut
 	}
 	now := l.cfg.Now().UnixMilli()
-	age := max(l.cfg.SegmentAge, time.Duration(r.retention.Load()/segmentsPerRetention))
+	age := r.segmentAge()
 	if last.bytes > 0 {
 		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && max(now-last.created, last.created-now) < age.Milliseconds() {
 			return last, false, nil

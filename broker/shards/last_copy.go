@@ -161,9 +161,12 @@ func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadC
 		from = log.SkipDamage(from)
 		batches, err = log.Read(from, log.End(), copyReadBytes)
 	}
-	response := &pb.ReadCopyResponse{}
+	response, room := &pb.ReadCopyResponse{}, copyReadBytes
 	for _, b := range batches {
 		response.Batches = append(response.Batches, b)
+		if room -= b.UnpackedLen(); room <= 0 { // the caller unpacks the whole answer at once
+			break
+		}
 	}
 	return response, err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/broker/recordlog"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -17,6 +18,15 @@ const (
 	maxProgressTime  = time.Second
 )
 
+// These limits end a Progress call's samples of compression. Logs keep their samples, so the next call continues.
+const (
+	maxSamples    = 1000
+	maxSampleTime = 200 * time.Millisecond
+)
+
+// maxSpanBytes is more than any log has.
+const maxSpanBytes = 1 << 60
+
 // progressCall is the state of one Progress call.
 type progressCall struct {
 	host       *Host
@@ -24,6 +34,7 @@ type progressCall struct {
 	lazyStart  bool
 	began      time.Time
 	reads      int
+	samples    int
 	registered map[uint64]map[consumerID]bool // by stream id
 }
 
@@ -66,6 +77,11 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	if q.Subscriptions {
 		p.Subscriptions = h.subscriptions.positions(c.consumersOf(shard.StreamId), c.consumer, shard.Epoch, nowMs-c.host.clock.Since().Milliseconds())
 	}
+	if from := max(start, log.Start()); q.Stored && from < end && log.Sample(from, end, c.maySample) {
+		_, stored := log.Span(from, end, maxSpanBytes)
+		_, unpacked := log.UnpackedSpan(from, end, maxSpanBytes)
+		p.LogBytes, p.SavedBytes = uint64(stored), uint64(max(0, unpacked-stored))
+	}
 	read := make(map[stream.Offset]int64) // arrival times from the disk
 	for _, r := range slices.Concat(p.Readers, p.Subscriptions) {
 		o := max(start, stream.Offset(r.Offset))
@@ -77,7 +93,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 			continue
 		}
 		if q.SpanBytes > 0 {
-			spanEnd, bytes := log.Span(o, end, int64(min(q.SpanBytes, 1<<40)))
+			spanEnd, bytes := c.span(log, o, end, q)
 			r.SpanEnd, r.SpanBytes = uint64(spanEnd), uint64(bytes)
 		}
 		ms, exact := log.Arrival(o)
@@ -90,6 +106,24 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 		r.ArrivalMs, r.Estimated = cmp.Or(read[o], ms, max(shard.CreatedMs, c.host.cutoff(h))), !exact && read[o] == 0
 	}
 	return p, nil
+}
+
+// span measures the span of a reader at o.
+func (c *progressCall) span(log *recordlog.Replica, o, end stream.Offset, q *pb.ProgressQuery) (stream.Offset, int64) {
+	maxBytes := int64(min(q.SpanBytes, maxSpanBytes))
+	if q.Stored {
+		return log.Span(o, end, maxBytes)
+	}
+	// Without any sample, a span can be a thousand times too large. So the first one gets more time.
+	log.Sample(o, o+1, func() bool { return time.Since(c.began) < maxProgressTime })
+	guess, _ := log.UnpackedSpan(o, end, maxBytes)
+	log.Sample(o, guess, c.maySample)
+	return log.UnpackedSpan(o, end, maxBytes)
+}
+
+func (c *progressCall) maySample() bool {
+	c.samples++
+	return c.samples <= maxSamples && time.Since(c.began) < maxSampleTime
 }
 
 // bounds returns the offsets of the records that a query concerns. start is 0 if a lazy caller does not need it.

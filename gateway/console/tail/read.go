@@ -110,7 +110,7 @@ func (p *poll) target(s *shard) operation.Target {
 	return operation.Target{Metadata: p.view, Stream: p.stream, Shard: s.Shard, Account: p.view.Cluster.AccountId}
 }
 
-// read sets s.records and s.readTo. The cost is the size of the leader's batches or the weight of the
+// read sets s.records and s.readTo. The cost is the unpacked size of the leader's batches or the weight of the
 // records, whichever is larger.
 func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
 	var answer shardread.Answer
@@ -142,5 +142,5 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 			}
 		}
 	}
-	return max(cost, weight), nil
+	return max(cost, run.Unpacked, weight), nil
 }

@@ -1,0 +1,107 @@
+package recordlog
+
+import (
+	"slices"
+	"sort"
+
+	"shardstream/stream"
+)
+
+// Only the batches themselves state their unpacked size. So a replica tallies in memory what compression
+// has saved in the batches that it appends, and takes samples of those from before the start.
+
+const (
+	talliesPerSegment = 4
+	samplesPerRange   = 16
+	sampleBytes       = 64 << 10
+)
+
+// tally sums up consecutive batches. Its average also stands for the records up to the next tally.
+type tally struct {
+	base, end       stream.Offset
+	unpacked, saved int64
+	firstMs         int64
+}
+
+func (t *tally) add(b stream.Batch) {
+	n := b.UnpackedLen()
+	t.end, t.unpacked, t.saved = b.End(), t.unpacked+int64(n), t.saved+int64(max(0, n-len(b)))
+}
+
+// tallies is sorted by base.
+type tallies []tally
+
+// around returns the index of the first tally that begins after o, and that tally's base.
+func (ts tallies) around(o stream.Offset) (next int, base stream.Offset) {
+	if next = sort.Search(len(ts), func(i int) bool { return ts[i].base > o }); next < len(ts) {
+		return next, ts[next].base
+	}
+	return next, ^stream.Offset(0)
+}
+
+// savedAt returns the saved bytes for each record in [o, until).
+func (ts tallies) savedAt(o stream.Offset) (saved float64, until stream.Offset) {
+	next, until := ts.around(o)
+	if next == 0 {
+		return 0, until
+	}
+	t := &ts[next-1]
+	return float64(t.saved) / float64(t.end-t.base), until
+}
+
+// tallyLocked counts an appended batch. It also forgets the tallies of trimmed and cut batches.
+func (r *Replica) tallyLocked(b stream.Batch) {
+	if n := len(r.tallies); n > 0 {
+		t := &r.tallies[n-1]
+		if t.end == b.Base() && t.unpacked < r.log.cfg.SegmentSize/talliesPerSegment && b.Arrival()-t.firstMs < r.segmentAge().Milliseconds() {
+			t.add(b)
+			return
+		}
+	}
+	next, _ := r.tallies.around(r.start)
+	kept := r.tallies[max(0, next-1):]
+	for len(kept) > 0 && kept[len(kept)-1].base >= b.Base() {
+		kept = kept[:len(kept)-1]
+	}
+	t := tally{base: b.Base(), firstMs: b.Arrival()}
+	t.add(b)
+	r.tallies = append(kept, t)
+}
+
+// Sample prepares UnpackedSpan for [from, to): it reads some batches wherever the replica knows too little
+// about that range. It asks mayRead before each read, and reports whether it has all samples.
+func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
+	stride := (to - from) / samplesPerRange
+	for o := from; o < to; o += stride + 1 {
+		r.mu.Lock()
+		next, limit := r.tallies.around(o)
+		isKnown, gen := next > 0 && o < r.tallies[next-1].end+stride/2, r.gen
+		r.mu.Unlock()
+		if isKnown {
+			continue
+		}
+		if !mayRead() {
+			return false
+		}
+		batches, err := r.Read(o, limit, sampleBytes)
+		if err != nil {
+			return false
+		}
+		if len(batches) > 0 {
+			r.addSample(batches, gen)
+		}
+	}
+	return true
+}
+
+func (r *Replica) addSample(batches []stream.Batch, gen uint32) {
+	t := tally{base: batches[0].Base(), firstMs: batches[0].Arrival()}
+	for _, b := range batches {
+		t.add(b)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if next, _ := r.tallies.around(t.base); r.gen == gen && (next == 0 || r.tallies[next-1].end <= t.base) {
+		r.tallies = slices.Insert(r.tallies, next, t)
+	}
+}

@@ -67,8 +67,9 @@ test("forms create, change and delete a stream", async (t) => {
   await page.getByText("Create your first stream").waitFor();
 });
 
-test("forms change a stream's encryption, policy, record size and protection", async (t) => {
+test("forms change a stream's encryption, compression, policy, record size and protection", async (t) => {
   const server = await startDev(t, "--stream", "orders:1");
+  await server.kinesis("PutRecord", { StreamName: "orders", PartitionKey: "k", Data: "A".repeat(4000) });
   const page = await server.open("#/streams/orders/settings", { expectedStatuses: [400] });
   const describe = async () =>
     (await server.kinesis("DescribeStreamSummary", { StreamName: "orders" })).StreamDescriptionSummary;
@@ -79,12 +80,16 @@ test("forms change a stream's encryption, policy, record size and protection", a
       .last()
       .waitFor();
 
+  await page.getByText(/Fast, by default.* about [\d.]+ times smaller/).waitFor();
   await change(page, "Change record size", { Largest: "2048" });
   await isActive("2 MiB");
   await change(page, "Start encryption");
   await isActive("with the key alias/aws/kinesis");
   const { MaxRecordSizeInKiB, EncryptionType } = await describe();
   assert.deepEqual([MaxRecordSizeInKiB, EncryptionType], [2048, "KMS"]);
+  await page.getByText("Off, by default.").waitFor();
+  await change(page, "Change compression", { Method: { choice: "small" } });
+  await page.getByText("stored sizes tell something").waitFor();
 
   await change(page, "Add policy");
   const { Policy } = await server.kinesis("GetResourcePolicy", { ResourceARN });

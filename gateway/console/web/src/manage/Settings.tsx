@@ -1,6 +1,7 @@
 import { useSession } from "../access/session";
 import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
+import { useSizes } from "../streams/sizes";
 import { printable } from "../tail/render";
 import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
 import { DeadLettersButton } from "./DeadLetters";
@@ -10,6 +11,7 @@ import {
   inTransition,
   loadChannels,
   loadConsumers,
+  loadOverview,
   loadPolicy,
   loadProtection,
   loadQueue,
@@ -49,6 +51,7 @@ function Cards({ name, onPolicyChange }: { name: string; onPolicyChange: () => v
               <div class="stack">
                 <CapacityCard stream={stream} onChange={summary.refresh} />
                 <EncryptionCard stream={stream} onChange={summary.refresh} />
+                <CompressionCard stream={stream} />
                 <PolicyCard stream={stream} onChange={onPolicyChange} />
               </div>
               <div class="stack">
@@ -124,6 +127,36 @@ function EncryptionCard({ stream, onChange }: { stream: Stream; onChange: () => 
       ) : (
         <p class="muted">Off. Brokers store new records in plain form.</p>
       )}
+    </Card>
+  );
+}
+
+function CompressionCard({ stream }: { stream: Stream }) {
+  const { unrestricted } = useSession();
+  const poll = useSetting(`${stream.arn} ${stream.encryptionKey}`, () => loadOverview(stream.name));
+  const ratio = useSizes(stream.name).sizes.get(stream.name)?.compressionRatio;
+  const warning = stream.encryptionKey && (
+    <Notice tone="warn">With compression, stored sizes tell something about the encrypted records.</Notice>
+  );
+  const actions = unrestricted && poll.data?.compression && (
+    <FormButton small text="Change" form={forms.setCompression(stream, poll.data.compression)} onDone={poll.refresh}>
+      {warning}
+    </FormButton>
+  );
+  return (
+    <Card title="Compression" actions={actions}>
+      <Loaded poll={poll}>
+        {({ compression, compressionInUse = "off" }) => (
+          <>
+            <p>
+              {capitalize(compressionInUse)}
+              {compression === "default" && ", by default"}.{" "}
+              {ratio && `The records on the disks ${ratio > 1 ? `are about ${ratio} times smaller` : "have about their own size"}.`}
+            </p>
+            {compressionInUse !== "off" && warning}
+          </>
+        )}
+      </Loaded>
     </Card>
   );
 }

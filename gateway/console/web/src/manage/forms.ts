@@ -227,6 +227,27 @@ export const stopEncryption = (stream: Stream) =>
     terraform: () => streamResource({ ...stream, encryptionKey: undefined }),
   });
 
+export const setCompression = (stream: Stream, initial: string) =>
+  form({
+    title: "Change compression",
+    submit: "Save",
+    explanation: "Gateways compress new records. Older records stay as they are, and clients see no difference.",
+    fields: {
+      compression: {
+        label: "Method",
+        initial,
+        choices: { default: "Default", fast: "Fast (S2)", small: "Small (zstd)", off: "Off" },
+        hint: "The default is the gateways' --compression, or off for an encrypted stream.",
+      },
+    },
+    call: ({ compression }) => ({
+      route: `streams/${stream.name}/compression`,
+      input: { compression },
+      command: shardstreamCommand("stream compression", [stream.name, compression]),
+    }),
+    terraform: () => ({ note: "Terraform's AWS provider has no setting for compression." }),
+  });
+
 export const setProtection = (stream: Stream, wanted: boolean) =>
   form({
     title: wanted ? "Protect from deletion" : "Remove protection",

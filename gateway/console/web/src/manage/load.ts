@@ -65,11 +65,21 @@ export async function loadPolicy(arn: string): Promise<string> {
   return Policy === "{}" ? "" : Policy;
 }
 
-/** Asks the list of streams, because the stream's own route also needs the right to ListShards. */
-export async function loadProtection(name: string): Promise<boolean> {
-  const { streams } = await api<{ streams: { name: string; protected?: boolean }[] }>("streams");
-  return streams.some((stream) => stream.name === name && stream.protected);
+/** The settings that the Kinesis API does not have. */
+interface Overview {
+  name: string;
+  protected?: boolean;
+  compression?: string;
+  compressionInUse?: string;
 }
+
+/** Asks the list of streams, because the stream's own route also needs the right to ListShards. */
+export async function loadOverview(name: string): Promise<Overview> {
+  const { streams } = await api<{ streams: Overview[] }>("streams");
+  return streams.find((stream) => stream.name === name) ?? { name };
+}
+
+export const loadProtection = async (name: string) => Boolean((await loadOverview(name)).protected);
 
 /** Returns the entries of all pages of a list. */
 export async function listAll<Member extends string>(operation: string, input: object, member: Member) {

@@ -71,6 +71,7 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
         <p class="stream-size muted">
           {size &&
             `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
+          {(size?.compressionRatio ?? 1) > 1 && `, compressed about ${size?.compressionRatio} times`}
         </p>
         <nav class="tabs" aria-label="Stream">
           {streamTabs.map(({ path, title }) => (

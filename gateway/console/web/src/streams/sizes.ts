@@ -4,6 +4,8 @@ import { usePoll } from "../lib/hooks";
 export interface Size {
   records: number;
   bytes: number;
+  /** About how many times smaller compression has made the records on the disks. */
+  compressionRatio?: number;
   /** The figures omit shards that are not measured. */
   partial?: boolean;
 }

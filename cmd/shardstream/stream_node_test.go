@@ -91,7 +91,7 @@ func (n *devNode) fill() {
 }
 
 func TestRoutesForSizesRewindAndProtection(t *testing.T) {
-	n := startNode(t, append(withKeys(t, nodeKeys), "--stream", "orders:1", "--stream", "other:1", "--audit-log=-")...)
+	n := startNode(t, append(withKeys(t, nodeKeys), "--stream", "orders:1", "--stream", "other:1", "--audit-log=-", "--compression=off")...)
 	n.fill()
 	n.expect("ADMIN", "GET stream-sizes", "", `"orders":{"records":3,"bytes":9`, `"other":{"records":0,"bytes":0}`, `"partial":false`)
 	n.expect("ELSEWHERE", "GET stream-sizes", "", `"streams":{"other":{"records":0,"bytes":0}}`)
@@ -121,7 +121,7 @@ func TestRoutesForSizesRewindAndProtection(t *testing.T) {
 	n.expect("APP", compression, `{"compression":"small"}`, "403")
 	n.expect("ADMIN", compression, `{}`, "400")
 	n.expect("ADMIN", "PUT streams/none/compression", `{"compression":"small"}`, "404")
-	n.expect("APP", "GET streams", "", `"compression":"default","compressionInUse":"fast"`)
+	n.expect("APP", "GET streams", "", `"compression":"default","compressionInUse":"off"`)
 	n.expect("ADMIN", compression, `{"compression":"small"}`, "200")
 	n.expect("APP", "GET streams", "", `"compression":"small","compressionInUse":"small"`)
 	n.printed(`console:SetCompression.*orders/compression/small"`)

@@ -116,7 +116,7 @@ func TestListsNeedOnlyAKey(t *testing.T) {
 	n := startNode(t, append(withKeys(t, nodeKeys), "--stream=orders:1", "--stream=other:1")...)
 	cli := n.at(t)
 	n.fill()
-	row := `orders +ACTIVE +1 +1 +0 +24h +\S+ +no +3 +\d\.\d KiB\n`
+	row := `orders +ACTIVE +1 +1 +0 +24h +\S+ +no +3 +\d{3} B\n`
 	expectCLI(t, "stream list --brokers "+n.broker, exitOK, row+"other")
 	useKey(t, "ADMIN")
 	for _, command := range []string{"stream list --json", "consumers describe billing"} {

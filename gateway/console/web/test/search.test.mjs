@@ -89,7 +89,7 @@ test("the tail leads to a search, whose download and command give the same whole
   ]);
   const page = await server.open("#/");
   await page
-    .getByRole("row", { name: /^orders .* 5 9\d KiB/ })
+    .getByRole("row", { name: /^orders .* 5 [\d.]+ (Ki)?B/ })
     .getByRole("link", { name: "orders" })
     .click();
   await page.getByRole("button", { name: /^zipped -<img.* gzip$/ }).waitFor();

@@ -95,6 +95,7 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 				restartAndRead(fill)
 				for time.Duration(aheadMs.Add(10*60_000))*time.Millisecond < 25*time.Hour { // each command records the time
 					propose(t, b, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: "keep", Protected: aheadMs.Load()%(20*60_000) == 0}}})
+					synctest.Wait() // or a command of the controller could arrive hours late, and cause a gap
 				}
 				if cure == "purge" {
 					propose(t, b, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{Name: "drop"}}})
@@ -111,7 +112,7 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 				}[cure])
 				time.Sleep(80 * time.Second)
 				if reportsFullDisk(t, b) {
-					t.Fatalf("the finding remains: %+v", b.records.Stats())
+					t.Fatalf("the finding remains: %+v; gaps %v", b.records.Stats(), b.meta.State().Cluster().GetGapsMs())
 				}
 				if info, err := os.Stat(string(ballast.In(dir))); err != nil || info.Size() != 1<<20 {
 					t.Errorf("the ballast is not whole again: %v, %v", info, err)

@@ -139,7 +139,12 @@ function CompressionCard({ stream }: { stream: Stream }) {
     <Notice tone="warn">With compression, stored sizes tell something about the encrypted records.</Notice>
   );
   const actions = unrestricted && poll.data?.compression && (
-    <FormButton small text="Change" form={forms.setCompression(stream, poll.data.compression)} onDone={poll.refresh}>
+    <FormButton
+      small
+      text="Change"
+      form={forms.setCompression(stream, poll.data.compression)}
+      onDone={poll.refresh}
+    >
       {warning}
     </FormButton>
   );
@@ -151,7 +156,8 @@ function CompressionCard({ stream }: { stream: Stream }) {
             <p>
               {capitalize(compressionInUse)}
               {compression === "default" && ", by default"}.{" "}
-              {ratio && `The records on the disks ${ratio > 1 ? `are about ${ratio} times smaller` : "have about their own size"}.`}
+              {ratio &&
+                `The records on the disks ${ratio > 1 ? `are about ${ratio} times smaller` : "have about their own size"}.`}
             </p>
             {compressionInUse !== "off" && warning}
           </>

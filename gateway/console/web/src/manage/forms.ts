@@ -231,7 +231,8 @@ export const setCompression = (stream: Stream, initial: string) =>
   form({
     title: "Change compression",
     submit: "Save",
-    explanation: "Gateways compress new records. Older records stay as they are, and clients see no difference.",
+    explanation:
+      "Gateways compress new records. Older records stay as they are, and clients see no difference.",
     fields: {
       compression: {
         label: "Method",

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/broker/archive/chunk"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -38,16 +39,21 @@ func (a *archived) readAll() (all []int) {
 	return all
 }
 
+// chunkAt returns the chunk with a key, and its batches.
+func (b *memBucket) chunkAt(key string) (c chunk.Chunk, batches []stream.Batch) {
+	c, _ = chunk.Parse(key[strings.LastIndex(key, "_")+1:])
+	b.edit(func() { batches, _ = c.Batches(b.objects[key]) })
+	return c, batches
+}
+
 // offsetsIn returns the offsets of the records in some chunks.
 func (b *memBucket) offsetsIn(keys ...string) (offsets []int) {
-	b.edit(func() {
-		for _, key := range keys {
-			for rest := b.objects[key]; len(rest) > 0; {
-				batch, _ := stream.CheckBatch(rest)
-				offsets, rest = append(offsets, int(batch.Base())), rest[len(batch):]
-			}
+	for _, key := range keys {
+		_, batches := b.chunkAt(key)
+		for _, batch := range batches {
+			offsets = append(offsets, int(batch.Base()))
 		}
-	})
+	}
 	return offsets
 }
 
@@ -142,14 +148,39 @@ func TestBubbleArchiveCheckMends_T3(t *testing.T) {
 	}, withArchive(b, time.Minute))
 }
 
+// TestBubbleArchiveMendsEachForm_T3 damages a chunk from before compression, and a compressed chunk.
+func TestBubbleArchiveMendsEachForm_T3(t *testing.T) {
+	t.Parallel()
+	b := new(memBucket)
+	inBubbleCluster(t, 1, func(c *bubbleCluster) {
+		a := c.archivedShard()
+		a.add(35, time.Millisecond)
+		c.await("two chunks are archived", func() bool { time.Sleep(time.Second); return metadata.ArchivedEnd(a.meta()) > 15 })
+		keys := b.keys("chunks/")
+		first, batches := b.chunkAt(keys[0])
+		older, _ := chunk.Encode(first.From, first.To, batches, false)
+		b.edit(func() {
+			delete(b.objects, keys[0])
+			b.objects[strings.Replace(keys[0], first.Name(), older.Name(), 1)], b.objects[keys[1]] = []byte("damaged"), []byte("damaged")
+		})
+		if lost, err := a.check(true); err != nil || len(lost) > 0 || !first.Compressed() {
+			c.t.Fatalf("the check of %v returns %v, %v", keys, lost, err)
+		}
+		a.awaitTrimmed(35)
+		if got := a.readAll(); len(got) != 35 {
+			c.t.Errorf("a reader gets %v", got)
+		}
+	}, withArchive(b, time.Minute))
+}
+
 // expectStored wants the stream's stored bytes to be those of the chunks after the archive's start, and
 // of some records that only the log has.
 func (a *archived) expectStored(b *memBucket, local int) {
 	a.c.t.Helper()
 	var want, recordSize int
 	for _, key := range b.keys("chunks/") {
-		if offsets := b.offsetsIn(key); offsets[0] >= int(a.meta().Archive.Start) {
-			b.edit(func() { want, recordSize = want+len(b.objects[key]), len(b.objects[key])/len(offsets) })
+		if _, batches := b.chunkAt(key); uint64(batches[0].Base()) >= a.meta().Archive.Start {
+			b.edit(func() { want, recordSize = want+len(b.objects[key]), len(batches[0]) })
 		}
 	}
 	r, err := a.leaderNode().broker().Data().Stored(a.ctx, &pb.StoredRequest{StreamIds: []uint64{a.stream.Id}})

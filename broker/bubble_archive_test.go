@@ -689,6 +689,7 @@ func TestBubbleArchiveSuccessorLacksChunks_T3(t *testing.T) {
 				time.Sleep(3 * testLocalTime)
 				a.awaitTrimmed(20)
 				lost, saved := lose(b.keys("chunks/")), make(map[string][]byte)
+				firstLost := b.offsetsIn(lost[0])[0]
 				b.edit(func() {
 					for _, key := range lost {
 						saved[key] = b.objects[key]
@@ -700,7 +701,7 @@ func TestBubbleArchiveSuccessorLacksChunks_T3(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 					return !a.meta().Archive.Unsure
 				})
-				a.expectRefusal(int(stream.Batch(saved[lost[0]]).Base()), "is missing")
+				a.expectRefusal(firstLost, "is missing")
 				b.edit(func() { maps.Copy(b.objects, saved) })
 				a.expect(0)
 			}, withArchive(b, testLocalTime))
@@ -909,7 +910,8 @@ func TestArchiveMutants(t *testing.T) {
 		edit       mutants.Edit
 	}{
 		{"trim before commit", "Failovers", mutants.Edit{upload, "j.uploaded += bytes\n", "j.uploaded += bytes\nj.TrimTo(last.End())\n"}},
-		{"commit without upload", "Faults", mutants.Edit{upload, "firstMs), content); err != nil {", "firstMs), content); false {"}},
+		{"commit without upload", "Faults", mutants.Edit{upload, "key, content); err != nil {", "key, content); false {"}},
+		{"mended under another name", "MendsEachForm", mutants.Edit{check, `c.key == "" || c.Compressed()`, "true"}},
 		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},
 		{"no marker", "Faults", mutants.Edit{"broker/archive/archive.go", "case slices.Contains(markers, markerOf(cluster)):", "case cluster.Archive != nil:"}},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/archive/chunk"
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
@@ -44,7 +45,7 @@ type Config struct {
 	Location   string        // of Bucket, for messages
 	After      time.Duration // how long records stay on the brokers' disks
 	CacheBytes int64         // memory for readers; default 256 MiB
-	ChunkBytes int           // the size at which a chunk is complete; default 8 MiB
+	ChunkBytes int           // the unpacked size at which a chunk is complete; default 8 MiB
 }
 
 // Shard is a shard's replica on this node.
@@ -69,6 +70,7 @@ type Archive struct {
 	logger      *slog.Logger
 	cache       *cache
 	damaged     damagedKeys
+	encoding    chan struct{} // has one element per chunk that is being encoded
 
 	// Owned by the goroutine that runs the rounds.
 	newID    string // the id that this node proposes if the cluster has no archive
@@ -93,6 +95,7 @@ type failure struct {
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
 	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
+	a.encoding = make(chan struct{}, chunk.AtOnce())
 	a.doubt.Store(&failure{err: postponed("it has just started")})
 	return a
 }

@@ -39,7 +39,7 @@ type entry struct {
 	done    chan struct{}
 	ended   time.Time
 	batches []stream.Batch
-	bytes   int // of batches
+	bytes   int // of the unpacked batches
 	objects []object
 	err     error
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"shardstream/broker/archive/chunk"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -100,6 +99,7 @@ func (a *Archive) verify(ctx context.Context, j *job, until time.Time) (err erro
 // mend stores the records of a missing or damaged chunk again. The log must have all its offsets.
 func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
 	defer a.cache.forgetPages(c.dir)
+	mayCompress := c.key == "" || c.Compressed() // in another form, the new object would not replace the damaged one
 	for from := c.From; from < c.To; {
 		r, err := s.Replica.Read(stream.Offset(from), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
 		if err != nil {
@@ -108,16 +108,16 @@ func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
 		if uint64(s.Log.Start()) > from || uint64(r.HighWatermark) < c.To {
 			return postponed("the shard's log has changed during a repair of its chunks")
 		}
-		next := chunk.Chunk{From: from, To: c.To}
+		to := c.To
 		if i := slices.IndexFunc(r.Batches, func(b stream.Batch) bool { return uint64(b.Base()) >= c.To }); i >= 0 {
 			r.Batches = r.Batches[:i]
 		} else if n := len(r.Batches); n > 0 {
-			next.To = uint64(r.Batches[n-1].End())
+			to = uint64(r.Batches[n-1].End())
 		}
-		if _, err := a.store(ctx, c.dir, next, r.Batches); err != nil {
+		if _, err := a.store(ctx, c.dir, from, to, r.Batches, mayCompress); err != nil {
 			return err
 		}
-		from = next.To
+		from = to
 	}
 	a.logger.Warn("stored a missing or damaged chunk again from the log", "directory", c.dir, "from", c.From, "to", c.To)
 	return nil

@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 
-	"shardstream/broker/archive/chunk"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -18,28 +17,23 @@ func Mark(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) error {
 // span's batches to its argument, in order.
 func Import(ctx context.Context, b bucket.Bucket, id stream.ShardID, a *pb.ShardArchive, batches func(func(stream.Batch) error) error) error {
 	span := a.Spans[0]
-	c, content, firstMs := chunk.Chunk{From: a.Start}, []byte(nil), int64(0)
-	store := func() error {
-		c.CRC = chunk.Checksum(content)
-		err := b.Put(ctx, keyOf(dirOf(span.ClusterId, id, span.Era), c, firstMs), content)
-		c.From, content = c.To, content[:0]
-		return err
+	from, open, size := a.Start, []stream.Batch(nil), 0
+	store := func(to uint64) error {
+		key, content := encode(dirOf(span.ClusterId, id, span.Era), from, to, open, true) // a restored cluster has this release's level
+		from, open, size = to, nil, 0
+		return b.Put(ctx, key, content)
 	}
 	err := batches(func(batch stream.Batch) error {
-		if len(content) > 0 && len(content)+len(batch) > defaultChunkBytes {
-			if err := store(); err != nil {
+		if size > 0 && size+batch.UnpackedLen() > defaultChunkBytes {
+			if err := store(uint64(open[len(open)-1].End())); err != nil {
 				return err
 			}
 		}
-		if len(content) == 0 {
-			firstMs = batch.Arrival()
-		}
-		content, c.To, c.LastMs = append(content, batch...), uint64(batch.End()), batch.Arrival()
+		open, size = append(open, batch), size+batch.UnpackedLen()
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	c.To = span.End // the shard may end in a hole
-	return store()
+	return store(span.End) // the shard may end in a hole
 }

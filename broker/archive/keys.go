@@ -58,6 +58,16 @@ func keyOf(dir string, c chunk.Chunk, firstMs int64) string {
 	return fmt.Sprintf("%s_%d_%s", endKey(dir, c.To), firstMs, c.Name())
 }
 
+// encode returns the key and the content of the chunk for the offsets [from, to).
+func encode(dir string, from, to uint64, batches []stream.Batch, mayCompress bool) (key string, content []byte) {
+	var firstMs int64
+	if len(batches) > 0 {
+		firstMs = batches[0].Arrival()
+	}
+	c, content := chunk.Encode(from, to, batches, mayCompress)
+	return keyOf(dir, c, firstMs), content
+}
+
 // parseKeys returns the chunks among the sorted keys of a directory. A chunk without batches has no
 // times in its key. It gets the time of the next chunk's first batch, so that the times never decrease.
 func parseKeys(dir string, keys []string) (objects []object) {

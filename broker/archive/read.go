@@ -142,7 +142,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 type Record struct {
 	ArrivalMs int64 // unless Exact is set, only a lower bound
 	Exact     bool
-	Size      uint64 // an estimate for this record and the next ones, in bytes
+	Size      uint64 // an estimate for this record and the next ones, in unpacked bytes
 }
 
 // Examine describes an archived record as well as it can before ctx ends. It loads the record's chunk
@@ -329,11 +329,13 @@ func (a *Archive) loadOf(c object) load {
 		}
 		a.downloaded.Add(int64(len(content)))
 		var ok bool
-		e.bytes = len(content)
 		e.batches, ok = c.Batches(content)
 		if a.damaged.set(c.key, !ok); !ok {
 			return 0, fmt.Errorf("%s %w: %s", c.key, errDamaged, remedy)
 		}
-		return int64(cap(content) + cap(e.batches)*batchCost), nil
+		for _, b := range e.batches {
+			e.bytes += b.UnpackedLen()
+		}
+		return int64(max(e.bytes, cap(content)) + cap(e.batches)*batchCost), nil
 	}}
 }

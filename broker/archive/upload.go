@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/broker/archive/chunk"
 	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -199,7 +198,8 @@ func (a *Archive) mayBeIncomplete(j *job) bool {
 	return j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
 }
 
-// isDue reports whether a shard's next chunk should be uploaded now.
+// isDue reports whether a shard's next chunk should be uploaded now. It counts the bytes on the disk, so
+// several complete chunks of compressed batches can wait, but no longer than an incomplete chunk.
 func (a *Archive) isDue(j *job) bool {
 	if j.oldestMs == 0 {
 		return false
@@ -264,7 +264,7 @@ func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, er
 	if first {
 		from = next
 	}
-	bytes, err := a.store(ctx, j.dir, chunk.Chunk{From: from, To: uint64(last.End())}, r.Batches)
+	bytes, err := a.store(ctx, j.dir, from, uint64(last.End()), r.Batches, true)
 	if err != nil {
 		return false, err
 	}
@@ -280,13 +280,12 @@ func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, er
 	return true, nil
 }
 
-// store uploads the chunk of a range of offsets, and returns its size.
-func (a *Archive) store(ctx context.Context, dir string, c chunk.Chunk, batches []stream.Batch) (uint64, error) {
-	content, firstMs := slices.Concat(batches...), int64(0)
-	if c.CRC = chunk.Checksum(content); len(batches) > 0 {
-		firstMs, c.LastMs = batches[0].Arrival(), batches[len(batches)-1].Arrival()
-	}
-	if err := a.put(ctx, keyOf(dir, c, firstMs), content); err != nil {
+// store uploads the chunk of the offsets [from, to), and returns the size that a listing shows.
+func (a *Archive) store(ctx context.Context, dir string, from, to uint64, batches []stream.Batch, mayCompress bool) (uint64, error) {
+	a.encoding <- struct{}{}
+	key, content := encode(dir, from, to, batches, mayCompress && a.control.Meta.State().AllHave(metadata.FeatureCompression))
+	<-a.encoding
+	if err := a.put(ctx, key, content); err != nil {
 		return 0, err
 	}
 	a.uploaded.Add(int64(len(content)))

@@ -78,19 +78,27 @@ func (n *node) view() *metadata.View {
 func (n *node) put(id stream.ShardID, letters string) (ms int64) {
 	n.t.Helper()
 	for _, letter := range letters {
-		var request [16]byte
-		rand.Read(request[:])
-		b := stream.NewBatch(nil, id, request, [16]byte{}, 0).AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: []byte{byte(letter)}})
-		stream.FinishBatch(b, 1)
-		proctest.Eventually(n.t, func() error { // a child shard may still be opening
-			r, err := n.broker.Data().Append(n.t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: refOf(id), Batch: slices.Clone(b)}}})
-			must(n.t, err)
-			if ms = r.Results[0].ArrivalMs; r.Results[0].Error != 0 {
-				return errors.New(r.Results[0].Detail)
-			}
-			return nil
-		})
+		ms = n.putData(id, []byte{byte(letter)}, stream.NoCodec)
 	}
+	return ms
+}
+
+func (n *node) putData(id stream.ShardID, data []byte, codec stream.Codec) (ms int64) {
+	n.t.Helper()
+	var request [16]byte
+	rand.Read(request[:])
+	b := stream.NewBatch(nil, id, request, [16]byte{}, 0).AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: data})
+	if stream.FinishBatch(b, 1); codec != stream.NoCodec {
+		b = b.Compress(nil, codec)
+	}
+	proctest.Eventually(n.t, func() error { // a child shard may still be opening
+		r, err := n.broker.Data().Append(n.t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{Shard: refOf(id), Batch: slices.Clone(b)}}})
+		must(n.t, err)
+		if ms = r.Results[0].ArrivalMs; r.Results[0].Error != 0 {
+			return errors.New(r.Results[0].Detail)
+		}
+		return nil
+	})
 	return ms
 }
 

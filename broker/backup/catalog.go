@@ -217,7 +217,7 @@ func List(ctx context.Context, b bucket.Bucket, series string) ([]Entry, error) 
 		m, err := readManifest(ctx, b, e.Name)
 		if err != nil {
 			e.Problem = "unreadable"
-		} else if m.Format == formatWithOmissions {
+		} else if slices.ContainsFunc(m.Parts, func(p *part) bool { return p.Omission != "" }) {
 			e.Problem = "incomplete"
 		}
 		return unlessLost(err)

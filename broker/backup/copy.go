@@ -15,7 +15,7 @@ import (
 	"shardstream/stream"
 )
 
-// chunkBytes is the size at which a chunk is complete. Tests lower it.
+// chunkBytes is the unpacked size at which a chunk is complete. Tests lower it.
 var chunkBytes = 16 << 20
 
 // earlierPins is how many chunks of earlier runs a part pins. A slow run of a copy of the cluster can
@@ -113,9 +113,9 @@ func (c *creator) usePrevious(p *part) {
 // copy stores a part's records from next up to end, and returns the offset that it has reached. If the
 // shard's start passes the copy, copy moves the part's start, and returns that.
 func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bool) (_ uint64, err error) {
-	open, content := chunk.Chunk{From: next}, []byte(nil)
+	stored, batches, size := next, []stream.Batch(nil), 0 // the open chunk has the offsets [stored, next)
 	store := func() error {
-		open.To, open.CRC = next, chunk.Checksum(content)
+		open, content := chunk.Encode(stored, next, batches, c.mayCompress)
 		o := bucket.Object{Key: p.dir(c.series) + open.Name(), Size: int64(len(content))}
 		if err := c.bucket.Put(ctx, o.Key, content); err != nil {
 			return err
@@ -123,12 +123,12 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 		c.written.Store(&o)
 		c.progress.Bytes.Add(o.Size)
 		p.Pins, p.added = append(p.Pins, open.CRC), append(p.added, object{o, open})
-		open, content = chunk.Chunk{From: next}, content[:0]
+		stored, batches, size = next, nil, 0
 		return nil
 	}
 	// skip gives a hole its own chunk, so that a listing shows the hole.
 	skip := func(to uint64) error {
-		if len(content) > 0 {
+		if size > 0 {
 			if err := store(); err != nil {
 				return err
 			}
@@ -177,21 +177,21 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 				}
 			}
 			c.progress.Done.Add(int64(uint64(b.End()) - next))
-			content, next, open.LastMs = append(content, b...), uint64(b.End()), b.Arrival()
+			batches, size, next = append(batches, b), size+b.UnpackedLen(), uint64(b.End())
 		}
 		switch {
 		case len(r.RawBatches) == 0 && r.LogStart > next:
 			err = skip(min(r.LogStart, end))
 		case next == from: // no batch comes before the end, so the rest is a hole
 			err = skip(end)
-		case next >= end || len(content) >= chunkBytes:
+		case next >= end || size >= chunkBytes:
 			err = store()
 		}
 		if err != nil {
 			return next, err
 		}
 	}
-	if errors.Is(err, ErrUnreadable) && next > open.From {
+	if errors.Is(err, ErrUnreadable) && next > stored {
 		if err := store(); err != nil {
 			return next, err
 		}

@@ -42,6 +42,8 @@ type creator struct {
 	source   Source
 	progress *Progress
 
+	mayCompress bool // all brokers had FeatureCompression at the start
+
 	series   string
 	have     inventory       // the readable chunks of the series at the start
 	previous map[string]part // the parts of the series' last backup, by directory
@@ -63,6 +65,7 @@ func Create(ctx context.Context, b bucket.Bucket, source Source, o Options, prog
 	if err != nil {
 		return r, err
 	}
+	c.mayCompress = metadata.Lacking(view.Brokers, metadata.FeatureCompression) == nil
 	warnings, err := c.chooseSeries(ctx, all, view)
 	if err == nil {
 		err = c.have.dropUnreadable(ctx, b)
@@ -266,11 +269,15 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
 			return "", fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
 		}
-		if _, reached := p.cover(have[p.dir(c.series)]); reached < p.End {
+		chain, reached := p.cover(have[p.dir(c.series)])
+		if reached < p.End {
 			return "", fmt.Errorf("objects below %s have vanished or gone to cold storage during the backup: run the backup again", p.dir(c.series))
 		}
 		if p.Omission != "" {
-			m.Format = formatWithOmissions
+			m.Format = max(m.Format, formatWithOmissions)
+		}
+		if slices.ContainsFunc(chain, object.Compressed) {
+			m.Format = formatCompressed
 		}
 	}
 	if o := c.written.Load(); o != nil {

@@ -2,9 +2,9 @@
 //
 // A bucket has three kinds of objects, and none ever changes:
 //
-//	backups/TIME                                      a manifest: the metadata, and each shard's offsets
-//	records/SERIES/STREAM/SHARD.ERA/FROM-TO-LAST-CRC  a chunk: the batches of the offsets [FROM, TO)
-//	series/SERIES/TIME                                empty; saves reading a manifest to learn its series
+//	backups/TIME                          a manifest: the metadata, and each shard's offsets
+//	records/SERIES/STREAM/SHARD.ERA/NAME  a chunk: the batches of a range of offsets
+//	series/SERIES/TIME                    empty; saves reading a manifest to learn its series
 //
 // Package chunk defines the chunks. Any chunks that cover a manifest's offsets will do, because committed
 // records never change within an era. So the backups of a series share their chunks, and an interrupted
@@ -41,10 +41,12 @@ const (
 	formatVersion = 1
 	// formatWithOmissions marks an incomplete backup, which earlier releases would restore without a warning.
 	formatWithOmissions = 2
-	seriesDir           = "series/"
-	manifestsDir        = "backups/"
-	recordsDir          = "records/"
-	nameLayout          = "20060102T150405.000Z"
+	// formatCompressed marks a backup with compressed chunks, which earlier releases would report as missing.
+	formatCompressed = 3
+	seriesDir        = "series/"
+	manifestsDir     = "backups/"
+	recordsDir       = "records/"
+	nameLayout       = "20060102T150405.000Z"
 	// shardsAtOnce limits the memory: each shard in progress holds about two chunks.
 	shardsAtOnce = 8
 )
@@ -158,13 +160,14 @@ func readManifest(ctx context.Context, b bucket.Bucket, name string) (*manifest,
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s%s %w: %w; delete it, and use another backup", manifestsDir, name, errDamaged, err)
-	case m.Format > formatWithOmissions:
+	case m.Format > formatCompressed:
 		return nil, fmt.Errorf("a newer release wrote the backup %s: use that release", name)
 	}
 	return &m, nil
 }
 
-// Progress counts the records of a running call. Other goroutines may read it.
+// Progress counts the records of a running call. Other goroutines may read it. Bytes are as stored: in the
+// log that a restore writes, and otherwise in the backup.
 type Progress struct{ Done, Total, Bytes atomic.Int64 }
 
 // each calls f for the items concurrently. It stops at the first error.

@@ -185,7 +185,7 @@ func letters(t *testing.T, b bucket.Bucket, name string) (all string) {
 	k, err := Open(t.Context(), b, Choice{Name: name})
 	must(t, err)
 	p := k.parts[slices.IndexFunc(k.parts, func(p *part) bool { return p.Shard == first })]
-	must(t, k.batches(t.Context(), p, new(Progress), func(b stream.Batch) error {
+	must(t, k.batches(t.Context(), p, false, new(Progress), func(b stream.Batch) error {
 		all += string(b[len(b)-1:])
 		return nil
 	}))

@@ -120,8 +120,9 @@ func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, 
 // Encrypted reports whether the restored cluster needs the keys of the previous cluster.
 func (k *Backup) Encrypted() bool { return k.view.HasDataKeys() }
 
-// batches passes the batches of a part to f, in order.
-func (k *Backup) batches(ctx context.Context, p *part, progress *Progress, f func(stream.Batch) error) error {
+// batches passes the batches of a part to f, in order. If forLog is set, it compresses them again.
+func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Progress, f func(stream.Batch) error) error {
+	var space []byte
 	next := p.Start
 	for _, c := range k.chunks[p] {
 		if next >= p.End {
@@ -131,26 +132,46 @@ func (k *Backup) batches(ctx context.Context, p *part, progress *Progress, f fun
 		if err != nil {
 			return err
 		}
+		codec := stream.NoCodec
+		if forLog {
+			codec = k.codecOf(p, c)
+		} else {
+			progress.Bytes.Add(c.Size)
+		}
 		for _, b := range batches {
 			if uint64(b.End()) <= next || uint64(b.End()) > p.End {
 				continue
+			}
+			if codec != stream.NoCodec && b.Flags() == 0 {
+				space = slices.Grow(space, b.CompressSpace())
+				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
+				b.Stamp(b.Epoch(), b.Base(), b.Arrival())
 			}
 			if err := f(b); err != nil {
 				return err
 			}
 			progress.Done.Add(int64(b.Count()))
-			progress.Bytes.Add(int64(len(b)))
 		}
 		next = c.To
 	}
 	return nil
 }
 
+// codecOf returns the codec for a chunk's batches in a restored log. The stream's setting applies if the backup
+// got the batches unpacked, as it does from the archive or with the command of an earlier release.
+func (k *Backup) codecOf(p *part, c object) stream.Codec {
+	s := k.state.Stream(uint64(p.Shard.Stream))
+	if c.Codec != stream.NoCodec || metadata.IsLedger(s) {
+		return c.Codec
+	}
+	return metadata.CodecOf(s, k.view.Brokers, pb.Compression_COMPRESSION_DEFAULT, false)
+}
+
 // Verify reads all records of the backup, and checks their checksums.
 func (k *Backup) Verify(ctx context.Context, progress *Progress) error {
 	progress.Total.Store(countRecords(k.parts))
 	return each(ctx, k.parts, func(ctx context.Context, p *part) error {
-		return k.batches(ctx, p, progress, func(stream.Batch) error { return nil })
+		return k.batches(ctx, p, false, progress, func(stream.Batch) error { return nil })
 	})
 }
 
@@ -168,7 +189,7 @@ func (k *Backup) Shares(nodes []string) (homes map[stream.ShardID]string, bytes 
 	for _, p := range k.parts {
 		for _, c := range k.chunks[p] {
 			if !k.goesToArchive(p) {
-				sizes[p] += c.Size
+				sizes[p] += cmp.Or(int64(c.BatchBytes), c.Size)
 			}
 		}
 	}
@@ -247,7 +268,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		if err == nil {
 			err = each(ctx, mine, func(ctx context.Context, p *part) error {
 				if a := r.Archived[p.Shard]; a != nil {
-					err := archive.Import(ctx, k.archive, p.Shard, a, func(f func(stream.Batch) error) error { return k.batches(ctx, p, progress, f) })
+					err := archive.Import(ctx, k.archive, p.Shard, a, func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) })
 					if err != nil {
 						return err
 					}
@@ -294,7 +315,8 @@ func (k *Backup) write(ctx context.Context, log *recordlog.Log, r *recordlog.Rep
 		}
 		return r.Skip(o)
 	}
-	err := k.batches(ctx, p, progress, func(b stream.Batch) error {
+	err := k.batches(ctx, p, true, progress, func(b stream.Batch) error {
+		progress.Bytes.Add(int64(len(b)))
 		if err := moveTo(b.Base()); err != nil {
 			return err
 		}

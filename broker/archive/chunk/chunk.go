@@ -1,7 +1,10 @@
 // Package chunk defines the objects in which backups and the archive keep records.
 //
-// A chunk has the batches of a range of a shard's offsets, byte for byte, so encrypted records stay
-// encrypted. It never changes. Its name is FROM-TO-LAST-CRC.
+// A chunk has the batches of a range of a shard's offsets, and never changes. Encrypted records stay
+// encrypted. The object has the batches byte for byte, or is compressed whole (zstd.go).
+//
+// A chunk's name is FROM-TO-LAST-CRC. If the object or one of its batches is compressed, -BYTES-CODEC
+// follows. Releases without compression ignore such a name, so they never rely on a chunk that they can't read.
 package chunk
 
 import (
@@ -15,27 +18,65 @@ import (
 // the shard.
 type Chunk struct {
 	From, To uint64
-	LastMs   int64  // arrival time of the last batch
-	CRC      uint32 // see Checksum
+	LastMs   int64 // arrival time of the last batch
+	// CRC is the CRC32C of what Batches returns. It does not depend on zstd's encoder, so a later release
+	// replaces a damaged chunk under the same name.
+	CRC uint32
+
+	// Only a compressed chunk has these fields. A restore needs them to size and fill a log.
+	BatchBytes uint32       // the size of the batches that Encode got
+	Codec      stream.Codec // the strongest codec among those batches
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Checksum returns the CRC32C of a chunk's whole content.
-func Checksum(content []byte) uint32 { return crc32.Checksum(content, castagnoli) }
+// Compressed reports whether the object or one of its batches is compressed.
+func (c Chunk) Compressed() bool { return c.BatchBytes != 0 }
 
+// Name returns the last part of the object's key.
 func (c Chunk) Name() string {
-	return fmt.Sprintf("%020d-%020d-%d-%08x", c.From, c.To, c.LastMs, c.CRC)
+	name := fmt.Sprintf("%020d-%020d-%d-%08x", c.From, c.To, c.LastMs, c.CRC)
+	if c.Compressed() {
+		name += fmt.Sprintf("-%d-%d", c.BatchBytes, c.Codec)
+	}
+	return name
 }
 
 // Parse returns the chunk with a name, and reports whether the name is valid.
 func Parse(name string) (c Chunk, ok bool) {
-	_, err := fmt.Sscanf(name, "%d-%d-%d-%x", &c.From, &c.To, &c.LastMs, &c.CRC)
-	return c, err == nil && c.Name() == name
+	_, _ = fmt.Sscanf(name, "%d-%d-%d-%x-%d-%d", &c.From, &c.To, &c.LastMs, &c.CRC, &c.BatchBytes, &c.Codec) // the last two are optional
+	return c, c.Name() == name && (c.Codec == stream.NoCodec || c.Codec == stream.S2 || c.Codec == stream.Zstd)
 }
 
-// Batches splits the chunk's content, and reports whether all checksums are right (I14).
+// Encode returns the chunk for the offsets [from, to), and its object's content. The content is never
+// larger than the batches. It is compressed whole only if mayCompress is set.
+func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, []byte) {
+	c, size := Chunk{From: from, To: to}, 0
+	for _, b := range batches {
+		c.LastMs, c.Codec, size = b.Arrival(), max(c.Codec, b.Codec()), size+len(b)
+	}
+	content := make([]byte, 0, size)
+	if mayCompress {
+		if packed, sum, ok := compress(content, batches, size-size/minGain); ok {
+			c.CRC, c.BatchBytes = sum, uint32(size)
+			return c, packed
+		}
+	}
+	for _, b := range batches {
+		content = append(content, b...)
+	}
+	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec {
+		c.BatchBytes = uint32(size)
+	}
+	return c, content
+}
+
+// Batches returns the batches in an object's content, and reports whether all checksums are right (I14).
+// Each batch is the one that Encode got, or its Plain form.
 func (c Chunk) Batches(content []byte) (batches []stream.Batch, ok bool) {
+	if content, ok = unpack(content); !ok {
+		return nil, false
+	}
 	var sum uint32
 	for len(content) > 0 {
 		b, err := stream.CheckBatch(content)

@@ -53,7 +53,7 @@ type arrivals struct {
 
 // arrived reports whether a record belongs to the load. If so, it adds the record's age to latency.
 func (a *arrivals) arrived(g client.Got, latency *hdrhistogram.Histogram) bool {
-	stamp, _, ours := a.puts.format.Read(g.Data)
+	stamp, ours := a.puts.format.Read(g.Data)
 	if ours {
 		since := time.Since(a.puts.began) - time.Duration(stamp.Nanos)
 		_ = latency.RecordValue(max(1, since.Microseconds()))

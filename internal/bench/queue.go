@@ -104,8 +104,8 @@ func (w *kinesisWorker) Receive(ctx context.Context, limit int, wait time.Durati
 	numbers := make([]int, 0, limit)
 	w.handles = w.handles[:0]
 	_, ok := client.ScanGetRecords(answer, func(g client.Got) {
-		stamp, damaged, ours := w.format.Read(g.Data)
-		if damaged || !ours {
+		stamp, ours := w.format.Read(g.Data)
+		if !ours || w.format.IsDamaged(g.Data) {
 			err = errors.New("a record is damaged, or another program puts into the stream")
 		}
 		numbers, w.handles = append(numbers, int(stamp.Seq)), append(w.handles, g.ReceiptHandle)

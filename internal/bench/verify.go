@@ -128,7 +128,7 @@ func (c *verifier) shard(ctx context.Context, conn *client.Conn, id string) erro
 }
 
 func (c *verifier) recordLocked(shard string, g client.Got) {
-	stamp, damaged, ours := c.puts.format.Read(g.Data)
+	stamp, ours := c.puts.format.Read(g.Data)
 	if !ours {
 		return
 	}
@@ -137,7 +137,7 @@ func (c *verifier) recordLocked(shard string, g client.Got) {
 		key = client.PartitionKey(stamp.Writer, stamp.Key)
 	}
 	if int(stamp.Writer) >= len(c.found) || stamp.Seq >= uint64(len(c.found[stamp.Writer])) || int(stamp.Key) >= c.puts.Keys ||
-		damaged || string(g.PartitionKey) != key {
+		c.puts.format.IsDamaged(g.Data) || string(g.PartitionKey) != key {
 		c.v.Damaged++
 		c.example("%s: record %s differs from what was put", shard, g.SequenceNumber)
 		return

@@ -6,6 +6,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"sync"
+
+	"github.com/cespare/xxhash/v2"
+	fastbase64 "github.com/segmentio/asm/base64"
 )
 
 // Stamp begins the data of every record of a load, and identifies the record.
@@ -35,30 +39,37 @@ func (s Stamp) put(dst []byte) {
 
 // Format holds what all records of one measurement have in common.
 type Format struct {
-	Run  uint64
-	tail []byte // base64 of what follows the stamp
+	Run      uint64
+	tailSize int       // of the base64 text that follows the stamp
+	tails    sync.Pool // of *tail
 }
 
-// NewFormat returns the format of records of size bytes, at least StampSize. The bytes
-// after the stamp are random, but the same in all records.
+// A tail is the memory for the bytes after a stamp.
+type tail struct{ raw, text []byte }
+
+// encode writes the base64 text of a record's tail to dst. data begins with the record's stamp, in base64.
+func (t *tail) encode(dst, data []byte) {
+	Fill(t.raw, xxhash.Sum64(data[:stampBase64]))
+	fastbase64.StdEncoding.Encode(dst[:len(t.text)], t.raw)
+}
+
+// NewFormat returns the format of records of size bytes, at least StampSize. The bytes after the stamp
+// are random, with the stamp as their seed. So no server can compress them, and a reader can check them.
 func NewFormat(size int) *Format {
-	f := &Format{Run: rand.Uint64()}
-	raw := make([]byte, size-StampSize)
-	source := rand.NewChaCha8([32]byte{1})
-	_, _ = source.Read(raw) // never fails
-	f.tail = base64.StdEncoding.AppendEncode(nil, raw)
+	f := &Format{Run: rand.Uint64(), tailSize: base64.StdEncoding.EncodedLen(size - StampSize)}
+	f.tails.New = func() any { return &tail{make([]byte, size-StampSize), make([]byte, f.tailSize)} }
 	return f
 }
 
 // Read returns the stamp of a record, given its data in base64. ok is false if the
-// record belongs to another run. damaged is true if the data after the stamp differs.
-func (f *Format) Read(data []byte) (s Stamp, damaged, ok bool) {
+// record belongs to another run.
+func (f *Format) Read(data []byte) (s Stamp, ok bool) {
 	if len(data) < stampBase64 {
-		return Stamp{}, false, false
+		return Stamp{}, false
 	}
 	var raw [StampSize]byte
 	if _, err := base64.StdEncoding.Decode(raw[:], data[:stampBase64]); err != nil {
-		return Stamp{}, false, false
+		return Stamp{}, false
 	}
 	s = Stamp{
 		Run:    binary.BigEndian.Uint64(raw[0:]),
@@ -67,7 +78,25 @@ func (f *Format) Read(data []byte) (s Stamp, damaged, ok bool) {
 		Seq:    binary.BigEndian.Uint64(raw[14:]),
 		Nanos:  int64(binary.BigEndian.Uint64(raw[22:])),
 	}
-	return s, !bytes.Equal(data[stampBase64:], f.tail), s.Run == f.Run
+	return s, s.Run == f.Run
+}
+
+// IsDamaged reports whether the rest of a record differs from what was sent with its stamp. data is in base64.
+func (f *Format) IsDamaged(data []byte) bool {
+	if len(data) != stampBase64+f.tailSize {
+		return true
+	}
+	t := f.tails.Get().(*tail)
+	defer f.tails.Put(t)
+	t.encode(t.text, data)
+	return !bytes.Equal(data[stampBase64:], t.text)
+}
+
+// isReleasedTail reports whether b is the tail that all records of release 1.0.0 and earlier share.
+func isReleasedTail(b []byte) bool {
+	shared := make([]byte, len(b))
+	_, _ = rand.NewChaCha8([32]byte{1}).Read(shared) // never fails
+	return bytes.Equal(b, shared)
 }
 
 // IsOfAnyRun reports whether a record of any measurement can have this data, which is in base64.
@@ -76,8 +105,10 @@ func IsOfAnyRun(data []byte) bool {
 	if err != nil || len(raw) < StampSize {
 		return false
 	}
-	s, damaged, _ := NewFormat(len(raw)).Read(data)
-	return !damaged && s.Run != 0 && s.Writer < 1<<24 && s.Seq < 1<<40 // the smallest records have only a stamp
+	f := NewFormat(len(raw))
+	s, _ := f.Read(data)
+	intact := !f.IsDamaged(data) || isReleasedTail(raw[StampSize:])
+	return intact && s.Run != 0 && s.Writer < 1<<24 && s.Seq < 1<<40 // the smallest records have only a stamp
 }
 
 // PartitionKey returns one of a writer's partition keys. The key always has 14 characters.
@@ -125,12 +156,11 @@ func newPut(f *Format, writer uint32, keys int) *Put {
 	return p
 }
 
-// appendRecord appends the JSON members of a record, with room for its stamp and key.
+// appendRecord appends the JSON members of a record, with room for its data and key.
 func (p *Put) appendRecord(body []byte) []byte {
 	body = append(body, `"Data":"`...)
 	p.data = append(p.data, len(body))
-	body = append(body, make([]byte, stampBase64)...)
-	body = append(body, p.format.tail...)
+	body = append(body, make([]byte, stampBase64+p.format.tailSize)...)
 	if len(p.keys) == 0 {
 		return append(body, '"')
 	}
@@ -146,18 +176,21 @@ func (p *Put) Count() int { return len(p.data) }
 // SkipTo sets the number of the next record.
 func (p *Put) SkipTo(seq uint64) { p.nextSeq = seq }
 
-// Next stamps the records with the writer's next numbers, and returns the first of these
+// Next writes the records with the writer's next numbers, and returns the first of these
 // numbers.
 func (p *Put) Next(nanos int64) (first uint64) {
 	first = p.nextSeq
-	body := p.Body()
+	body, t := p.Body(), p.format.tails.Get().(*tail)
+	defer p.format.tails.Put(t)
 	for i := range p.data {
 		var key uint16
 		if len(p.keys) > 0 {
 			key = uint16(p.nextSeq % uint64(len(p.keys)))
 			copy(body[p.key[i]:], p.keys[key])
 		}
-		Stamp{p.format.Run, p.writer, key, p.nextSeq, nanos}.put(body[p.data[i]:])
+		data := body[p.data[i]:]
+		Stamp{p.format.Run, p.writer, key, p.nextSeq, nanos}.put(data)
+		t.encode(data[stampBase64:], data)
 		p.nextSeq++
 	}
 	return first

@@ -6,18 +6,19 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
 	"shardstream/internal/wait"
 )
 
@@ -60,7 +61,7 @@ var mappingsDimension = dimension{
 	},
 }
 
-// nothing is a function that counts its records. While timed is set, it also takes each record's data for the time of its put.
+// nothing is a function that counts its records. While timed is set, it also takes the start of each record for the time of its put.
 type nothing struct {
 	records atomic.Int64
 	timed   atomic.Bool
@@ -79,7 +80,7 @@ func (f *nothing) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 		_ = json.Unmarshal(body, &event)
 		f.mu.Lock()
 		for _, record := range event.Records {
-			sent, _ := strconv.ParseInt(string(bytes.TrimSpace(record.Kinesis.Data)), 10, 64)
+			sent, _ := binary.Varint(record.Kinesis.Data)
 			f.latencies = append(f.latencies, float64(now.UnixNano()-sent)/1e6)
 		}
 		f.mu.Unlock()
@@ -134,8 +135,10 @@ var handlerDimension = dimension{
 			c := s.dial()
 			defer c.Close()
 			puts = append(puts, func() error {
-				now := time.Now().UnixNano()
-				return c.call(ctx, "PutRecord", object{"StreamName": streamName, "PartitionKey": fmt.Sprint(now), "Data": fmt.Appendf(nil, "%*d", recordSize, now)}, nil)
+				now, data := time.Now().UnixNano(), make([]byte, recordSize)
+				client.Fill(data, uint64(now))
+				binary.PutVarint(data, now)
+				return c.call(ctx, "PutRecord", object{"StreamName": streamName, "PartitionKey": fmt.Sprint(now), "Data": data}, nil)
 			})
 		}
 		paced, err := bench.Load{Connections: len(puts), Duration: seconds(10), Rate: 500, Size: recordSize}.Call(ctx, 1, puts)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
 	"shardstream/test/bench/servers"
 )
 
@@ -39,6 +40,7 @@ type natsQueue struct {
 func (q *natsQueue) Put(_ context.Context, first, n int) error {
 	data := make([]byte, recordSize)
 	for i := range n {
+		client.Fill(data, uint64(first+i))
 		binary.BigEndian.PutUint64(data, uint64(first+i))
 		q.producer.Publish("work", data)
 	}

@@ -201,6 +201,12 @@ func TestProfileHasItsOwnAuthority(t *testing.T) {
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
 	t.Setenv("AWS_CA_BUNDLE", filepath.Join(otherDir, "ca.crt"))
 	expectCLI(t, "stream list --profile dev", exitOK, "no streams")
+
+	const connected = "has vanished" // the server creates no stream
+	expectCLI(t, "bench put --profile dev", exitFailure, connected)
+	expectCLI(t, "bench put --endpoint "+server.URL, exitFailure, "unknown authority")
+	t.Setenv("AWS_CA_BUNDLE", filepath.Join(dir, "ca.crt"))
+	expectCLI(t, "bench put --endpoint "+server.URL, exitFailure, connected)
 }
 
 // A command's own AfterApply would hide that of its flags, and the command would ignore its profile.

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 
 	"shardstream/internal/values"
@@ -37,6 +39,19 @@ func LoadProfile(name string) (Profile, error) {
 		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region, CABundle: shared.CustomCABundle,
 		Broker: services["shardstream"]["broker"], Certs: services["shardstream"]["certs"],
 	}, nil
+}
+
+// Authorities returns the certificates of the profile's ca_bundle or of AWS_CA_BUNDLE, or nil if neither is set.
+func Authorities(ctx context.Context, profile string) (*x509.CertPool, error) {
+	options, err := profileOptions(profile)
+	if err != nil || profile == "" && os.Getenv("AWS_CA_BUNDLE") == "" {
+		return nil, err
+	}
+	cfg, err := LoadConfig(ctx, options...)
+	if client, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok {
+		return client.GetTransport().TLSClientConfig.RootCAs, err
+	}
+	return nil, err
 }
 
 // profileOptions returns the options with which a profile's key and certificates override those of the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -142,6 +143,12 @@ func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) error {
 	}
 	if f.Insecure {
 		target.SkipVerify()
+	} else if strings.HasPrefix(f.Endpoint, "https:") {
+		authorities, err := sdk.Authorities(e.Ctx, f.Profile)
+		if err != nil {
+			return err
+		}
+		target.Trust(authorities)
 	}
 	if f.Profile != "" {
 		signer, err := f.resolved.Client(e.Ctx)

@@ -13,6 +13,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"fmt"
 	"net"
@@ -70,6 +71,13 @@ func (t *Target) DynamoDB() *Target {
 func (t *Target) SkipVerify() {
 	if t.tls != nil {
 		t.tls.InsecureSkipVerify = true
+	}
+}
+
+// Trust makes https connections trust these authorities. nil stands for those of the system.
+func (t *Target) Trust(authorities *x509.CertPool) {
+	if t.tls != nil {
+		t.tls.RootCAs = authorities
 	}
 }
 

@@ -15,6 +15,9 @@ PEERS        ?= $(CACHE)/peers
 NATS         := $(PEERS)/nats-v2.15.4/nats-server
 KINESALITE   := $(PEERS)/kinesalite-3.3.3/node_modules/.bin/kinesalite
 FERROKINESIS := $(PEERS)/ferrokinesis-0.7.0/bin/ferrokinesis
+EARTHQUAKES  := $(PEERS)/vega-datasets-3.2.1/node_modules/vega-datasets/data/earthquakes.json
+# KAFKA=1 adds Apache Kafka to the parts compare and compression. It needs Java 17 and Maven.
+KAFKA_JARS   := $(if $(KAFKA),$(PEERS)/kafka/installed)
 
 $(PEERS)/nats-%/nats-server:
 	GOBIN=$(abspath $(@D)) $(GO) install github.com/nats-io/nats-server/v2@$*
@@ -25,16 +28,31 @@ $(PEERS)/kinesalite-%/node_modules/.bin/kinesalite:
 $(PEERS)/ferrokinesis-%/bin/ferrokinesis:
 	cargo install --quiet --locked --root $(PEERS)/ferrokinesis-$* --bin ferrokinesis ferrokinesis@$*
 
+$(PEERS)/vega-datasets-%/node_modules/vega-datasets/data/earthquakes.json:
+	npm install --silent --no-audit --no-fund --ignore-scripts --prefix $(PEERS)/vega-datasets-$* vega-datasets@$*
+
+$(PEERS)/kafka/installed: test/bench/kafka/pom.xml
+	rm -rf $(@D) && mvn --quiet -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
+	touch $@
+
 # The release that the benchmarks compare with. A clone without the releases' commits leaves it out.
 GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
 
 # COMPARE passes flags, such as COMPARE='-tables cluster -loads 16 -only two,jetstream -rounds 1'. COMPARE=-help lists
 # them. The program names the peers that could not be installed, and leaves them out.
 ## Measure puts, a stalling disk and a burst in both modes beside NATS JetStream and ferrokinesis, and check the aims (12 minutes).
-bench.compare: build $(GROWTH_RELEASE)
+bench.compare: build $(GROWTH_RELEASE) $(KAFKA_JARS)
 	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
 	@$(GO) run ./test/bench/compare -shardstream $(BIN) -before '$(GROWTH_RELEASE)' \
-	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) $(COMPARE)
+	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) -kafka '$(dir $(KAFKA_JARS))' $(COMPARE)
+
+# Release 1.0.0 is the last one that does not compress.
+PLAIN_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-254df38)
+
+## Measure real JSON, random records, reads and memory beside release 1.0.0 and NATS JetStream, and check the aims (20 minutes, 11 GB).
+bench.compression: build $(PLAIN_RELEASE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
+	@$(GO) run ./test/bench/compare -shardstream $(BIN) -release '$(PLAIN_RELEASE)' -tables json,random,shards,reads,memory \
+	  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (20 minutes, 6 GB).

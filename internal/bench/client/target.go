@@ -101,8 +101,14 @@ func (r *Request) Op() string { return r.op }
 func (r *Request) Body() []byte { return r.wire[r.body:] }
 
 func (t *Target) NewRequest(op string, body []byte) *Request {
-	r := &Request{op: op}
-	r.wire = t.appendHeader(make([]byte, 0, 512+len(body)), op, len(body))
+	r := &Request{wire: make([]byte, 0, 512+len(body))}
+	t.SetRequest(r, op, body)
+	return r
+}
+
+// SetRequest replaces a request, and reuses its memory.
+func (t *Target) SetRequest(r *Request, op string, body []byte) {
+	r.op, r.wire = op, t.appendHeader(r.wire[:0], op, len(body))
 	if t.credentials == nil {
 		// Some emulators only check that there is a signature.
 		r.wire = fmt.Appendf(r.wire, "X-Amz-Date: 20200101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 "+
@@ -111,7 +117,6 @@ func (t *Target) NewRequest(op string, body []byte) *Request {
 	r.wire = append(r.wire, "\r\n"...)
 	r.body = len(r.wire)
 	r.wire = append(r.wire, body...)
-	return r
 }
 
 func (t *Target) appendHeader(dst []byte, op string, bodyLen int) []byte {

@@ -4,7 +4,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -25,11 +24,11 @@ func aims(tables map[string][]column) string {
 		all, two float64
 	}{{sixteenConnections, 1.5, 2}, {oneConnection, 1.1, 1.3}, {batches, 2, 2}} {
 		row := aim.rate()
-		peer := bestPeer(cluster, row)
+		peer := find(cluster, "jetstream", row)
 		line(row, named("JetStream", peer), atLeast(find(cluster, "all", row), peer, aim.all), atLeast(find(cluster, "two", row), peer, aim.two))
 	}
 	row := sixteenConnections.processor()
-	peer := bestPeer(cluster, row)
+	peer := find(cluster, "jetstream", row)
 	line(row, named("JetStream", peer), atMost(find(cluster, "all", row), peer, 200), atMost(find(cluster, "two", row), peer, 150))
 
 	for _, aim := range []struct {
@@ -51,12 +50,9 @@ func aims(tables map[string][]column) string {
 	return b.String()
 }
 
-// find returns the median of a system in a row, or 0 if it was not measured.
+// find returns the best median of a system in a row, or 0 if it was not measured.
 func find(columns []column, key, row string) float64 {
-	if i := slices.IndexFunc(columns, func(c column) bool { return c.key == key }); i >= 0 {
-		return columns[i].median(row)
-	}
-	return 0
+	return best(columns, key, row).median(row)
 }
 
 func named(name string, v float64) string { return name + " " + cell(v, 0) }

@@ -16,6 +16,7 @@ func TestAimsCompareWithTheBetterLayout(t *testing.T) {
 			{key: "two", figures: []figure{{rate, 7000}, {processor, 140}}},
 			{key: "jetstream", peer: true, figures: []figure{{rate, 2000}, {processor, 350}}},
 			{key: "jetstream", peer: true, figures: []figure{{rate, 4000}, {processor, 700}}},
+			{key: "kafka", peer: true, figures: []figure{{rate, 5000}, {processor, 300}}},
 		},
 		"stall": {{key: "all", figures: []figure{{rowWorstP99, 200}}}, {key: "two", figures: []figure{{rowWorstP99, 16}}}},
 	})
@@ -40,5 +41,39 @@ func TestEachServerAndRoleHasAStall(t *testing.T) {
 	}
 	if want := []int{1, 2, 1, 3, 0}; !slices.Equal(got, want) {
 		t.Errorf("the turns are %v, want %v", got, want)
+	}
+}
+
+func TestCompressionAims(t *testing.T) {
+	rate := realBatches.rate()
+	got := compressionAims(map[string][]column{
+		"json": {
+			{key: "release", name: "old", figures: []figure{{rate, 100}, {rate, 200}, {rowOnDisk, 900}}},
+			{key: "all", name: "new", figures: []figure{{rate, 300}, {rate, 300}, {rowOnDisk, 300}}},
+			{key: "kafka", name: "Kafka", peer: true, figures: []figure{{rate, 200}}},
+			{key: "kafka", name: "Kafka, lz4", peer: true, figures: []figure{{rate, 400}}},
+			{key: "kafka", name: "Kafka, zstd", peer: true, figures: []figure{{rate, 250}}},
+		},
+		"memory": {{figures: []figure{{peakRow(random), 400}, {peakRow(zeros), 500}}}},
+	})
+	for _, want := range []string{
+		"new / old | 300 / 150 | 2.00 × | 1.50 to 3.00 | 1.6 ×: met |",
+		"new / Kafka | 300 / 200 | 1.50 × | 1.50 to 1.50 | 1.2 ×: met |",
+		"new / Kafka, lz4 | 300 / 400 | 0.75 × | 0.75 to 0.75 | 1.2 ×: **missed** |",
+		"old / new | 900 / 300 | 3.00 × | 3.00 to 3.00 | 3.5 ×: **missed** |",
+		"random / zeros | 400 / 500 | 0.80 × | 0.80 to 0.80 | 1 ×: **missed** |",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no line has %q:\n%s", want, got)
+		}
+	}
+}
+
+func TestWarmUpOutlastsADip(t *testing.T) {
+	rates := []float64{10, 20, 30, 40, 50, 35, 60, 60, 60, 60, 61, 60}
+	for n := range len(rates) + 1 {
+		if isRising(rates[:n]) != (n < len(rates)) {
+			t.Errorf("rising is %v after %v", isRising(rates[:n]), rates[:n])
+		}
 	}
 }

@@ -6,16 +6,21 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"shardstream/internal/bench"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
 	"shardstream/test/bench/servers"
+	"shardstream/test/harness/proctest"
 )
 
 const (
 	recordSize   = 1024
+	fullBatch    = 500
 	drainRecords = 300_000 // more than the tail caches of three brokers hold
 
 	rowBurstEnd = "seconds 8 to 10: records/s"
@@ -26,39 +31,83 @@ type load struct {
 	key, name          string
 	connections, batch int
 	warmUp             time.Duration // a cluster may move its leaders in this time
+
+	// Without a source, a Kinesis API gets the load of `shardstream bench`, and other systems get random records too.
+	records source
+	size    int // the mean bytes of a record in a batch
 }
 
 var (
-	oneConnection      = load{"1", "1 connection", 1, 0, time.Second / 2}
-	sixteenConnections = load{"16", "16 connections", 16, 0, 2 * time.Second}
-	batches            = load{"500", "batches of 500", 4, 500, time.Second}
+	oneConnection      = load{key: "1", name: "1 connection", connections: 1, warmUp: time.Second / 2}
+	sixteenConnections = load{key: "16", name: "16 connections", connections: 16, warmUp: 2 * time.Second}
+	batches            = batchesOf("batches of 500", nil)
+	wideBatches        = batchesOf(text.Count(manyShards)+" active shards", randomBytes(recordSize))
+	realBatches        = batchesOf("JSON in batches of 500", nil) // useFeatures sets the source
 )
+
+func batchesOf(name string, records source) load {
+	return load{"500", name, 4, fullBatch, time.Second, records, recordSize}
+}
+
+// useFeatures gives the load the features of a GeoJSON file.
+func (l *load) useFeatures(file string) error {
+	features, err := readFeatures(file)
+	if err == nil {
+		l.records, l.size = inTurn(features...), len(slices.Concat(features...))/len(features)
+	}
+	return err
+}
+
+// chosenLoads returns the lightest load first, because leaders that have spread gather only after a long calm.
+func chosenLoads() []load {
+	return slices.DeleteFunc([]load{oneConnection, sixteenConnections, batches}, func(l load) bool { return !listed(*loadKeys, l.key) })
+}
 
 func (l load) rate() string      { return l.name + ": records/s" }
 func (l load) processor() string { return l.name + ": processor µs per record" }
 
 func (l load) run(ctx context.Context, s stream, d time.Duration) (*bench.Result, error) {
-	return put(ctx, s, bench.Load{Connections: l.connections, Duration: d}, l.batch)
+	return l.put(ctx, s, bench.Load{Connections: l.connections, Duration: d})
 }
 
 // warm runs the load without measuring it. Batches continue until a journal of Shardstream reuses its
-// files, and every other system gets as many bytes.
-func (l load) warm(ctx context.Context, s stream) error {
-	for records := 0; ; {
+// files, which takes more records if they compress. Every other system gets the bytes of one journal.
+func (l load) warm(ctx context.Context, g *servers.Group, s stream) (records int64, err error) {
+	for {
 		r, err := l.run(ctx, s, l.warmUp)
-		if err != nil {
-			return err
+		stored, errStored := appended(ctx, g)
+		if err := cmp.Or(err, errStored); err != nil {
+			return 0, err
 		}
-		if records += int(r.Records); l.batch == 0 || records*recordSize >= *journal {
-			return nil
+		if records += r.Records; l.batch == 0 || int(records)*l.size >= *journal && int(stored) >= *journal*len(g.Brokers) {
+			return records, nil
 		}
 	}
 }
 
-// put runs a load. A refused record fails the measurement, because a refusal is cheaper than a put.
-func put(ctx context.Context, s stream, l bench.Load, batch int) (*bench.Result, error) {
-	l.Size, l.Keys = recordSize, 1000
-	r, err := s.Put(ctx, l, batch)
+// appended returns the bytes that Shardstream's brokers have appended to their logs.
+func appended(ctx context.Context, g *servers.Group) (sum float64, err error) {
+	for _, n := range g.Brokers {
+		bytes, err := n.Metric(ctx, "shardstream_log_appended_bytes_total")
+		if err != nil {
+			return 0, err
+		}
+		sum += bytes
+	}
+	return sum, nil
+}
+
+// put runs the load at a pace. A refused record fails the measurement, because a refusal is cheaper than a put.
+func (l load) put(ctx context.Context, s stream, pace bench.Load) (r *bench.Result, err error) {
+	switch k, isKinesis := s.(kinesisStream); {
+	case l.records != nil:
+		r, err = produce(ctx, s, pace, l.batch, l.records)
+	case isKinesis:
+		pace.Size, pace.Keys = recordSize, 1000
+		r, err = k.Put(ctx, pace, l.batch)
+	default:
+		r, err = produce(ctx, s, pace, max(l.batch, 1), randomBytes(recordSize))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -68,47 +117,64 @@ func put(ctx context.Context, s stream, l bench.Load, batch int) (*bench.Result,
 	return r, cmp.Or(ctx.Err(), r.Err())
 }
 
-// processorTime returns the microseconds of processor time that the servers use while f runs.
-func processorTime(g *servers.Group, f func() error) (float64, error) {
-	_, began, errBefore := g.Usage()
-	err := f()
-	_, ended, errAfter := g.Usage()
-	return float64((ended - began).Microseconds()), cmp.Or(err, errBefore, errAfter)
+// processorTime has microseconds.
+type processorTime struct{ servers, load float64 }
+
+// measure returns the result of f, and the processor time while f runs. work is for the names of profiles.
+func (s system) measure(ctx context.Context, g *servers.Group, work string, f func() (*bench.Result, error)) (*bench.Result, processorTime, error) {
+	awaitProfiles := func() error { return nil }
+	if *profiles != "" && !s.peer {
+		awaitProfiles = g.Profile(ctx, filepath.Join(*profiles, s.table+"-"+s.key+"-"+work), *duration)
+	}
+	used := func() (processorTime, error) {
+		_, theirs, errTheirs := g.Usage()
+		own, _, err := proctest.Usage(os.Getpid())
+		return processorTime{float64(theirs.Microseconds()), float64(own.Microseconds())}, cmp.Or(errTheirs, err)
+	}
+	a, errBefore := used()
+	r, err := f()
+	b, errAfter := used()
+	if err == nil {
+		err = r.Err()
+	}
+	return r, processorTime{b.servers - a.servers, b.load - a.load}, cmp.Or(err, errBefore, errAfter, awaitProfiles())
 }
 
-// puts measures the lightest load first, because leaders that have spread gather only after a long calm.
+// measure warms a system up and measures the load. records includes those of the warm-up.
+func (l load) measure(ctx context.Context, g *servers.Group, sys system, s stream) (figures []figure, records float64, err error) {
+	early, err := l.warm(ctx, g, s)
+	if err != nil {
+		return nil, 0, err
+	}
+	r, used, err := sys.measure(ctx, g, l.key, func() (*bench.Result, error) { return l.run(ctx, s, *duration) })
+	if err != nil {
+		return nil, 0, err
+	}
+	figures = []figure{
+		{l.rate(), r.RecordsPerSecond},
+		{l.name + ": p50 ms", r.Latency.P50},
+		{l.name + ": p99 ms", r.Latency.P99},
+		{l.processor(), used.servers / float64(r.Records)},
+		{l.name + ": the load's own µs per record", used.load / float64(r.Records)},
+	}
+	roles, err := sys.roles(ctx, g)
+	if sys.clustered {
+		figures = append(figures, figure{l.name + ": brokers that lead", float64(len(roles.leaders))})
+	}
+	return figures, float64(early + r.Records), err
+}
+
 func puts(ctx context.Context, g *servers.Group, sys system) (figures []figure, err error) {
 	s, err := sys.start(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range []load{oneConnection, sixteenConnections, batches} {
-		if !listed(*loadKeys, l.key) {
-			continue
-		}
-		if err := l.warm(ctx, s); err != nil {
-			return figures, fmt.Errorf("%s: %w", l.name, err)
-		}
-		var r *bench.Result
-		used, err := processorTime(g, func() (err error) {
-			r, err = l.run(ctx, s, *duration)
-			return err
-		})
+	for _, l := range chosenLoads() {
+		more, _, err := l.measure(ctx, g, sys, s)
 		if err != nil {
 			return figures, fmt.Errorf("%s: %w", l.name, err)
 		}
-		roles, err := sys.roles(ctx, g)
-		if err != nil {
-			return figures, err
-		}
-		figures = append(figures,
-			figure{l.rate(), r.RecordsPerSecond},
-			figure{l.name + ": p50 ms", r.Latency.P50},
-			figure{l.name + ": p99 ms", r.Latency.P99},
-			figure{l.processor(), used / float64(r.Records)})
-		if sys.clustered {
-			figures = append(figures, figure{l.name + ": brokers that lead", float64(len(roles.leaders))})
-		}
+		figures = append(figures, more...)
 	}
 	return figures, nil
 }
@@ -149,25 +215,19 @@ func drain(ctx context.Context, g *servers.Group, sys system) (figures []figure,
 	if err != nil {
 		return nil, err
 	}
-	s := started.(*bench.Stream)
+	s := started.(kinesisStream)
 	d := bench.Drain{Connections: *shards, Duration: time.Minute, Limit: 10_000, Records: drainRecords, Size: recordSize}
 	if _, err := s.Get(ctx, d); err != nil { // fills the stream
 		return nil, err
 	}
 	d.Records, d.Duration, d.Repeat = 0, *duration, true
 	for _, d.Limit = range []int{10_000, 1000} {
-		var r *bench.Result
-		used, err := processorTime(g, func() (err error) {
-			if r, err = s.Get(ctx, d); err != nil {
-				return err
-			}
-			return r.Err()
-		})
+		r, used, err := sys.measure(ctx, g, fmt.Sprint(d.Limit), func() (*bench.Result, error) { return s.Get(ctx, d) })
 		if err != nil {
 			return figures, err
 		}
 		name := text.Count(d.Limit) + " records a call"
-		figures = append(figures, figure{name + ": MB/s", r.MBPerSecond}, figure{name + ": processor µs per MB", used / float64(r.Bytes) * 1e6})
+		figures = append(figures, figure{name + ": MB/s", r.MBPerSecond}, figure{name + ": processor µs per MB", used.servers / float64(r.Bytes) * 1e6})
 	}
 	return figures, nil
 }

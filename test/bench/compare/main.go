@@ -1,8 +1,8 @@
 //go:build linux
 
-// Command compare measures Shardstream beside NATS JetStream, kinesalite and ferrokinesis, and prints
-// Markdown tables. The last table compares the figures with the project's aims. `make bench ONLY=compare`
-// runs this command. It needs Linux.
+// Command compare measures Shardstream beside its releases, NATS JetStream, Apache Kafka, kinesalite and
+// ferrokinesis, and prints Markdown tables. The last table compares the figures with the project's aims.
+// `make bench ONLY=compare` and `make bench ONLY=compression` run this command. It needs Linux.
 //
 // Each round starts every system with empty data directories, one system at a time. The systems take
 // turns, so that a busy minute of the machine does not hit one system alone.
@@ -13,6 +13,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -23,6 +24,7 @@ import (
 	"time"
 
 	"shardstream/internal/text"
+	"shardstream/test/bench/kafka"
 	"shardstream/test/bench/servers"
 	"shardstream/test/chaos/powerfs"
 )
@@ -31,18 +33,26 @@ var (
 	program      = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	brokerFlags  = flag.String("broker-flags", "", "more flags for the brokers of that program")
 	before       = flag.String("before", "", "an earlier Shardstream program, for the systems before and node-before")
+	release      = flag.String("release", "", "the program of release 1.0.0, for the systems release and node-release")
+	features     = flag.String("features", "", "a GeoJSON file, whose features are the records of the tables json and reads")
+	kafkaJars    = flag.String("kafka", "", "a folder with Kafka's jars; adds Kafka to the tables cluster and json")
+	kafkaCodecs  = flag.String("kafka-codecs", "none,snappy,lz4,zstd", "Kafka's codecs in the table json")
+	kafkaStep    = flag.Duration("kafka-step", 6*time.Second, "time for each of at least six steps of Kafka's warm-up; three times as much for single puts")
 	natsServer   = flag.String("nats-server", "nats-server", "a program to compare with")
 	kinesalite   = flag.String("kinesalite", "kinesalite", "a program to compare with")
 	ferrokinesis = flag.String("ferrokinesis", "ferrokinesis", "a program to compare with")
-	selected     = flag.String("tables", "cluster,node,stall,burst", "the tables to print; there is also drain")
-	loadKeys     = flag.String("loads", "1,16,500", "the loads of the tables cluster and node: 1 or 16 connections, or batches of 500")
+	selected     = flag.String("tables", "cluster,node,stall,burst", "the tables to print; there are also drain, json, random, shards, reads and memory")
+	loadKeys     = flag.String("loads", "1,16,500", "the loads of the tables cluster, node and random: 1 or 16 connections, or batches of 500")
 	only         = flag.String("only", "", "the systems to measure instead of each table's usual ones: "+
-		"all, two, all-spread, two-spread, built-in, before, jetstream, node, node-before, ferrokinesis, kinesalite")
+		"all, two, all-spread, two-spread, built-in, small, off, before, release, jetstream, kafka, kafka-synced, "+
+		"node, node-small, node-off, node-before, node-release, ferrokinesis, kinesalite")
 	rounds    = flag.Int("rounds", 3, "measurements of each figure, of which the tables show the median; the burst has half as many, and the stall one")
-	duration  = flag.Duration("duration", 3*time.Second, "time for each load of the tables cluster, node and drain")
+	duration  = flag.Duration("duration", 3*time.Second, "time for each load, except in the tables stall, burst and memory")
 	journal   = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
 	stallRate = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
 	shards    = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
+	memoryGB  = flag.Float64("memory-gb", 10, "gigabytes of zeros, and of random bytes, in the table memory")
+	profiles  = flag.String("profiles", "", "a directory for CPU profiles of Shardstream's servers in the last round, named TABLE-SYSTEM-LOAD-SERVER.pprof")
 )
 
 // A comparison is the plan for one table.
@@ -51,10 +61,12 @@ type comparison struct {
 	usual, others []system // others run only if -only names them
 	rounds        int
 	measure       func(context.Context, *servers.Group, system) ([]figure, error)
-	unavailable   error // why this machine can't run the comparison
+	kafkaLoads    []load // warm Kafka up
+	unavailable   error  // why this machine can't run the comparison
 }
 
-func comparisons() []comparison {
+// comparisons returns two groups of tables, each with its own aims.
+func comparisons() (speed, compression []comparison) {
 	all := threeNodes("all", "`all`", *program, separateGateway, "--acknowledge", "all")
 	two := threeNodes("two", "`two`", *program, separateGateway, "--acknowledge", "two")
 	allSpread := threeNodes("all-spread", "`all`, spread", *program, separateGateway, "--acknowledge", "all", "--leaders", "spread")
@@ -69,8 +81,8 @@ func comparisons() []comparison {
 	}
 	return []comparison{
 		{
-			name: "cluster", rounds: *rounds, measure: puts,
-			usual: append([]system{all, two}, jetStreams...), others: []system{allSpread, twoSpread, builtIn, earlier},
+			name: "cluster", rounds: *rounds, measure: puts, kafkaLoads: chosenLoads(),
+			usual: slices.Concat([]system{all, two}, jetStreams, kafkas("none")), others: []system{allSpread, twoSpread, builtIn, earlier},
 			caption: "Puts with three replicas, synced before the answer. JetStream runs with `sync_interval: always`. " +
 				"Each of its clients connects to the leader of one stream, and sends a batch as 500 publishes in one write.",
 		},
@@ -94,7 +106,7 @@ func comparisons() []comparison {
 			name: "drain", rounds: *rounds, measure: drain, usual: []system{all, node}, others: []system{two, allSpread, earlier, earlierNode},
 			caption: fmt.Sprintf("GetRecords in JSON with one connection per shard, repeatedly over %s records.", text.Count(drainRecords)),
 		},
-	}
+	}, compressionTables(all, two, node, jetStreams)
 }
 
 // listed reports whether a list with commas has the name.
@@ -103,6 +115,10 @@ func listed(list, name string) bool { return slices.Contains(strings.Split(list,
 // checkFlags returns an error if a flag names something that does not exist.
 func checkFlags(all []comparison) error {
 	known := map[string][]string{"only": {""}, "loads": {oneConnection.key, sixteenConnections.key, batches.key}}
+	known["kafka-codecs"] = slices.Collect(maps.Keys(kafka.Codecs))
+	if *kafkaJars == "" && strings.Contains(*only, "kafka") {
+		return errors.New("-only names Kafka, which needs -kafka")
+	}
 	for _, c := range all {
 		known["tables"] = append(known["tables"], c.name)
 		for _, s := range slices.Concat(c.usual, c.others) {
@@ -119,23 +135,37 @@ func checkFlags(all []comparison) error {
 	if min(*rounds, *shards, *stallRate) < 1 {
 		return errors.New("-rounds, -shards and -stall-rate must be at least 1")
 	}
+	if *memoryGB < 0.4 {
+		return errors.New("-memory-gb must be at least 0.4, which is one batch for each reader")
+	}
 	return nil
 }
 
 func main() {
 	flag.Parse()
-	all := comparisons()
+	if listed(*selected, "json") || listed(*selected, "reads") {
+		if err := realBatches.useFeatures(*features); err != nil {
+			fmt.Fprintf(os.Stderr, "the tables json and reads need -features: %v\n", err)
+			os.Exit(2)
+		}
+	}
+	speed, compression := comparisons()
+	all := slices.Concat(speed, compression)
 	if err := checkFlags(all); err != nil {
 		fmt.Fprintf(os.Stderr, "%v; see -help\n", err)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	fmt.Printf("Servers and load share %d cores. Records have %s, and the stream has %s. Figures are medians of %s.\n",
+	fmt.Printf("Servers and load share %d cores. Unless a table says otherwise, records have %s of random bytes, and the stream has %s. Figures are medians of %s.\n",
 		runtime.NumCPU(), text.Bytes(recordSize), text.Plural(*shards, "shard"), text.Plural(*rounds, "round"))
 	fmt.Println("A ratio compares a figure with the best other product in its row. Processor time is the sum over all servers.")
+	if *kafkaJars != "" {
+		fmt.Println("Kafka runs with `acks=all` and `min.insync.replicas=2`. It syncs only in the columns that say so, with `flush.messages=1`.")
+	}
+	isSelected := func(c comparison) bool { return listed(*selected, c.name) }
 	status, tables := 0, make(map[string][]column)
 	for _, c := range all {
-		if !listed(*selected, c.name) || ctx.Err() != nil {
+		if !isSelected(c) || ctx.Err() != nil {
 			continue
 		}
 		var ok bool
@@ -143,7 +173,12 @@ func main() {
 			status = 1
 		}
 	}
-	fmt.Printf("\nThe aims, beside the better layout of JetStream in each row.\n\n%s", aims(tables))
+	if slices.ContainsFunc(speed, isSelected) {
+		fmt.Printf("\nThe aims, beside the better layout of JetStream in each row.\n\n%s", aims(tables))
+	}
+	if slices.ContainsFunc(compression, isSelected) {
+		fmt.Printf("\nThe measured aims of compression, beside JetStream's better layout, and Kafka's default and best codec.\n\n%s", compressionAims(tables))
+	}
 	stop()
 	os.Exit(status)
 }
@@ -175,11 +210,19 @@ func (c comparison) run(ctx context.Context) (columns []column, ok bool) {
 	for _, s := range systems {
 		columns = append(columns, column{key: s.key, name: s.name, peer: s.peer})
 	}
+	k, err := c.startKafka(ctx, systems)
+	if err != nil {
+		fmt.Printf("FAILED: Kafka: %v\n", err)
+		return nil, false
+	}
+	if k != nil {
+		defer k.Close()
+	}
 	ok = true
 	for round := range c.rounds {
 		for turn := range systems {
 			i, began := (round+turn)%len(systems), time.Now()
-			figures, err := c.once(ctx, systems[i])
+			figures, err := c.once(ctx, k, systems[i])
 			if ctx.Err() != nil {
 				return nil, false
 			}
@@ -195,7 +238,11 @@ func (c comparison) run(ctx context.Context) (columns []column, ok bool) {
 	return columns, ok
 }
 
-func (c comparison) once(ctx context.Context, s system) ([]figure, error) {
+func (c comparison) once(ctx context.Context, k *kafka.Cluster, s system) ([]figure, error) {
+	if s.kafka != nil {
+		return c.onceOnKafka(ctx, k, s)
+	}
+	s.table = c.name
 	g, err := servers.NewGroup(s.program)
 	if err != nil {
 		return nil, err

@@ -32,13 +32,14 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 	if err != nil {
 		return nil, err
 	}
+	var singles load
 	// Each connection rests for longer than a stall, so the puts keep coming at their rate.
 	l := bench.Load{Connections: int(float64(*stallRate)*stallLength.Seconds()*4/3) + 1, Duration: time.Second / 2, Rate: float64(*stallRate)}
-	if _, err := put(ctx, s, l, 0); err != nil {
+	if _, err := singles.put(ctx, s, l); err != nil {
 		return nil, err
 	}
 	l.Duration = stallPeriod / 4
-	calm, err := put(ctx, s, l, 0) // shows what the machine and FUSE cost
+	calm, err := singles.put(ctx, s, l) // shows what the machine and FUSE cost
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 			time.Sleep(stallLength)
 			disks[server].Heal()
 		})
-		result, err := put(ctx, s, l, 0)
+		result, err := singles.put(ctx, s, l)
 		if timer.Stop(); err != nil {
 			return nil, err
 		}

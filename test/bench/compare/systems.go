@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,6 +25,8 @@ type system struct {
 	peer          bool // the system is another product
 	clustered     bool // the system is a cluster of Shardstream
 	start         func(context.Context, *servers.Group) (stream, error)
+	kafka         *kafkaSettings // nil for other products
+	table         string         // for the names of profiles
 }
 
 // roles has the numbers of the brokers that lead the metadata and that lead shards.
@@ -65,9 +66,15 @@ func (r roles) of(server int) (names []string) {
 	return names
 }
 
-// A stream takes a load. It is a *bench.Stream for every system with the Kinesis API.
-type stream interface {
-	Put(ctx context.Context, l bench.Load, batch int) (*bench.Result, error)
+// compressing returns the system with another default of compression.
+func (s system) compressing(key, setting string) system {
+	start := s.start
+	s.key, s.name = key, s.name+", `"+setting+"`"
+	s.start = func(ctx context.Context, g *servers.Group) (stream, error) {
+		g.GatewayFlags = []string{"--compression", setting}
+		return start(ctx, g)
+	}
+	return s
 }
 
 // A layout adds Shardstream's processes, and returns those that serve the Kinesis API.
@@ -75,18 +82,18 @@ type layout func(*servers.Group) []*cluster.Node
 
 func shardstream(key, name, program string, l layout, flags []string) system {
 	return system{key: key, name: name, program: program, start: func(ctx context.Context, g *servers.Group) (stream, error) {
-		g.BrokerFlags = slices.Concat([]string{"--pprof", "--journal-budget", strconv.Itoa(*journal)}, flags)
-		g.GatewayFlags = []string{"--pprof", "--transition-delay", "0s"}
+		g.BrokerFlags = slices.Concat(g.BrokerFlags, []string{"--pprof", "--journal-budget", strconv.Itoa(*journal)}, flags)
+		g.GatewayFlags = append(g.GatewayFlags, "--pprof", "--transition-delay", "0s")
 		gateways := l(g)
 		if err := cluster.Up(ctx, g.Nodes()...); err != nil {
 			return nil, err
 		}
-		return open(ctx, g, gateways...)
+		return open(ctx, g, "compare", *shards, gateways...)
 	}}
 }
 
 func threeNodes(key, name, program string, l layout, flags ...string) system {
-	if key != "before" {
+	if key != "before" && key != "release" {
 		flags = append(flags, strings.Fields(*brokerFlags)...)
 	}
 	s := shardstream(key, name, program, l, append(flags, "--shutdown-timeout", "1s"))
@@ -110,21 +117,19 @@ func builtInGateways(g *servers.Group) []*cluster.Node {
 	return g.Brokers
 }
 
-// open creates the stream. Puts spread their connections over the gateways.
-func open(ctx context.Context, g *servers.Group, gateways ...*cluster.Node) (stream, error) {
-	cfg := bench.Config{Name: "compare", Shards: *shards, Keep: true}
+// open creates a stream. Puts spread their connections over the gateways.
+func open(ctx context.Context, g *servers.Group, name string, shards int, gateways ...*cluster.Node) (s kinesisStream, err error) {
+	cfg := bench.Config{Name: name, Shards: shards, Endpoint: gateways[0].Endpoint(), Keep: true}
 	for _, gateway := range gateways {
 		target, err := client.NewTarget(gateway.Endpoint())
 		if err != nil {
-			return nil, err
+			return s, err
 		}
 		cfg.Gateways = append(cfg.Gateways, target)
 	}
-	var s *bench.Stream
 	for _, cfg.Target = range cfg.Gateways { // every gateway must know the stream
-		var err error
-		if s, err = bench.Open(ctx, cfg); err != nil {
-			return nil, err
+		if s.Stream, err = bench.Open(ctx, cfg); err != nil {
+			return s, err
 		}
 		opened := s
 		g.Cleanup(func() { opened.Close(ctx) })
@@ -143,7 +148,7 @@ func emulator(name, program string) system {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		for { // kinesalite has no URL that reports readiness
-			if s, err := open(ctx, g, n); err == nil || wait.For(ctx, 100*time.Millisecond) != nil {
+			if s, err := open(ctx, g, "compare", *shards, n); err == nil || wait.For(ctx, 100*time.Millisecond) != nil {
 				return s, err
 			}
 		}
@@ -160,29 +165,4 @@ func jetStream(streams int) system {
 		return leaders, err
 	}
 	return system{key: "jetstream", name: "JetStream, " + text.Plural(streams, "stream"), program: *natsServer, peer: true, start: start}
-}
-
-// natsStreams holds the address of each stream's leader.
-type natsStreams []string
-
-// Put binds each connection to one stream and its leader. That saves NATS a hop, and keeps its batches whole.
-func (leaders natsStreams) Put(ctx context.Context, l bench.Load, batch int) (*bench.Result, error) {
-	data, records := make([]byte, l.Size), max(batch, 1)
-	rand.Read(data)
-	var connections []func() error
-	for i := range l.Connections {
-		c, err := servers.DialNATS(leaders[i%len(leaders)])
-		if err != nil {
-			return nil, err
-		}
-		defer c.Close()
-		subject := fmt.Sprint("s", i%len(leaders))
-		connections = append(connections, func() error {
-			for range records {
-				c.Publish(subject, data)
-			}
-			return c.Confirm(records)
-		})
-	}
-	return l.Call(ctx, records, connections)
 }

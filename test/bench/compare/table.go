@@ -25,17 +25,23 @@ type column struct {
 }
 
 // median returns the median of a row's figures, or 0 if the column has none.
-func (c column) median(row string) float64 {
-	var values []float64
+func (c column) median(row string) float64 { return median(c.values(row)) }
+
+// values returns a row's figures in the order of the rounds.
+func (c column) values(row string) (values []float64) {
 	for _, f := range c.figures {
 		if f.row == row {
 			values = append(values, f.value)
 		}
 	}
+	return values
+}
+
+func median(values []float64) float64 {
 	if len(values) == 0 {
 		return 0
 	}
-	slices.Sort(values)
+	values = slices.Sorted(slices.Values(values))
 	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
 
@@ -71,11 +77,25 @@ func table(columns []column) string {
 // bestPeer returns the best median of a row among the peers, or 0 if no peer has one.
 func bestPeer(columns []column, row string) (best float64) {
 	for _, c := range columns {
-		if v := c.median(row); c.peer && v > 0 && (best == 0 || (v > best) == strings.HasSuffix(row, "/s")) {
+		if v := c.median(row); c.peer && isBetter(row, v, best) {
 			best = v
 		}
 	}
 	return best
+}
+
+// best returns the column with the best median of a row among those with a key. It is empty if none has the row.
+func best(columns []column, key, row string) (found column) {
+	for _, c := range columns {
+		if c.key == key && isBetter(row, c.median(row), found.median(row)) {
+			found = c
+		}
+	}
+	return found
+}
+
+func isBetter(row string, v, other float64) bool {
+	return v > 0 && (other == 0 || (v > other) == strings.HasSuffix(row, "/s"))
 }
 
 // cell formats a figure with its ratio to base. 0 stands for a figure that was not measured.

@@ -5,19 +5,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"shardstream/test/harness/cluster"
 )
 
 // A cost is what the servers have used.
@@ -60,25 +56,13 @@ func valueOf(lines []byte, name string) float64 {
 
 // costOf returns the cost while f runs, which takes about d. name is for the profiles' files; if it is empty, there are none.
 func (s *system) costOf(ctx context.Context, name string, d time.Duration, f func() error) (cost, error) {
-	var profiling sync.WaitGroup
-	errs := make([]error, len(s.group.Nodes()))
-	for i, v := range s.group.Nodes() {
-		if s.profile != "" && name != "" {
-			profiling.Go(func() { errs[i] = saveProfile(ctx, v, s.profile+"-"+name, d) })
-		}
+	awaitProfiles := func() error { return nil }
+	if s.profile != "" && name != "" {
+		awaitProfiles = s.group.Profile(ctx, filepath.Join(*profiles, s.profile+"-"+name), d)
 	}
 	a, errBefore := s.used()
 	err := f()
 	b, errAfter := s.used()
-	profiling.Wait()
 	return cost{b.processor - a.processor, b.gateway - a.gateway, b.read - a.read, b.written - a.written},
-		cmp.Or(ctx.Err(), errBefore, errAfter, err, errors.Join(errs...))
-}
-
-func saveProfile(ctx context.Context, v *cluster.Node, name string, d time.Duration) error {
-	profile, err := v.Get(ctx, fmt.Sprint("/debug/pprof/profile?seconds=", math.Ceil(d.Seconds())))
-	if err = cmp.Or(err, os.MkdirAll(*profiles, 0o755)); err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(*profiles, name+"-"+v.Name+".pprof"), []byte(profile), 0o644)
+		cmp.Or(ctx.Err(), errBefore, errAfter, err, awaitProfiles())
 }

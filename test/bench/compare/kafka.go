@@ -1,0 +1,135 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"shardstream/test/bench/kafka"
+	"shardstream/test/bench/servers"
+)
+
+// kafkaSettings are what the columns of Kafka differ in. All columns and rounds of a table share one
+// cluster, because its warm-up is long. That cluster idles during the turns of other systems.
+type kafkaSettings struct {
+	synced bool
+	codec  kafka.Codec
+}
+
+// kafkas returns Kafka's default and its synced form with each codec, or nothing without -kafka.
+func kafkas(codecs ...string) (systems []system) {
+	if *kafkaJars == "" {
+		return nil
+	}
+	for _, codec := range codecs {
+		name := "Kafka"
+		if codec != "none" {
+			name += ", " + codec
+		}
+		systems = append(systems,
+			system{key: "kafka", name: name, program: "java", peer: true, kafka: &kafkaSettings{false, kafka.Codecs[codec]}},
+			system{key: "kafka-synced", name: name + ", synced", program: "java", peer: true, kafka: &kafkaSettings{true, kafka.Codecs[codec]}})
+	}
+	return systems
+}
+
+type kafkaStream struct {
+	*kafka.Topic
+	codec kafka.Codec
+}
+
+func (s kafkaStream) stored(_ context.Context, g *servers.Group) (float64, error) {
+	return g.FileBytes(s.Segments())
+}
+
+func (s kafkaStream) producer(int) (producer, error) { return s.NewProducer(s.codec) }
+
+// withTopic calls f with a new topic, and verifies that the topic has all records.
+func withTopic(ctx context.Context, k *kafka.Cluster, synced bool, f func(*kafka.Topic) error) error {
+	t, err := k.NewTopic(ctx, *shards, synced)
+	if err != nil {
+		return err
+	}
+	defer syscall.Sync()
+	return cmp.Or(f(t), t.Verify(), t.Delete(ctx))
+}
+
+// onceOnKafka is like once. It returns no figures unless the records are stored.
+func (c comparison) onceOnKafka(ctx context.Context, k *kafka.Cluster, s system) (figures []figure, err error) {
+	err = withTopic(ctx, k, s.kafka.synced, func(t *kafka.Topic) (err error) {
+		s.start = func(context.Context, *servers.Group) (stream, error) { return kafkaStream{t, s.kafka.codec}, nil }
+		figures, err = c.measure(ctx, k.Group, s)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return figures, nil
+}
+
+// startKafka returns a warm cluster, or nil if none of the systems needs one.
+func (c comparison) startKafka(ctx context.Context, systems []system) (*kafka.Cluster, error) {
+	codecs := make(map[kafka.Codec]bool)
+	for _, s := range systems {
+		if s.kafka != nil {
+			codecs[s.kafka.codec] = true
+		}
+	}
+	if len(codecs) == 0 {
+		return nil, nil
+	}
+	k, err := kafka.Start(ctx, *kafkaJars)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range c.kafkaLoads {
+		if err := warmKafka(ctx, k, l, codecs); err != nil {
+			k.Close()
+			return nil, err
+		}
+	}
+	return k, nil
+}
+
+// warmKafka runs a load in steps until its rate stops rising. The codecs share each step.
+func warmKafka(ctx context.Context, k *kafka.Cluster, l load, codecs map[kafka.Codec]bool) error {
+	step := *kafkaStep
+	if l.batch == 0 {
+		step *= 3 // the rate of small puts rises slowly, for more than a minute
+	}
+	var rates []float64
+	for isRising(rates) {
+		rate := 0.0
+		err := withTopic(ctx, k, false, func(t *kafka.Topic) error {
+			for codec := range codecs {
+				r, err := l.run(ctx, kafkaStream{t, codec}, step/time.Duration(len(codecs)))
+				if err != nil {
+					return err
+				}
+				rate += r.RecordsPerSecond / float64(len(codecs))
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		rates = append(rates, rate)
+		fmt.Fprintf(os.Stderr, "warming Kafka, %s %s\n", l.rate(), number(rate))
+	}
+	fmt.Printf("With %s, Kafka's rate stopped rising after %s.\n\n", l.name, step*time.Duration(len(rates)))
+	return nil
+}
+
+// isRising reports whether the last three rates exceed the previous three by 2 %, or are too few to tell.
+func isRising(rates []float64) bool {
+	if len(rates) < 6 {
+		return true
+	}
+	r := rates[len(rates)-6:]
+	return r[3]+r[4]+r[5] > 1.02*(r[0]+r[1]+r[2])
+}

@@ -1,0 +1,90 @@
+package servers
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"shardstream/test/harness/cluster"
+)
+
+// Profile starts a CPU profile of each Shardstream server, for the file PREFIX-NAME.pprof. It rounds d up to seconds.
+func (g *Group) Profile(ctx context.Context, prefix string, d time.Duration) (wait func() error) {
+	var profiling sync.WaitGroup
+	errs := make([]error, len(g.Nodes()))
+	for i, n := range g.Nodes() {
+		profiling.Go(func() {
+			profile, err := n.Get(ctx, fmt.Sprint("/debug/pprof/profile?seconds=", math.Ceil(d.Seconds())))
+			if errs[i] = cmp.Or(err, os.MkdirAll(filepath.Dir(prefix), 0o755)); errs[i] == nil {
+				errs[i] = os.WriteFile(prefix+"-"+n.Name+".pprof", []byte(profile), 0o644)
+			}
+		})
+	}
+	return func() error {
+		profiling.Wait()
+		return errors.Join(errs...)
+	}
+}
+
+// PeakMemory returns the sum of each server's highest resident memory since its start, in bytes.
+func (g *Group) PeakMemory() (sum int, err error) {
+	for _, pid := range g.PIDs() {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		_, rest, _ := strings.Cut(string(status), "VmHWM:")
+		var kib int
+		if _, missing := fmt.Sscan(rest, &kib); missing != nil {
+			return 0, fmt.Errorf("the memory of process %d: %w", pid, cmp.Or(err, missing))
+		}
+		sum += kib << 10
+	}
+	return sum, nil
+}
+
+var socketLine = regexp.MustCompile(`(\S+) +(\S+) +users:.*?pid=(\d+)(?:.* bytes_received:(\d+))?`)
+
+// BytesBetweenBrokers returns the bytes that have passed the open TCP connections between the servers other
+// than gateways. It needs the program ss.
+func (g *Group) BytesBetweenBrokers(ctx context.Context) (sum int, err error) {
+	out, err := exec.CommandContext(ctx, "ss", "--tcp", "--info", "--numeric", "--processes", "--oneline").Output()
+	if err != nil {
+		return 0, fmt.Errorf("ss, of iproute2: %w", err)
+	}
+	isBroker := make(map[string]bool)
+	for _, n := range g.Nodes() {
+		isBroker[strconv.Itoa(n.Cmd.Process.Pid)] = n.Role != cluster.Gateway
+	}
+	type socket struct{ local, remote string }
+	received := make(map[socket]int)
+	for _, m := range socketLine.FindAllStringSubmatch(string(out), -1) {
+		if isBroker[m[3]] {
+			received[socket{m[1], m[2]}], _ = strconv.Atoi(m[4]) // ss omits a count of 0
+		}
+	}
+	for s := range received {
+		sum += received[socket{s.remote, s.local}]
+	}
+	return sum, nil
+}
+
+// FileBytes returns the size of the files that match a pattern in the servers' data directories.
+func (g *Group) FileBytes(pattern string) (sum float64, err error) {
+	files, err := filepath.Glob(filepath.Join(g.Dir, "node-*", pattern))
+	for _, file := range files {
+		info, err := os.Stat(file)
+		if err != nil {
+			return 0, err
+		}
+		sum += float64(info.Size())
+	}
+	return sum, err
+}

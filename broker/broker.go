@@ -177,6 +177,9 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if err != nil {
 		return b, fmt.Errorf("can't register this node in the metadata: %w", err)
 	}
+	if err := b.raiseFormat(running); err != nil {
+		return b, err
+	}
 	if err := b.openShards(ctx, running, incarnation); err != nil {
 		return b, err
 	}

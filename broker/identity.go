@@ -22,10 +22,6 @@ import (
 	"shardstream/stream"
 )
 
-// formatVersion is the version of the data directory's format. A program refuses
-// directories with a newer version.
-const formatVersion = 1
-
 // identity is the content of identity.json.
 type identity struct {
 	ClusterID     string        `json:"cluster_id"`
@@ -90,9 +86,9 @@ func newIdentity(dir, path string, explicit, fallback stream.NodeID, lone bool) 
 			return identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
 		}
 	}
-	id := identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: formatVersion}
-	if lone { // a node with peers gets its cluster id later
-		id.ClusterID = uuid.NewString()
+	id := identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: plainFormat}
+	if lone { // a node with peers gets its cluster id later, and its peers may run an earlier release
+		id.ClusterID, id.FormatVersion = uuid.NewString(), formatVersion
 	}
 	if explicit != "" {
 		id.NodeID = explicit

@@ -60,10 +60,20 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	id := identity{ClusterID: "c", NodeID: "n", DiskID: "d", FormatVersion: formatVersion + 1}
 	id.Checksum = id.checksum()
-	text := `{"cluster_id":"c","node_id":"n","disk_id":"d","format_version":2,"checksum":"` + id.Checksum + `"}`
+	text := `{"cluster_id":"c","node_id":"n","disk_id":"d","format_version":3,"checksum":"` + id.Checksum + `"}`
 	must(t, os.WriteFile(filepath.Join(dir, "identity.json"), []byte(text), 0o644))
 	if _, err := loadIdentity(dir, "", "n", true); err == nil || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatal(err)
+	}
+}
+
+func TestFormatRisesWithTheLevel(t *testing.T) {
+	dir := t.TempDir()
+	id := identity{ClusterID: "c", NodeID: "test", DiskID: "disk-one", FormatVersion: plainFormat}
+	must(t, id.save(dir))
+	defer closeBroker(t, open(t, dir))
+	if id, err := loadIdentity(dir, "", "", true); err != nil || id.FormatVersion != formatVersion {
+		t.Errorf("format %d, %v", id.FormatVersion, err)
 	}
 }
 

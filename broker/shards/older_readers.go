@@ -4,6 +4,9 @@ import "shardstream/stream"
 
 // forReader returns the batches in a form that a reader with the known flags understands. They end before a
 // batch that has no such form. If that is the first one, forReader fails.
+//
+// The Kind is Internal for the sake of 1.0.0's gateways. They log its text as an error, and answer with a 500, so
+// clients keep their position and retry. Invalid would blame the client's request, and they hide a retryable Kind's text.
 func forReader(batches []stream.Batch, known uint32) (_ []stream.Batch, err error) {
 	unknown := ^(byte(known) | stream.FlagEncrypted)
 	for i, b := range batches {
@@ -11,7 +14,7 @@ func forReader(batches []stream.Batch, known uint32) (_ []stream.Batch, err erro
 			continue
 		}
 		if batches[i], err = b.Plain(); err == nil && batches[i].Flags()&unknown != 0 {
-			err = stream.Errorf(stream.Invalid, "broker.Read", "shard %s has records that are both compressed and encrypted, "+
+			err = stream.Errorf(stream.Internal, "broker.Read", "shard %s has records that are both compressed and encrypted, "+
 				"which this gateway or command can't read: update it to the brokers' release", b.Shard())
 		}
 		if err != nil && i > 0 {

@@ -26,7 +26,7 @@ func limited(t *testing.T) (b *Broker, s *pb.Stream, now *time.Duration) {
 }
 
 // send appends count records of the given size in one batch. It retries until the node
-// serves the shard.
+// serves the shard. The codec varies with the request and the attempt, which must make no difference.
 func send(t *testing.T, b *Broker, s *pb.Stream, request, invocation byte, attempt uint16, count, size int, part bool) *pb.AppendResult {
 	t.Helper()
 	for {
@@ -35,6 +35,11 @@ func send(t *testing.T, b *Broker, s *pb.Stream, request, invocation byte, attem
 			batch = batch.AppendRecord(stream.Record{PartitionKey: []byte("k"), Data: bytes.Repeat([]byte("d"), size-1), Ordinal: uint16(i)})
 		}
 		stream.FinishBatch(batch, count)
+		if codec := []stream.Codec{stream.NoCodec, stream.S2, stream.Zstd}[(uint16(request)+attempt)%3]; codec != stream.NoCodec {
+			if batch = batch.Compress(nil, codec); count > 100 && !batch.Compressed() {
+				t.Fatal("the records do not compress")
+			}
+		}
 		r, err := b.Data().Append(t.Context(), &pb.AppendRequest{Batches: []*pb.ShardBatch{{
 			Shard: &pb.ShardRef{StreamId: s.Id}, Batch: batch, Part: part,
 		}}})

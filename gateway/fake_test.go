@@ -148,7 +148,7 @@ func newFakeBroker(now func() time.Time) *fakeBroker {
 			Id: "c1", TokenKey: make([]byte, 32), NextStreamId: 1, NextReplicaId: 1, AccountId: testAccount,
 			Limits: &pb.Limits{Shards: 200, OnDemandStreams: 3},
 		},
-		nodes:   []*pb.Broker{{NodeId: "n1", GrpcAddress: "addr-1", State: pb.BrokerState_BROKER_STATE_LIVE}},
+		nodes:   []*pb.Broker{{NodeId: "n1", GrpcAddress: "addr-1", State: pb.BrokerState_BROKER_STATE_LIVE, FeatureLevel: metadata.FeatureLevel}},
 		streams: make(map[uint64]*pb.Stream), shards: make(map[uint64][]*pb.Shard),
 		logs: make(map[stream.ShardID]*fakeLog), watchers: make(map[*fakeWatch]bool),
 		tailing: make(map[*fakeTail]bool), broken: make(map[*fakeTail]stream.Kind),
@@ -277,7 +277,7 @@ func (f *fakeBroker) addNode(id string) {
 	defer f.settle()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.nodes = append(slices.Clone(f.nodes), &pb.Broker{NodeId: id, GrpcAddress: "addr-" + id})
+	f.nodes = append(slices.Clone(f.nodes), &pb.Broker{NodeId: id, GrpcAddress: "addr-" + id, FeatureLevel: metadata.FeatureLevel})
 	f.publishLocked(&pb.MetadataEvent{Brokers: f.nodes})
 }
 
@@ -565,11 +565,11 @@ func (d fakeData) Read(_ context.Context, in *pb.ReadRequest, _ ...grpc.CallOpti
 		if b.End() <= max(stream.Offset(in.Offset), log.start) || records >= int(in.MaxRecords) {
 			continue
 		}
-		if len(out.Batches) > 0 && size+len(b) > int(in.MaxBytes) {
+		if len(out.Batches) > 0 && size+b.UnpackedLen() > int(in.MaxBytes) {
 			break
 		}
 		out.Batches = append(out.Batches, b)
-		size += len(b)
+		size += b.UnpackedLen()
 		records += int(b.End() - max(stream.Offset(in.Offset), b.Base()))
 	}
 	return out, nil

@@ -169,7 +169,7 @@ func TestLeaseWriteTakesEffectOnce(t *testing.T) {
 }
 
 func TestLeasesWaitForTheUpdate(t *testing.T) {
-	e := newEnv(t)
+	e := newEnv(t, func(_ *Config, f *fakeBroker) { f.nodes[0].FeatureLevel = metadata.FeatureLeases - 1 })
 	e.lease("", e.clock.now(), "CreateTable", newTable("app-1"), "until all brokers")
 }
 

@@ -530,6 +530,8 @@ func TestConcurrentPuts(t *testing.T) {
 	seen := 0
 	for id, log := range e.broker.logs {
 		for _, b := range log.batches {
+			b, err := b.Plain()
+			must(t, err)
 			for _, r := range b.Records() {
 				if string(r.Data) != string(r.PartitionKey) {
 					t.Fatalf("shard %v: key %s, data %s", id, r.PartitionKey, r.Data)

@@ -668,10 +668,11 @@ keys: [{access-key: A, secret-key: s, tenant: a}]`))
 	w.broker.resharding = true
 	w.broker.addNode("n2")
 	var gateways []*Gateway
-	for _, cluster := range []pb.ClusterClient{w.broker, lateCluster{w.broker, w}} {
+	for i, cluster := range []pb.ClusterClient{w.broker, lateCluster{w.broker, w}} {
 		g, err := New(Config{
 			Cluster: cluster, WatchSilence: time.Hour, KeyProvider: &testProvider{}, Credentials: keys, NoConsole: true,
-			Data: func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
+			Compression: []pb.Compression{pb.Compression_COMPRESSION_SMALL, pb.Compression_COMPRESSION_FAST}[i], // so attempts differ in their codec
+			Data:        func(node, _ string) (pb.DataClient, error) { return modelData{world: w, node: node}, nil },
 		}, nil)
 		must(t, err)
 		gateways = append(gateways, g)
@@ -757,6 +758,8 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 				}
 				encrypted++
 			}
+			b, err := b.Plain()
+			must(w.t, err)
 			for offset, r := range b.Records() {
 				created := int64(0)
 				for _, m := range w.broker.shards[w.stream] {

@@ -276,6 +276,7 @@ func (f *fakeBroker) logged(id uint64, number uint32) string {
 	defer f.mu.Unlock()
 	var all []string
 	for _, b := range f.logs[stream.ShardID{Stream: stream.StreamID(id), Number: number}].batches {
+		b, _ = b.Plain() // the gateway has built it
 		for _, r := range b.Records() {
 			all = append(all, string(r.Data))
 		}

@@ -53,7 +53,7 @@ func script() []apiCall {
 	put := func(text string) (calls []apiCall) {
 		var records []m
 		for i, key := range []string{"0", quarter, "170141183460469231731687303715884105728", "255211775190703847597530955573826158592"} {
-			record := m{"PartitionKey": fmt.Sprint("key ", i), "ExplicitHashKey": key, "Data": []byte(text)}
+			record := m{"PartitionKey": fmt.Sprint("key ", i), "ExplicitHashKey": key, "Data": fmt.Appendf(nil, "%-1100s", text)} // worth compressing
 			calls = append(calls, apiCall{"PutRecord", stream(record)})
 			records = append(records, record)
 		}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/metadata"
+	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -56,24 +58,40 @@ func TestUpdateAndRollback(t *testing.T) {
 		update(program, c.Brokers[:2]...)
 		update(before, c.Brokers[:2]...)
 	}
-	update(program, c.Brokers...)
-
+	update(program, c.Brokers[:2]...)
 	last := c.Brokers[2]
-	restart(t, last, before)
-	if metadata.FeatureLevel > previousLevel {
-		last.Wait(t) // its release is too old
-		// The raft leader refuses the broker, or the broker first finds an entry of the new release.
-		if why := last.LastLines(1); !strings.Contains(why, "an older release") && !strings.Contains(why, "fields that this program does not know") {
-			t.Errorf("the log of %s does not say that the release is too old:\n%s", last.Name, last.LastLines(20))
-		}
-		last.Program = program
-		last.Start(t)
+	if previousLevel < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
+		t.Error("a batch was compressed before the last broker's update")
 	}
-	awaitHealthyCluster(t, last)
+	update(program, last)
+	proctest.Eventually(t, func() error {
+		if !datadir.HasCompressed(c.Brokers[0].Dir) || !datadir.HasCompressed(last.Dir) {
+			return errors.New("no batch is compressed after the update")
+		}
+		return nil
+	})
+
+	// The first broker has seen the level rise while it ran, and the last one at its start.
+	for n, signal := range map[*broker]syscall.Signal{c.Brokers[0]: syscall.SIGKILL, last: syscall.SIGTERM} {
+		n.Signal(t, signal)
+		n.Wait(t)
+		n.Program = before
+		n.Start(t)
+		if metadata.FeatureLevel > previousLevel {
+			n.Wait(t) // its release is too old
+			// The directory's format must stop the broker. The metadata would do so only after the record log is open.
+			if !strings.Contains(n.LastLines(1), "only knows formats up to") {
+				t.Errorf("the log of %s does not say that the release is too old:\n%s", n.Name, n.LastLines(20))
+			}
+			n.Program = program
+			n.Start(t)
+		}
+		awaitHealthyCluster(t, n)
+	}
 
 	for _, l := range loads {
 		l.NoErrors(t)
-		c.verify(t, l)
+		c.verify(t, l) // through the old gateway
 	}
 	for _, p := range []*process{c.gateway, newer, c.Brokers[0], c.Brokers[1], last} {
 		p.Stop(t, syscall.SIGTERM)

@@ -43,13 +43,13 @@ const (
 	largeRecord = 1_250_000 // bytes; above the default limit
 )
 
-// put puts a batch of records. Their data is JSON, and unique in the stream.
+// put puts a batch of records. Their data is JSON that compresses, and is unique in the stream.
 func (w *work) put(t *testing.T, s *site, stream string) {
 	t.Helper()
 	var records []any
 	for range batch {
 		n := len(w.written[stream])
-		data := fmt.Sprintf(`{"stream":%q,"n":%d}`, stream, len(w.deleted)+n)
+		data := fmt.Sprintf(`{"stream":%q,"n":%d,"note":"%0300d"}`, stream, len(w.deleted)+n, 0)
 		records = append(records, m{"PartitionKey": fmt.Sprint("clé ", n), "Data": []byte(data)})
 		w.written[stream] = append(w.written[stream], data)
 	}
@@ -97,6 +97,9 @@ func (w *work) fill(t *testing.T, s *site) {
 	})
 	s.awaitActive(t, "StreamDescriptionSummary.StreamStatus", kinesis+"DescribeStreamSummary", m{"StreamName": "again"})
 	w.deleted, w.written["again"] = w.written["again"], nil
+	if s.compression {
+		s.run(t, "stream", "compression", "again", "small")
+	}
 	w.put(t, s, "again")
 
 	if s.undelete {

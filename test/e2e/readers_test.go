@@ -70,7 +70,7 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 			all.Go(func() {
 				t.Run(reader.name+"/"+event.name, func(t *testing.T) {
 					r := &reading{readersSite: site, t: t, name: reader.name + "-" + event.name, want: reader.want[i]}
-					r.event = func() { event.happen(r) }
+					r.stream, r.event = r.name, func() { event.happen(r) }
 					proctest.CreateStream(t, r.api, r.name, 1)
 					if r.put("abcdef"); event.split {
 						proctest.Split(t, r.api, r.name, stream.ShardName(0), "2")
@@ -93,15 +93,25 @@ func TestEveryReaderThroughEveryEvent(t *testing.T) {
 
 // readersSite is a broker behind a scriptedLeader, a gateway, and a function. Channels and the function write below dir.
 type readersSite struct {
-	leader        *scriptedLeader
-	endpoint, dir string
-	api           *kinesis.Client
+	leader                *scriptedLeader // may be nil
+	broker, endpoint, dir string
+	gatewayFlags          []string
+	api                   *kinesis.Client
 }
 
 func startReadersSite(t *testing.T) *readersSite {
+	s := newReadersSite(t)
+	s.leader = startScriptedLeader(t, start(t, "--ephemeral", "--no-deliver").operator)
+	s.broker = s.leader.address
+	c := cluster.New(t, program)
+	c.Brokers = []*cluster.Node{{GRPC: s.broker}}
+	s.use(t, c.Add(cluster.Gateway, "gateway", s.gatewayFlags...))
+	return s
+}
+
+// newReadersSite starts only the function.
+func newReadersSite(t *testing.T) *readersSite {
 	dir := t.TempDir()
-	broker := start(t, "--ephemeral", "--no-deliver")
-	s := &readersSite{leader: startScriptedLeader(t, broker.operator), dir: dir}
 	function := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var event struct {
 			Records [1]struct{ Kinesis struct{ Data []byte } }
@@ -114,22 +124,25 @@ func startReadersSite(t *testing.T) *readersSite {
 		}
 	}))
 	t.Cleanup(function.Close)
-	c := cluster.New(t, program)
-	c.Brokers = []*cluster.Node{{GRPC: s.leader.address}}
-	gateway := c.Add(cluster.Gateway, "gateway", "--transition-delay", "0s", "--request-timeout", "2m", "--queues-on-provisioned",
-		"--delivery-endpoint", "file://"+dir, "--function", "handle="+function.URL)
+	return &readersSite{dir: dir, gatewayFlags: []string{
+		"--transition-delay", "0s", "--request-timeout", "2m", "--queues-on-provisioned",
+		"--delivery-endpoint", "file://" + dir, "--function", "handle=" + function.URL,
+	}}
+}
+
+// use starts the gateway of the readers.
+func (s *readersSite) use(t *testing.T, gateway *cluster.Node) {
 	gateway.StartAndWait(t)
 	s.endpoint = gateway.Endpoint()
 	s.api = client(s.endpoint, wholeStreams)
-	return s
 }
 
 // reading is one pair of a reader and an event.
 type reading struct {
 	*readersSite
 	script
-	t               *testing.T
-	name, got, want string
+	t                       *testing.T
+	stream, name, got, want string
 }
 
 func (r *reading) put(letters string) {
@@ -142,7 +155,7 @@ func (r *reading) put(letters string) {
 }
 
 func (r *reading) view() *metadata.View {
-	v, err := health.Look(r.t.Context(), nil, []string{r.leader.address})
+	v, err := health.Look(r.t.Context(), nil, []string{r.broker})
 	must(r.t, err)
 	return v.Meta
 }
@@ -199,7 +212,7 @@ func (r *reading) awaitFiles(pattern string, arrange func([]byte) []byte) {
 		paths, _ := filepath.Glob(filepath.Join(r.dir, pattern))
 		for _, path := range paths {
 			content, _ := os.ReadFile(path)
-			got = append(got, strings.ReplaceAll(string(content), "\n", "")...)
+			got = append(got, strings.ReplaceAll(abridged(string(content)), "\n", "")...)
 		}
 		if r.got = string(got); arrange == nil {
 			return r.hasLast()
@@ -210,28 +223,28 @@ func (r *reading) awaitFiles(pattern string, arrange func([]byte) []byte) {
 }
 
 func (r *reading) create(kind, name string, flags ...string) {
-	succeeds(r.t, append([]string{kind, "create", name, r.name, "--from", "trim-horizon", "--endpoint", r.endpoint}, flags...)...)
+	succeeds(r.t, append([]string{kind, "create", name, r.stream, "--from", "trim-horizon", "--endpoint", r.endpoint}, flags...)...)
 }
 
 // print starts a command whose output goes to the pair's file.
-func (r *reading) print(command string, args ...string) {
+func (r *reading) print(command, source string, args ...string) {
 	out, err := os.Create(filepath.Join(r.dir, r.name))
 	must(r.t, err)
 	defer out.Close()
-	cmd := exec.Command(program, append([]string{command, r.name, "--endpoint", r.endpoint}, args...)...)
+	cmd := exec.Command(program, append([]string{command, source, "--endpoint", r.endpoint}, args...)...)
 	cmd.Stdout, cmd.Env = out, clientEnv()
 	proctest.Start(r.t, command, out.Name()+".log", cmd)
 }
 
 func (r *reading) tail() {
-	r.print("tail", "--from", "trim-horizon", "--poll-interval", "20ms")
+	r.print("tail", r.stream, "--from", "trim-horizon", "--poll-interval", "20ms")
 	r.awaitFiles(r.name, nil)
 }
 
 func (r *reading) queue() {
 	r.create("queue", r.name)
-	r.print("work", "--", "cat")
-	r.awaitFiles(r.name, func(got []byte) []byte { slices.Sort(got); return slices.Compact(got) }) // a queue may repeat a record
+	r.print("work", r.name, "--", "cat")
+	r.awaitFiles(r.name, func(got []byte) []byte { return slices.Compact(sorted(got)) }) // a queue may repeat a record
 }
 
 func (r *reading) mapping() {
@@ -241,11 +254,15 @@ func (r *reading) mapping() {
 
 func (r *reading) channel() {
 	r.create("channel", r.name, "--bucket", r.name, "--format", "string", "--freshness", "1s", "--key-template", "data/part")
-	r.awaitFiles(r.name+"/data/part*", func(got []byte) []byte { slices.Sort(got); return got })
+	r.awaitChannel()
 }
 
+func (r *reading) awaitChannel() { r.awaitFiles(r.name+"/data/part*", sorted) }
+
+func sorted(letters []byte) []byte { return slices.Sorted(slices.Values(letters)) }
+
 func (r *reading) getRecords() {
-	c := history.NewConsumer(r.api, r.name)
+	c := history.NewConsumer(r.api, r.stream)
 	must(r.t, c.Begin(r.t.Context(), &types.ShardFilter{Type: types.ShardFilterTypeAtTrimHorizon}))
 	r.until(func() bool { // MillisBehindLatest must not be 0 before the end
 		idle, err := c.Round(r.t.Context())
@@ -253,17 +270,17 @@ func (r *reading) getRecords() {
 		return idle
 	})
 	for _, read := range c.Reads {
-		r.got += read.Value
+		r.got += abridged(read.Value)
 	}
 }
 
 func (r *reading) subscribe() {
-	arn := proctest.RegisterConsumer(r.t, r.api, r.name, "c")
+	arn := proctest.RegisterConsumer(r.t, r.api, r.stream, r.name)
 	for children := []types.ChildShard{{ShardId: new(stream.ShardName(0))}}; len(children) > 0; {
 		var err error
 		earlier := r.got
 		_, children, err = follow(r.t.Context(), r.api, arn, *children[0].ShardId, func(records []string) bool {
-			r.got = earlier + strings.Join(records, "")
+			r.got = earlier + abridged(strings.Join(records, ""))
 			return r.hasLast()
 		})
 		must(r.t, err)
@@ -276,7 +293,7 @@ func (r *reading) liveTail() { r.poll("tail") }
 func (r *reading) poll(route string) {
 	c, cursor, gone := newCaller(r.t, r.endpoint), "", 0
 	r.until(func() bool {
-		answer := c.call("POST streams/"+r.name+"/"+route, fmt.Sprintf(`{"fromMs":1,"cursor":%q}`, cursor))
+		answer := c.call("POST streams/"+r.stream+"/"+route, fmt.Sprintf(`{"fromMs":1,"cursor":%q}`, cursor))
 		if strings.HasPrefix(answer, "429 ") {
 			return false
 		}
@@ -290,7 +307,7 @@ func (r *reading) poll(route string) {
 			r.t.Fatal(answer)
 		}
 		for _, record := range out.Records {
-			r.got += string(record.Data)
+			r.got += abridged(string(record.Data))
 		}
 		cursor, gone = out.Cursor, gone+out.Expired
 		return out.Done || route == "tail" && r.hasLast()
@@ -299,7 +316,7 @@ func (r *reading) poll(route string) {
 }
 
 func (r *reading) backup() {
-	args := []string{"backup", filepath.Join(r.dir, r.name), "--broker", r.leader.address}
+	args := []string{"backup", filepath.Join(r.dir, r.name), "--broker", r.broker}
 	if _, stderr, status := proctest.Command(program, nil, args...); strings.Contains(stderr, "was recovered during the backup") {
 		succeeds(r.t, args...)
 	} else if status != 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/broker/archive/chunk"
 	"shardstream/test/harness/proctest"
 )
 
@@ -43,11 +44,29 @@ func encryption(w *world) {
 	})
 	w.promise("backups and the archive never have an encrypted record in plain form", func() {
 		for path, content := range w.objects(w.path("copies")) {
-			if bytes.Contains(content, []byte(secretMark)) {
+			if bytes.Contains(w.unpacked(path, content), []byte(secretMark)) {
 				w.failf("%s has one", path)
 			}
 		}
 	})
+}
+
+// unpacked returns a file's content. If it is a chunk, no compression hides its text.
+func (w *world) unpacked(path string, content []byte) (text []byte) {
+	c, ok := chunk.Parse(filepath.Base(path))
+	if !ok {
+		return content
+	}
+	batches, ok := c.Batches(content)
+	if !ok {
+		w.failf("%s is damaged", path)
+	}
+	for _, b := range batches {
+		plain, err := b.Plain()
+		w.must(err)
+		text = append(text, plain...)
+	}
+	return text
 }
 
 // objects returns the content of the files below a directory, by path. Files may come and go meanwhile.

@@ -34,6 +34,7 @@ var features = []func(*world){
 	disks,
 	faults,
 	verdicts,
+	compression,
 }
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.

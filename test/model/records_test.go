@@ -87,7 +87,7 @@ func (w *world) putKeys(s *stream, keys []string) {
 func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
 	in, batch := &kinesis.PutRecordsInput{StreamName: &s.name}, make([]record, len(keys))
 	for i, key := range keys {
-		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.records)+i)
+		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.records)+i) + padding
 		if s.encrypted {
 			value += secretMark
 		}

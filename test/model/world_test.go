@@ -174,7 +174,7 @@ func omitted(name string) bool {
 // failf ends the run.
 func (w *world) failf(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("seed %d, step %d, %s: %s", w.seed, w.step(), w.checking, fmt.Sprintf(format, args...))
+	w.t.Fatalf("seed %d, step %d, %s: %s", w.seed, w.step(), w.checking, strings.ReplaceAll(fmt.Sprintf(format, args...), padding, ""))
 }
 
 func (w *world) must(err error) {

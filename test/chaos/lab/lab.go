@@ -266,6 +266,12 @@ func (l *Lab) Cluster(ctx context.Context, command string, args ...string) (stri
 	return l.nodes.Operate(ctx, append([]string{"cluster", command}, args...)...)
 }
 
+// SetCompression runs `shardstream stream compression`.
+func (l *Lab) SetCompression(ctx context.Context, stream, setting string) error {
+	_, err := l.nodes.Operate(ctx, "stream", "compression", stream, setting)
+	return err
+}
+
 // Consumers runs `shardstream consumers COMMAND` with the addresses of all brokers.
 func (l *Lab) Consumers(ctx context.Context, command string, args ...string) (string, error) {
 	return l.nodes.Operate(ctx, append([]string{"consumers", command}, args...)...)

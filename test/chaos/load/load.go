@@ -45,7 +45,7 @@ type Config struct {
 	// gateway and each initial shard. A prober puts to the shard's first hash key, and so measures how
 	// long that key accepts no writes.
 	Probe   time.Duration
-	Padding int // maximum number of bytes that are added to a record's data; default 200
+	Padding int // maximum number of random bytes that are added to a record's data; default 200
 	Seed    uint64
 	// Observe gets the result of each call of the probers and of the readers that poll a shard. The subject
 	// is "STREAM/SHARD", or "STREAM/" if the shard is unknown.

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/judge"
+	"shardstream/test/harness/pack"
 )
 
 // write sends one put request at a time until ctx ends. Writers with odd numbers use the SDK's
@@ -42,7 +43,10 @@ func (l *Load) write(ctx context.Context, writer int) {
 		entries := make([]types.PutRecordsRequestEntry, count)
 		for i := range entries {
 			key := fmt.Sprintf("w%d-%d", writer, i)
-			value := fmt.Sprintf("%s/%d/%s", key, n, strings.Repeat("x", rnd.IntN(l.cfg.Padding)))
+			value := fmt.Sprintf("%s/%d/%s", key, n, pack.Noise(rnd.IntN(l.cfg.Padding)))
+			if n%8 < 6 { // the noise fills the disks, and this part makes the larger batches worth compressing
+				value += strings.Repeat("x", 200+len(value)/4)
+			}
 			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(value)}
 		}
 		gateway := writer + n

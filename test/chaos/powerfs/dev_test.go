@@ -22,6 +22,7 @@ import (
 
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -62,7 +63,7 @@ func (d *dev) put(ctx context.Context, h *history.History, writer string, source
 		for i := range 1 + source.IntN(20) {
 			entries = append(entries, types.PutRecordsRequestEntry{
 				PartitionKey: aws.String(fmt.Sprintf("%s-key-%d", writer, i%3)),
-				Data:         fmt.Appendf(nil, "%s-%d-%d-%0*d", writer, n, i, 1+source.IntN(4000), 0),
+				Data:         fmt.Appendf(nil, "%s-%d-%d-%s%0*d", writer, n, i, pack.Noise(source.IntN(4000)), n%2*1000, 0),
 			})
 		}
 		stored := 0

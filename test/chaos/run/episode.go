@@ -21,6 +21,7 @@ import (
 	"shardstream/test/chaos/judge"
 	"shardstream/test/chaos/lab"
 	"shardstream/test/chaos/load"
+	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/verdict"
 )
 
@@ -217,10 +218,20 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 			return nil, fmt.Errorf("stream describe shows no leader of %s", ledger)
 		}
 	}
+	if n.Needs != Previous {
+		compression := []string{"fast", "small"}[settings.IntN(2)] // an encrypted stream compresses only on request
+		if err := l.SetCompression(starting, stream, compression); err != nil {
+			return nil, err
+		}
+		r.Settings += ", " + compression
+	}
 	clients.Start(ctx)
 	w.strike(ctx, cfg, n, r)
 	uncured := w.settle(ctx, clients, n, r)
 	_ = condition.pace.Stop() // an error from closing the clock's file does not matter
+	if n.Needs != Previous && !slices.ContainsFunc(l.Brokers, func(b *lab.Broker) bool { return datadir.HasCompressed(b.Disk.Path()) }) {
+		r.Problems = append(r.Problems, "no broker has a compressed batch")
+	}
 	r.Events, r.Took = events.All(), time.Since(started)
 	r.Started = clients.Started()
 	for i := range r.Events { // convert to the time of the history

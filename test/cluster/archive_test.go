@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/lake"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -187,7 +188,7 @@ func (d *disaster) receiveOldest() {
 	succeed(t, k.PutRecord, &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: []byte("oldest")})
 	for range 10 { // more than one chunk
 		proctest.Eventually(t, func() error {
-			_, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: make([]byte, 1_000_000)})
+			_, err := k.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("jobs"), PartitionKey: new("k"), Data: []byte(pack.Noise(1_000_000))})
 			return err
 		})
 	}

@@ -56,7 +56,8 @@ func startMeasuredS3(t *testing.T) *lake.Server {
 }
 
 func startLakeNode(t *testing.T, dir string, shards int32, flags ...string) lakeNode {
-	dev := harness.New(t, program).Add(harness.Dev, "dev", append([]string{"--transition-delay", "0s"}, flags...)...)
+	// The records are nearly equal, so compression would flatter the figures.
+	dev := harness.New(t, program).Add(harness.Dev, "dev", append([]string{"--transition-delay", "0s", "--compression", "off"}, flags...)...)
 	dev.Dir = dir
 	dev.StartAndWait(t)
 	n := lakeNode{process: dev, endpoint: dev.Endpoint()}

@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/test/harness/idp"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -258,7 +259,7 @@ func comparePuts(t *testing.T, both [2]putter) {
 		var all sync.WaitGroup
 		for w := range writers {
 			all.Go(func() {
-				in := &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new(strconv.Itoa(w)), Data: make([]byte, 1024)}
+				in := &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new(strconv.Itoa(w)), Data: []byte(pack.Noise(1024))}
 				for range puts {
 					if _, err := p.client.PutRecord(t.Context(), in, func(o *kinesis.Options) { o.Credentials = p.key }); err != nil {
 						t.Error(err)

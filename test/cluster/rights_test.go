@@ -16,6 +16,7 @@ import (
 	"shardstream/internal/bucket"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/lake"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -149,7 +150,7 @@ func TestLakeRightsOfTheArchive(t *testing.T) {
 		t.Run("without "+right, func(t *testing.T) {
 			location := fmt.Sprint("s3://backups/shardstream/", i)
 			d := startKeyedDev(t, s3, without(policy, right), "--archive", location, "--archive-after", "1s")
-			d.run(t, strings.Repeat(strings.Repeat("x", 500_000)+"\n", 18), "put s") // a whole chunk
+			d.run(t, strings.Repeat(pack.Noise(500_000)+"\n", 18), "put s --batch 1") // a whole chunk
 			proctest.Eventually(t, func() error {
 				out, _ := d.try(t, "", "cluster status")
 				switch right {
@@ -158,7 +159,7 @@ func TestLakeRightsOfTheArchive(t *testing.T) {
 						return nil
 					}
 				case "s3:DeleteObject": // nothing has expired, so only the log shows it
-					d.run(t, strings.Repeat("x", 900_000)+"\n", "put s")
+					d.run(t, pack.Noise(900_000)+"\n", "put s")
 					out = d.Output()
 				}
 				if !strings.Contains(out, "need "+right) {

@@ -21,6 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -89,13 +90,13 @@ func TestDiskFull(t *testing.T) {
 }
 
 // batchOf returns count records, spread over five partition keys that begin with key. Each value is
-// unique and has size bytes of padding.
+// unique and has size bytes of padding, which does not compress.
 func batchOf(key string, batch, count, size int) []types.PutRecordsRequestEntry {
 	var entries []types.PutRecordsRequestEntry
 	for i := range count {
 		entries = append(entries, types.PutRecordsRequestEntry{
 			PartitionKey: aws.String(fmt.Sprintf("%s-%d", key, i%5)),
-			Data:         fmt.Appendf(nil, "%s-%d-%d-%0*d", key, batch, i, size, 0),
+			Data:         fmt.Appendf(nil, "%s-%d-%d-%s", key, batch, i, pack.Noise(size)),
 		})
 	}
 	return entries

@@ -62,7 +62,7 @@ func encrypt(t *testing.T, c *kinesis.Client, name, key string) {
 func TestEncryptionAtRest(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	n := startIn(t, dir, "--transition-delay", "1ms", "--journal-budget", "67108864")
+	n := startIn(t, dir, "--transition-delay", "1ms", "--journal-budget", "67108864", "--compression", "off") // compression hides text too
 	c := client(n.endpoint)
 	name, key, kms := "s", "alias/aws/kinesis", types.EncryptionTypeKms
 	proctest.CreateStream(t, c, name, 1)

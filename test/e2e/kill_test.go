@@ -65,6 +65,7 @@ func write(ctx context.Context, endpoint, stream string, h *history.History, wri
 	c := client(endpoint, once)
 	for batch := 0; ctx.Err() == nil; batch++ {
 		entries := batchOf(writer, batch, 1+source.IntN(20), 1+source.IntN(2000))
+		entries[0].Data = append(entries[0].Data, make([]byte, 4000)...) // so that its batch is compressed
 		for attempt := 0; attempt < 3; attempt++ {
 			if putOnce(ctx, c, stream, h, entries) {
 				select {

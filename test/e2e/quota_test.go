@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -26,7 +27,7 @@ func TestTenantAddedToARunningNode(t *testing.T) {
 tenants: [{name: a, streams: [orders*], quotas: {shards: 8, stored-bytes: 1KiB}}]
 keys: [{access-key: AKIDWRITER, secret-key: writer, tenant: a}]`)
 	proctest.Eventually(t, func() error {
-		_, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String("orders"), PartitionKey: aws.String("k"), Data: make([]byte, 1024)})
+		_, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: aws.String("orders"), PartitionKey: aws.String("k"), Data: []byte(pack.Noise(1024))})
 		if !strings.Contains(fmt.Sprint(err), "its quota stored-bytes is 1024") {
 			return fmt.Errorf("a put above the quota: %v", err)
 		}

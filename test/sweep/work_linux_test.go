@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
@@ -77,7 +78,7 @@ func (c *cluster) tag(ctx context.Context) error {
 func (c *cluster) put(stream string, shard, size int) step {
 	return func(ctx context.Context) error {
 		key, hash := rand.Text(), new(big.Int).Lsh(big.NewInt(int64(shard)), 127)
-		value := strings.Repeat(key, 1+size/len(key))
+		value := pack.Noise(size) + strings.Repeat("x", size/2) // about size bytes after compression
 		out, err := c.k.PutRecord(ctx, &kinesis.PutRecordInput{StreamName: &stream, PartitionKey: &key, ExplicitHashKey: new(hash.String()), Data: []byte(value)})
 		if err == nil && stream == kept {
 			c.acked = append(c.acked, history.Read{Place: history.Place{ShardID: *out.ShardId, SequenceNumber: *out.SequenceNumber}, Key: key, Value: value})

@@ -60,8 +60,9 @@ func TestUnpackedSpanCountsTheRecordsOwnBytes(t *testing.T) {
 		if !r.Sample(r.Start(), r.End(), func() bool { maxReads--; return maxReads >= 0 }) {
 			t.Fatalf("%s: too many reads", when)
 		}
-		for from := r.Start(); from+20 < r.End(); from++ {
-			if end, bytes := r.UnpackedSpan(from, r.End(), want); end < from+5 || end > from+15 || bytes < want {
+		// A span can be wrong by the segments at its ends, and by the distance between two samples.
+		for from := r.Start(); from+30 < r.End(); from++ {
+			if end, bytes := r.UnpackedSpan(from, r.End(), want); end < from+4 || end > from+25 || bytes < want {
 				t.Fatalf("%s: the span [%d,%d) has %d bytes, want about 10 records", when, from, end, bytes)
 			}
 		}
@@ -72,6 +73,7 @@ func TestUnpackedSpanCountsTheRecordsOwnBytes(t *testing.T) {
 	fill(100, true)
 	check("after a cut", 0)
 
+	must(t, checkpointNow(r.log)) // a start tallies the batches that the journal still has
 	must(t, r.log.Close())
 	r = open(t, cfg).Replica(key(0))
 	if r.Sample(0, r.End(), func() bool { return false }) {

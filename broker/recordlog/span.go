@@ -38,7 +38,9 @@ func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, saving
 		}
 		return end < limit && bytes < maxBytes
 	}
-	average := func(bytes int64, records stream.Offset) float64 { return max(1, float64(bytes)/float64(max(1, records))) }
+	average := func(bytes int64, records stream.Offset) float64 {
+		return max(1, float64(bytes)/float64(max(1, records)))
+	}
 	spilled, first := r.start, average(r.unspilled, r.end-r.start)
 	if n := len(r.segs); n > 0 {
 		spilled, first = r.segs[n-1].end, average(r.segs[0].size(), r.segs[0].end-r.segs[0].base)

@@ -73,7 +73,7 @@ func TestStreamSettingsAndShards(t *testing.T) {
 
 func TestStreamCompression(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, "--transition-delay=0s", "--stream=orders:1", "--compression=off")
+	n := startNode(t, "--transition-delay=0s", "--stream=orders:1", "--default-compression=off")
 	cli, atBroker := n.at(t), " --broker "+n.broker
 	put := func() {
 		n.expect("", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"`+strings.Repeat("A", 40_000)+`"}`, "200")

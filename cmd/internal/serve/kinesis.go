@@ -44,7 +44,8 @@ type gatewayFlags struct {
 	QueuesOnProvisioned bool  `help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
 	AllowFaults         *bool `negatable:"" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
 
-	Compression string `enum:"fast,small,off" default:"fast" help:"How to compress new records: fast (S2), small (zstd) or off. It does not apply to encrypted streams, or to those set with 'shardstream stream compression'."`
+	// The variable and the config key of the shorter name belong to 'channel create', and take other values.
+	DefaultCompression string `aliases:"compression" enum:"fast,small,off" default:"fast" help:"How to compress new records: fast (S2), small (zstd) or off. It does not apply to encrypted streams, or to those set with 'shardstream stream compression'."`
 
 	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
 	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
@@ -157,7 +158,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer
-	p.config.Compression, _ = metadata.ParseCompression(f.Compression) // kong has checked it
+	p.config.Compression, _ = metadata.ParseCompression(f.DefaultCompression) // kong has checked it
 	p.destinations = destinations
 	if f.Deliver {
 		p.config.DeliverJobs = f.DeliverJobs

@@ -22,7 +22,7 @@ type streamCompressionCmd struct {
 
 func (streamCompressionCmd) Help() string {
 	return `A change affects only later records, and needs an unrestricted key or the brokers. With 'default', the gateways'
---compression applies, and an encrypted stream is not compressed. 'shardstream stream describe' shows the saving.
+--default-compression applies, and an encrypted stream is not compressed. 'shardstream stream describe' shows the saving.
 
 Examples:
   shardstream stream compression orders
@@ -111,7 +111,7 @@ func compressionText(setting, inUse string, encrypted bool) string {
 	case encrypted:
 		return "default (off, because the stream is encrypted)"
 	case inUse == "":
-		return "default (the gateways' --compression)"
+		return "default (set at the gateways)"
 	}
 	return "default (" + inUse + ")"
 }

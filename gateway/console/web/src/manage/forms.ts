@@ -238,7 +238,7 @@ export const setCompression = (stream: Stream, initial: string) =>
         label: "Method",
         initial,
         choices: { default: "Default", fast: "Fast (S2)", small: "Small (zstd)", off: "Off" },
-        hint: "The default is the gateways' --compression, or off for an encrypted stream.",
+        hint: "The default is the gateways' --default-compression, or off for an encrypted stream.",
       },
     },
     call: ({ compression }) => ({

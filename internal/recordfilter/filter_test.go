@@ -63,3 +63,18 @@ func TestSlowJSONMatchEndsWithItsStep(t *testing.T) {
 		}
 	}
 }
+
+func TestTextAtEachPlace(t *testing.T) {
+	var scratch []byte
+	for _, text := range []string{"A", "Ab", "AbcdE"} {
+		n := newNeedle(text)
+		for size := range 110 {
+			for at := range size {
+				data := []byte(strings.Repeat("-", at) + text + strings.Repeat("-", size))[:size]
+				if want := at+len(text) <= size; n.isIn(data, &scratch) != want {
+					t.Fatalf("%q in %q: want %v", text, data, want)
+				}
+			}
+		}
+	}
+}

@@ -53,8 +53,8 @@ func unescapeASCII(data []byte) []byte {
 func (n *needle) isWrittenIn(data []byte, scratch *[]byte) bool {
 	if n.isASCII {
 		var found bool
-		if found, data = skimASCII(data, n.lower); found {
-			return true
+		if found, data = skimASCII(data, n.lower); found || len(data) < len(n.lower) {
+			return found
 		}
 		*scratch = appendLowerASCII((*scratch)[:0], data)
 	} else {
@@ -86,7 +86,8 @@ func skimASCII(data, text []byte) (found bool, rest []byte) {
 func findPair(xs, ys []byte, x, y byte) (at int, ok bool) {
 	const caseBits = 0x20 * eachByte
 	wantX, wantY := uint64(x)*eachByte, uint64(y)*eachByte
-	for xs = xs[:len(ys)]; at <= len(ys)-8; at += 8 {
+	xs = xs[:len(ys)]
+	for at = skipToPair(xs, ys, wantX, wantY); at <= len(ys)-8; at += 8 {
 		differs := ((binary.LittleEndian.Uint64(xs[at:at+8]) ^ wantX) | (binary.LittleEndian.Uint64(ys[at:at+8]) ^ wantY)) &^ caseBits
 		if zeros := (differs - eachByte) &^ differs & topBits; zeros != 0 {
 			return at + bits.TrailingZeros64(zeros)/8, true

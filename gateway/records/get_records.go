@@ -142,8 +142,11 @@ func answerRead(
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
 	}
-	var loan rpc.Loan // holds the batches until the answer is written
+	// These hold the batches until the answer is written.
+	var loan rpc.Loan
+	var space rpc.Space
 	defer loan.Return()
+	defer space.Return()
 	var stored shardread.Answer
 	held, about := 0, t.Subject()
 	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
@@ -156,7 +159,7 @@ func answerRead(
 				return 0, "", err
 			}
 			request := shardread.Request{Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.ReadLimit(held), Metered: true}
-			if stored, err = shardread.Read(ctx, data, request, loan.Option()); err != nil {
+			if stored, err = shardread.Read(ctx, data, request, loan.Option(), &space); err != nil {
 				c.Reads.For(c.Owner).Release(int64(held)) // hold no memory while waiting for a leader
 				held = 0
 			}

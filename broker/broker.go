@@ -177,9 +177,6 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if err != nil {
 		return b, fmt.Errorf("can't register this node in the metadata: %w", err)
 	}
-	if err := b.raiseFormat(running); err != nil {
-		return b, err
-	}
 	if err := b.openShards(ctx, running, incarnation); err != nil {
 		return b, err
 	}
@@ -228,7 +225,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeJournal, Lazy: cfg.LazyJournal,
+		OnSync: b.syncs.observeJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal,
 		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,

@@ -1,12 +1,9 @@
 package broker
 
 import (
-	"context"
 	"fmt"
-	"time"
-
-	"shardstream/internal/wait"
-	"shardstream/metadata"
+	"sync"
+	"sync/atomic"
 )
 
 // The formats of a data directory. A program refuses a newer format before it opens the record log.
@@ -18,41 +15,24 @@ const (
 	formatVersion = 2
 )
 
-// formatRetry is the pause after a failure to save the format.
-const formatRetry = 5 * time.Second
-
-// raiseFormat gives the data directory formatVersion as soon as gateways may compress: at once, or in the
-// background when the last broker is updated.
-func (b *Broker) raiseFormat(running context.Context) error {
-	id := b.identity // a copy, because other goroutines read the identity
-	raise := func(state *metadata.State) error {
-		if id.FormatVersion == formatVersion || len(state.Brokers()) == 0 || !state.AllHave(metadata.FeatureCompression) {
+// formatRaiser returns a function that gives the data directory formatVersion. The record log calls it before
+// each compressed batch, because a follower can get one before its metadata shows the last broker's update.
+func (b *Broker) formatRaiser() func() error {
+	var mu sync.Mutex
+	var raised atomic.Bool
+	return func() error {
+		if raised.Load() {
 			return nil
 		}
-		raised := id
-		raised.FormatVersion = formatVersion
-		if err := raised.save(b.cfg.DataDir); err != nil {
-			return fmt.Errorf("can't save the data directory's new format: %w", err)
+		mu.Lock()
+		defer mu.Unlock()
+		if id := b.identity; !raised.Load() && id.FormatVersion < formatVersion { // a copy, because other goroutines read it
+			id.FormatVersion = formatVersion
+			if err := id.save(b.cfg.DataDir); err != nil {
+				return fmt.Errorf("can't save the data directory's new format: %w", err)
+			}
 		}
-		id = raised
+		raised.Store(true)
 		return nil
 	}
-	if err := raise(b.meta.State()); err != nil {
-		return err
-	}
-	b.running.Go(func() {
-		for id.FormatVersion < formatVersion && running.Err() == nil {
-			state, changed := b.meta.Watch()
-			if err := raise(state); err != nil {
-				b.logger.Warn("an earlier release would not refuse this data directory yet", "error", err)
-				_ = wait.For(running, formatRetry)
-				continue
-			}
-			select {
-			case <-changed:
-			case <-running.Done():
-			}
-		}
-	})
-	return nil
 }

@@ -67,13 +67,19 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 }
 
-func TestFormatRisesWithTheLevel(t *testing.T) {
+func TestFormatRisesBeforeTheFirstCompressedBatch(t *testing.T) {
 	dir := t.TempDir()
 	id := identity{ClusterID: "c", NodeID: "test", DiskID: "disk-one", FormatVersion: plainFormat}
 	must(t, id.save(dir))
-	defer closeBroker(t, open(t, dir))
-	if id, err := loadIdentity(dir, "", "", true); err != nil || id.FormatVersion != formatVersion {
-		t.Errorf("format %d, %v", id.FormatVersion, err)
+	b := open(t, dir)
+	defer closeBroker(t, b)
+	s := streamNamed(t, b, "orders", 1)
+	awaitServed(t, b, s)
+	for i, want := range []int{plainFormat, formatVersion} {
+		mustStore(t, send(t, b, s, byte(3+i), 0, 0, 200, 100, false), uint64(200*i)) // plain, then S2
+		if id, err := loadIdentity(dir, "", "", true); err != nil || id.FormatVersion != want {
+			t.Errorf("format %d, want %d: %v", id.FormatVersion, want, err)
+		}
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package stream defines the types that brokers and gateways share: ids, offsets, hash keys,
 // sequence numbers, record batches and error kinds.
 //
-// It has no I/O, clocks or goroutines, and imports only the standard library.
+// It has no I/O, clocks or goroutines, and imports only the standard library and two codecs.
 // Each concept has its own type, so the compiler refuses an offset where an
 // epoch belongs, or a stream's id where a replica's belongs.
 package stream

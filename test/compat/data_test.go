@@ -186,7 +186,7 @@ func restoreBackups(t *testing.T, s *site) {
 		s.start(t, today)
 		w.put(t, s, "orders")
 		report := s.json(t, "backup", location, "--verify")
-		if copied, _ := strconv.Atoi(text(report, "newBytes")); copied == 0 || copied >= largeRecord {
+		if copied, _ := strconv.Atoi(text(report, "newBytes")); copied == 0 || copied >= largeRecord/2 {
 			t.Errorf("the backup must copy only the new records, but reports %v", report)
 		}
 		r := restore(t, text(report, "name"), false)

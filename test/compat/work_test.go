@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/pack"
 )
 
 // work is what clients have done to a site. The stream orders has reshards, encryption, consumers and
@@ -149,7 +151,7 @@ func (w *work) fillOrders(t *testing.T, s *site) {
 		s.change(t, step.op, "orders", step.in)
 		w.put(t, s, "orders")
 	}
-	large := strings.Repeat("x", largeRecord)
+	large := pack.Noise(largeRecord)
 	s.call(t, kinesis+"PutRecord", m{"StreamName": "orders", "PartitionKey": "large", "ExplicitHashKey": "7", "Data": []byte(large)})
 	w.written["orders"] = append(w.written["orders"], large)
 	s.split(t, "orders")

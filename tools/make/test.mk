@@ -123,7 +123,8 @@ test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%)
 
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
 test.upgrade: $(lastword $(BINARIES))
-	SHARDSTREAM_BEFORE=$< $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases)$$' ./test/cluster
+	SHARDSTREAM_BEFORE=$< $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*)$$' \
+	  ./test/cluster ./test/e2e
 else
 test.releases test.upgrade:
 	@$(call skip,needs the commits of the releases (git fetch --unshallow))

@@ -335,15 +335,13 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	var loan rpc.Loan
 	defer loan.Return()
 	stored, limits := shardread.OfEvent(s.pending, &loan), shardread.Limits{Records: maxEventRecords, Bytes: s.c.ReadLimit(maxEventBytes)}
-	run, err := stored.Open(uint64(s.next), limits, func(b stream.Batch) (stream.Batch, error) {
-		return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
-	})
+	decrypt := func(b stream.Batch) (stream.Batch, error) { return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b) }
+	run, err := stored.Measure(uint64(s.next), limits, decrypt)
 	if err != nil {
 		return s.c.Fail(err, s.t.Subject())
 	}
-	next := stream.Offset(run.End)
 	if run.Records == 0 {
-		s.pending, s.next = nil, next
+		s.pending, s.next = nil, stream.Offset(run.End)
 		// Each new Tail can start with an empty message. Skip it if the client got
 		// an event recently.
 		if s.given && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
@@ -355,7 +353,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		return nil
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
-	if size > smallEvent {
+	if max(size, run.Unpacked) > smallEvent {
 		raw := stored.Size() + run.Unpacked
 		budget := s.c.SmallEvents
 		if size+raw > largeEvent {
@@ -371,7 +369,12 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		}
 		defer budget.Release(held)
 	}
-	behind := records.MillisBehind(s.c, run)
+	if run.Unpacked > 0 {
+		if run, err = stored.Open(run.From, limits, decrypt); err != nil {
+			return s.c.Fail(err, s.t.Subject())
+		}
+	}
+	next, behind := stream.Offset(run.End), records.MillisBehind(s.c, run)
 	s.event(w, size, &kinesis.SubscribeEvent{
 		RecordRun:                  records.RunOf(s.t.Shard, run),
 		ContinuationSequenceNumber: s.continuation(next),

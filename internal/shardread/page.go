@@ -35,6 +35,16 @@ type Page struct {
 // stay in the answer's memory. The page begins at from, and has at least one record if the answer has any.
 // With an error, the page has the records before the failed batch.
 func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
+	return a.open(from, l, decrypt, true)
+}
+
+// Measure is like Open, but unpacks nothing. A reader that reserves memory by the page's size calls it first,
+// and then Open if Unpacked is not 0.
+func (a Answer) Measure(from uint64, l Limits, decrypt Decrypt) (Page, error) {
+	return a.open(from, l, decrypt, false)
+}
+
+func (a Answer) open(from uint64, l Limits, decrypt Decrypt, unpack bool) (Page, error) {
 	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.RawBatches)), From: from, End: max(from, a.goneTo), More: true}
 	maxRecords, maxBytes := cmp.Or(l.Records, math.MaxInt), cmp.Or(l.Bytes, math.MaxInt)
 	for _, raw := range a.RawBatches {
@@ -61,10 +71,12 @@ func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 		}
 		end := max(from, uint64(b.Base())) + uint64(records)
 		if b.Compressed() {
+			p.Unpacked += b.UnpackedLen()
+		}
+		if b.Compressed() && unpack {
 			if b, err = a.unpack(b, uint64(b.Base()) >= from, end == uint64(b.End())); err != nil {
 				return p, err
 			}
-			p.Unpacked += len(b)
 		}
 		p.Batches, p.End, p.ArrivalMs = append(p.Batches, b), end, b.Arrival()
 		p.Records, p.Bytes = p.Records+records, p.Bytes+bytes

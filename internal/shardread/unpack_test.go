@@ -62,3 +62,10 @@ func memoryIsBounded(t *testing.T) {
 		t.Errorf("%d batches of 1 MB are in memory", n)
 	}
 }
+
+func TestMeasureUnpacksNothing(t *testing.T) {
+	a, p := megabyte(0), Page{}
+	if n := testkit.Allocated(func() { p, _ = a.Measure(0, Limits{}, nil) }); n > 100_000 || p.Bytes != 1e6 || p.Unpacked < p.Bytes {
+		t.Errorf("%d bytes allocated for a page of %d bytes, %d unpacked", n, p.Bytes, p.Unpacked)
+	}
+}

@@ -57,6 +57,8 @@ func (r *Replica) tallyLocked(b stream.Batch) {
 			t.add(b)
 			return
 		}
+	} else if !b.Compressed() {
+		return // with thousands of active shards, a tally costs each append a cache miss
 	}
 	next, _ := r.tallies.around(r.start)
 	kept := r.tallies[max(0, next-1):]

@@ -40,8 +40,10 @@ func (a *attempts) note(id uint64, size int, gained bool) {
 	}
 	if s.stream.Swap(id) != id {
 		s.misses.Store(0)
+		s.pause.Store(0)
 	}
-	s.pause.Store(int64(size)<<min(s.misses.Add(1)-1, maxDoublings) - int64(size))
+	// The pauses add up, because one put can try hundreds of batches.
+	s.pause.Store(max(0, s.pause.Load()) + int64(size)<<min(s.misses.Add(1)-1, maxDoublings) - int64(size))
 }
 
 // chooseCompression marks the groups to compress. It returns a pooled buffer for their plain batches, or nil.

@@ -30,3 +30,23 @@ func TestStreamThatDoesNotCompressStopsPaying(t *testing.T) {
 		t.Error("small random batches kept a large batch plain")
 	}
 }
+
+func TestPutToManyShardsStopsPaying(t *testing.T) {
+	var a attempts
+	tried := 0
+	for range 200 {
+		due := 0
+		for range 500 { // a put chooses for all its batches before it tries the first
+			if a.isDue(1, stream.S2, 1100) {
+				due++
+			}
+		}
+		for range due {
+			a.note(1, 1100, false)
+		}
+		tried += due
+	}
+	if tried > 100_000/64+2*500 { // the first and the last attempt can be whole puts
+		t.Errorf("%d of 100,000 random batches were tried", tried)
+	}
+}

@@ -89,7 +89,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 			continue
 		}
 		if o < log.Start() {
-			c.archived(ctx, h, r, o, q.SpanBytes)
+			c.archived(ctx, h, r, o, q)
 			continue
 		}
 		if q.SpanBytes > 0 {
@@ -143,14 +143,14 @@ func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuer
 }
 
 // archived locates a reader whose next record is in the archive. A caller that wants a span reads that
-// record next, so it is worth loading the record's chunk.
-func (c *progressCall) archived(ctx context.Context, h *hosted, r *pb.ReaderProgress, o stream.Offset, spanBytes uint64) {
+// record next, so it is worth loading the record's chunk. A question for stored sizes loads nothing.
+func (c *progressCall) archived(ctx context.Context, h *hosted, r *pb.ReaderProgress, o stream.Offset, q *pb.ProgressQuery) {
 	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
 	defer cancel()
-	record := c.host.Archive.Examine(ctx, h.Key().Shard, o, spanBytes > 0)
+	record := c.host.Archive.Examine(ctx, h.Key().Shard, o, q.SpanBytes > 0 && !q.Stored)
 	r.ArrivalMs, r.Estimated = max(record.ArrivalMs, c.host.cutoff(h)), !record.Exact
-	if spanBytes > 0 {
-		records := min((spanBytes-1)/record.Size+1, uint64(h.log.Start()-o))
+	if q.SpanBytes > 0 {
+		records := min((q.SpanBytes-1)/record.Size+1, uint64(h.log.Start()-o))
 		r.SpanEnd, r.SpanBytes = uint64(o)+records, records*record.Size
 	}
 }

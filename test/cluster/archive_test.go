@@ -61,9 +61,9 @@ func TestArchiveGiveUp(t *testing.T) {
 		}
 	}
 	proctest.Eventually(t, func() error { // a request can also time out during its last attempt
-		_, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
+		out, err := k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
 		if err == nil {
-			t.Fatal("a reader skips the lost record")
+			t.Fatalf("a reader gets %d records, and no error for the lost chunk", len(out.Records))
 		} else if strings.Contains(err.Error(), "shardstream archive give-up") {
 			return nil
 		}

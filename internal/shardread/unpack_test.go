@@ -58,6 +58,8 @@ func memoryIsBounded(t *testing.T) {
 		_, err := megabyte(request+1).Open(0, Limits{Records: 1}, nil)
 		testkit.Must(t, err)
 	}
+	unfinished.mu.Lock()
+	defer unfinished.mu.Unlock()
 	if n := len(unfinished.batches); n != maxUnfinished/1_001_000 {
 		t.Errorf("%d batches of 1 MB are in memory", n)
 	}

@@ -101,7 +101,7 @@ func (w *work) checkRights(t *testing.T, s *site) {
 var (
 	// passing matches the paths of a view whose values change with time, with a restart or by the view itself.
 	passing = regexp.MustCompile(`\.(leader|epoch|inSync|replicas|archived|oldestSeconds|seconds|estimated|active|workers|renewedMs|unattended|receiptHandle|receiveCount|neededUntil)$` +
-		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial)$`)
+		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio)$`)
 	// restoreChanges matches what a restore changes. It closes the open shards, places all shards anew, and
 	// leaves out the deleted streams. A channel then delivers the closed shards at once.
 	restoreChanges = regexp.MustCompile(`^stream list --deleted|^stream .*\.(shards|state|replicationFactor|minInSync)$|\.(recordId|progress)$`)

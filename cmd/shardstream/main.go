@@ -119,6 +119,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	logger := cli.NewLogger(stderr, recent, c.LogFormat, c.LogLevel)
 	var tracer *tracing.Tracer
 	if path == "dev" || path == "broker" || path == "gateway" {
+		relaxTimers()
 		// A platform may set the variables for all its programs, so a mistake must not stop a node.
 		if tracer, err = tracing.Open(ctx, "shardstream-"+path, build.Short(), logger); err != nil {
 			logger.Warn("traces are off", "error", err)

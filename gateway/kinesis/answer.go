@@ -228,14 +228,20 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 	dst = slices.Grow(dst, count*recordOverhead+size+size/3)
 	dst = append(dst, '[')
 	var w sequenceWriter
-	comma := false
+	var opening []byte // the text before the data, which records with the same arrival share
+	var arrival int64
 	a.records(func(o stream.Offset, b stream.Batch, r stream.Record) {
-		if comma {
+		if opening != nil {
 			dst = append(dst, ',')
 		}
-		comma = true
-		dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(b.Arrival()))
-		dst = AppendBase64(append(dst, `,"Data":"`...), r.Data)
+		if from := len(dst); opening == nil || arrival != b.Arrival() {
+			dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(b.Arrival()))
+			dst = append(dst, `,"Data":"`...)
+			opening, arrival = dst[from:], b.Arrival()
+		} else {
+			dst = append(dst, opening...)
+		}
+		dst = AppendBase64(dst, r.Data)
 		dst = append(dst, '"')
 		if b.DataKey() != 0 {
 			dst = append(dst, `,"EncryptionType":"`+EncryptionTypeKMS+`"`...)

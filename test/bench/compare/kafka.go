@@ -99,9 +99,6 @@ func (c comparison) startKafka(ctx context.Context, systems []system) (*kafka.Cl
 // warmKafka runs a load in steps until its rate stops rising. The codecs share each step.
 func warmKafka(ctx context.Context, k *kafka.Cluster, l load, codecs map[kafka.Codec]bool) error {
 	step := *kafkaStep
-	if l.batch == 0 {
-		step *= 3 // the rate of small puts rises slowly, for more than a minute
-	}
 	var rates []float64
 	for isRising(rates) {
 		rate := 0.0

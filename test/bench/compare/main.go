@@ -37,7 +37,7 @@ var (
 	features     = flag.String("features", "", "a GeoJSON file, whose features are the records of the tables json and reads")
 	kafkaJars    = flag.String("kafka", "", "a folder with Kafka's jars; adds Kafka to the tables cluster and json")
 	kafkaCodecs  = flag.String("kafka-codecs", "none,snappy,lz4,zstd", "Kafka's codecs in the table json")
-	kafkaStep    = flag.Duration("kafka-step", 6*time.Second, "time for each of at least six steps of Kafka's warm-up; three times as much for single puts")
+	kafkaStep    = flag.Duration("kafka-step", 18*time.Second, "time for each of at least six steps of Kafka's warm-up; shorter steps mistake noise for its end")
 	natsServer   = flag.String("nats-server", "nats-server", "a program to compare with")
 	kinesalite   = flag.String("kinesalite", "kinesalite", "a program to compare with")
 	ferrokinesis = flag.String("ferrokinesis", "ferrokinesis", "a program to compare with")

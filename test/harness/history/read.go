@@ -31,6 +31,14 @@ func ReadAll(ctx context.Context, k *kinesis.Client, stream string) ([]Read, err
 
 // ReadShard reads one shard from a position to its end.
 func ReadShard(ctx context.Context, k *kinesis.Client, from *kinesis.GetShardIteratorInput) (reads []Read, _ error) {
+	records, err := readRecords(ctx, k, from)
+	for _, r := range records {
+		reads = append(reads, Read{Place{*from.ShardId, *r.SequenceNumber}, *r.PartitionKey, string(r.Data)})
+	}
+	return reads, err
+}
+
+func readRecords(ctx context.Context, k *kinesis.Client, from *kinesis.GetShardIteratorInput) (records []types.Record, _ error) {
 	it, err := k.GetShardIterator(ctx, from)
 	if err != nil {
 		return nil, err
@@ -40,18 +48,12 @@ func ReadShard(ctx context.Context, k *kinesis.Client, from *kinesis.GetShardIte
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range out.Records {
-			reads = append(reads, Read{
-				Place: Place{ShardID: *from.ShardId, SequenceNumber: *r.SequenceNumber},
-				Key:   *r.PartitionKey, Value: string(r.Data),
-			})
-		}
-		next = out.NextShardIterator
+		records, next = append(records, out.Records...), out.NextShardIterator
 		if len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
 			break
 		}
 	}
-	return reads, nil
+	return records, nil
 }
 
 // MustReadAll calls ReadAll, and fails the test after an error.

@@ -4,8 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -23,6 +26,15 @@ func Client(endpoint string, http plainbody.Doer, options ...func(*kinesis.Optio
 		Retryer:      aws.NopRetryer{},
 		HTTPClient:   plainbody.Client(http),
 	}, options...)
+}
+
+// Retrying returns a copy of a client that outlasts throttles and short outages.
+func Retrying(k *kinesis.Client) *kinesis.Client {
+	return kinesis.New(k.Options(), func(o *kinesis.Options) {
+		o.Retryer = retry.NewStandard(func(o *retry.StandardOptions) {
+			o.MaxAttempts, o.MaxBackoff, o.RateLimiter = 200, 200*time.Millisecond, ratelimit.None
+		})
+	})
 }
 
 // CreateStream creates a stream and waits until it is ACTIVE.

@@ -32,6 +32,8 @@ const (
 	ReshardKind_RESHARD_KIND_MERGE   ReshardKind = 2
 	ReshardKind_RESHARD_KIND_COUNT   ReshardKind = 3 // UpdateShardCount, by uniform scaling
 	ReshardKind_RESHARD_KIND_LIST    ReshardKind = 4 // several splits and merges at once; only for on-demand streams
+	ReshardKind_RESHARD_KIND_MIRROR  ReshardKind = 5 // a mirror repeats splits and merges of its source. Feature level 12.
+	ReshardKind_RESHARD_KIND_PROMOTE ReshardKind = 6 // a mirror becomes an ordinary stream, in new shards. Feature level 12.
 )
 
 // Enum value maps for ReshardKind.
@@ -42,6 +44,8 @@ var (
 		2: "RESHARD_KIND_MERGE",
 		3: "RESHARD_KIND_COUNT",
 		4: "RESHARD_KIND_LIST",
+		5: "RESHARD_KIND_MIRROR",
+		6: "RESHARD_KIND_PROMOTE",
 	}
 	ReshardKind_value = map[string]int32{
 		"RESHARD_KIND_UNKNOWN": 0,
@@ -49,6 +53,8 @@ var (
 		"RESHARD_KIND_MERGE":   2,
 		"RESHARD_KIND_COUNT":   3,
 		"RESHARD_KIND_LIST":    4,
+		"RESHARD_KIND_MIRROR":  5,
+		"RESHARD_KIND_PROMOTE": 6,
 	}
 )
 
@@ -114,6 +120,7 @@ const (
 	Refusal_REFUSAL_CHANNEL_STATE     Refusal = 29 // WRONG_STATE; current: the channel's status
 	Refusal_REFUSAL_CHANNEL_LIMIT     Refusal = 30 // LIMIT_EXCEEDED; limit: of the account's channels
 	Refusal_REFUSAL_STREAM_CHANNELS   Refusal = 31 // LIMIT_EXCEEDED; limit: of a stream's channels, or of those of one kind
+	Refusal_REFUSAL_MIRROR            Refusal = 32 // INVALID: the stream is a mirror, and only its source decides that
 	Refusal_REFUSAL_AUTO_DISTRIBUTION Refusal = 70 // INVALID: the stream would be provisioned and have auto_distribution
 )
 
@@ -150,6 +157,7 @@ var (
 		29: "REFUSAL_CHANNEL_STATE",
 		30: "REFUSAL_CHANNEL_LIMIT",
 		31: "REFUSAL_STREAM_CHANNELS",
+		32: "REFUSAL_MIRROR",
 		70: "REFUSAL_AUTO_DISTRIBUTION",
 	}
 	Refusal_value = map[string]int32{
@@ -183,6 +191,7 @@ var (
 		"REFUSAL_CHANNEL_STATE":     29,
 		"REFUSAL_CHANNEL_LIMIT":     30,
 		"REFUSAL_STREAM_CHANNELS":   31,
+		"REFUSAL_MIRROR":            32,
 		"REFUSAL_AUTO_DISTRIBUTION": 70,
 	}
 )
@@ -282,6 +291,7 @@ type Command struct {
 	//	*Command_KeepCopy
 	//	*Command_ReleaseCopy
 	//	*Command_SetCompression
+	//	*Command_FollowSource
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -851,6 +861,15 @@ func (x *Command) GetSetCompression() *SetCompression {
 	return nil
 }
 
+func (x *Command) GetFollowSource() *FollowSource {
+	if x != nil {
+		if x, ok := x.Op.(*Command_FollowSource); ok {
+			return x.FollowSource
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1083,6 +1102,10 @@ type Command_SetCompression struct {
 	SetCompression *SetCompression `protobuf:"bytes,72,opt,name=set_compression,json=setCompression,proto3,oneof"`
 }
 
+type Command_FollowSource struct {
+	FollowSource *FollowSource `protobuf:"bytes,73,opt,name=follow_source,json=followSource,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1196,6 +1219,8 @@ func (*Command_KeepCopy) isCommand_Op() {}
 func (*Command_ReleaseCopy) isCommand_Op() {}
 
 func (*Command_SetCompression) isCommand_Op() {}
+
+func (*Command_FollowSource) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -1363,6 +1388,7 @@ type CreateStream struct {
 	WarmMibps        uint32          `protobuf:"varint,9,opt,name=warm_mibps,json=warmMibps,proto3" json:"warm_mibps,omitempty"`
 	CreatingLimit    uint32          `protobuf:"varint,10,opt,name=creating_limit,json=creatingLimit,proto3" json:"creating_limit,omitempty"` // maximum number of streams that are CREATING; 0: no limit
 	AutoDistribution bool            `protobuf:"varint,70,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`
+	NewMirror        *NewMirror      `protobuf:"bytes,14,opt,name=new_mirror,json=newMirror,proto3" json:"new_mirror,omitempty"` // set if the stream is a mirror. Feature level 12.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1488,6 +1514,244 @@ func (x *CreateStream) GetAutoDistribution() bool {
 	return false
 }
 
+func (x *CreateStream) GetNewMirror() *NewMirror {
+	if x != nil {
+		return x.NewMirror
+	}
+	return nil
+}
+
+// NewMirror is part of CreateStream.
+type NewMirror struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Mirror          *Mirror                `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	SourceCreatedMs int64                  `protobuf:"varint,2,opt,name=source_created_ms,json=sourceCreatedMs,proto3" json:"source_created_ms,omitempty"`
+	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`         // shard_count shards, by number, which cover each hash key once
+	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"` // absent: the copy is not encrypted
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *NewMirror) Reset() {
+	*x = NewMirror{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewMirror) ProtoMessage() {}
+
+func (x *NewMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewMirror.ProtoReflect.Descriptor instead.
+func (*NewMirror) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NewMirror) GetMirror() *Mirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
+func (x *NewMirror) GetSourceCreatedMs() int64 {
+	if x != nil {
+		return x.SourceCreatedMs
+	}
+	return 0
+}
+
+func (x *NewMirror) GetShards() []*SourceShard {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *NewMirror) GetEncryption() *StartEncryption {
+	if x != nil {
+		return x.Encryption
+	}
+	return nil
+}
+
+// SourceShard describes a shard of a mirror's source.
+type SourceShard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Range         *HashRange             `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Parents       []uint32               `protobuf:"varint,3,rep,packed,name=parents,proto3" json:"parents,omitempty"`
+	CreatedS      int64                  `protobuf:"varint,4,opt,name=created_s,json=createdS,proto3" json:"created_s,omitempty"` // the second in its sequence numbers
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SourceShard) Reset() {
+	*x = SourceShard{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SourceShard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SourceShard) ProtoMessage() {}
+
+func (x *SourceShard) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SourceShard.ProtoReflect.Descriptor instead.
+func (*SourceShard) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SourceShard) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SourceShard) GetRange() *HashRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *SourceShard) GetParents() []uint32 {
+	if x != nil {
+		return x.Parents
+	}
+	return nil
+}
+
+func (x *SourceShard) GetCreatedS() int64 {
+	if x != nil {
+		return x.CreatedS
+	}
+	return 0
+}
+
+// FollowSource gives a mirror the settings of its source, or stops it or the copy of a table for good. Feature level 12.
+type FollowSource struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	StreamId         uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Broken           string                 `protobuf:"bytes,2,opt,name=broken,proto3" json:"broken,omitempty"` // the reason to stop; the other fields do not count then
+	Mode             StreamMode             `protobuf:"varint,3,opt,name=mode,proto3,enum=shardstream.v1.StreamMode" json:"mode,omitempty"`
+	AutoDistribution bool                   `protobuf:"varint,4,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`
+	MaxRecordKib     uint32                 `protobuf:"varint,5,opt,name=max_record_kib,json=maxRecordKib,proto3" json:"max_record_kib,omitempty"`
+	RetentionHours   uint32                 `protobuf:"varint,6,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"` // a mirror never lowers its retention (M7)
+	Release          string                 `protobuf:"bytes,7,opt,name=release,proto3" json:"release,omitempty"`                                      // the table; the settings do not count then
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *FollowSource) Reset() {
+	*x = FollowSource{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowSource) ProtoMessage() {}
+
+func (x *FollowSource) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowSource.ProtoReflect.Descriptor instead.
+func (*FollowSource) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FollowSource) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *FollowSource) GetBroken() string {
+	if x != nil {
+		return x.Broken
+	}
+	return ""
+}
+
+func (x *FollowSource) GetMode() StreamMode {
+	if x != nil {
+		return x.Mode
+	}
+	return StreamMode_STREAM_MODE_UNKNOWN
+}
+
+func (x *FollowSource) GetAutoDistribution() bool {
+	if x != nil {
+		return x.AutoDistribution
+	}
+	return false
+}
+
+func (x *FollowSource) GetMaxRecordKib() uint32 {
+	if x != nil {
+		return x.MaxRecordKib
+	}
+	return 0
+}
+
+func (x *FollowSource) GetRetentionHours() uint32 {
+	if x != nil {
+		return x.RetentionHours
+	}
+	return 0
+}
+
+func (x *FollowSource) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
 // NewQueue is part of CreateStream. The result's field current is the queue's creation time.
 type NewQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1501,7 +1765,7 @@ type NewQueue struct {
 
 func (x *NewQueue) Reset() {
 	*x = NewQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1777,7 @@ func (x *NewQueue) String() string {
 func (*NewQueue) ProtoMessage() {}
 
 func (x *NewQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[4]
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1790,7 @@ func (x *NewQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewQueue.ProtoReflect.Descriptor instead.
 func (*NewQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NewQueue) GetQueue() *Queue {
@@ -1566,7 +1830,7 @@ type ReplicaNodes struct {
 
 func (x *ReplicaNodes) Reset() {
 	*x = ReplicaNodes{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1842,7 @@ func (x *ReplicaNodes) String() string {
 func (*ReplicaNodes) ProtoMessage() {}
 
 func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[5]
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1855,7 @@ func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNodes.ProtoReflect.Descriptor instead.
 func (*ReplicaNodes) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplicaNodes) GetNodeIds() []string {
@@ -1613,7 +1877,7 @@ type ReplicasCreated struct {
 
 func (x *ReplicasCreated) Reset() {
 	*x = ReplicasCreated{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1889,7 @@ func (x *ReplicasCreated) String() string {
 func (*ReplicasCreated) ProtoMessage() {}
 
 func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[6]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1902,7 @@ func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasCreated.ProtoReflect.Descriptor instead.
 func (*ReplicasCreated) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplicasCreated) GetNodeId() string {
@@ -1679,7 +1943,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1955,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1968,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaRef) GetStreamId() uint64 {
@@ -1753,7 +2017,7 @@ type ActivateStream struct {
 
 func (x *ActivateStream) Reset() {
 	*x = ActivateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +2029,7 @@ func (x *ActivateStream) String() string {
 func (*ActivateStream) ProtoMessage() {}
 
 func (x *ActivateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +2042,7 @@ func (x *ActivateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateStream.ProtoReflect.Descriptor instead.
 func (*ActivateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ActivateStream) GetStreamId() uint64 {
@@ -1803,7 +2067,7 @@ type DeleteStream struct {
 
 func (x *DeleteStream) Reset() {
 	*x = DeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2079,7 @@ func (x *DeleteStream) String() string {
 func (*DeleteStream) ProtoMessage() {}
 
 func (x *DeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2092,7 @@ func (x *DeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStream.ProtoReflect.Descriptor instead.
 func (*DeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteStream) GetName() string {
@@ -1877,7 +2141,7 @@ type RemoveStream struct {
 
 func (x *RemoveStream) Reset() {
 	*x = RemoveStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2153,7 @@ func (x *RemoveStream) String() string {
 func (*RemoveStream) ProtoMessage() {}
 
 func (x *RemoveStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2166,7 @@ func (x *RemoveStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveStream.ProtoReflect.Descriptor instead.
 func (*RemoveStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveStream) GetStreamId() uint64 {
@@ -1923,7 +2187,7 @@ type ProtectStream struct {
 
 func (x *ProtectStream) Reset() {
 	*x = ProtectStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2199,7 @@ func (x *ProtectStream) String() string {
 func (*ProtectStream) ProtoMessage() {}
 
 func (x *ProtectStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2212,7 @@ func (x *ProtectStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectStream.ProtoReflect.Descriptor instead.
 func (*ProtectStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProtectStream) GetName() string {
@@ -1976,7 +2240,7 @@ type SetCompression struct {
 
 func (x *SetCompression) Reset() {
 	*x = SetCompression{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2252,7 @@ func (x *SetCompression) String() string {
 func (*SetCompression) ProtoMessage() {}
 
 func (x *SetCompression) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2265,7 @@ func (x *SetCompression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCompression.ProtoReflect.Descriptor instead.
 func (*SetCompression) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetCompression) GetName() string {
@@ -2029,7 +2293,7 @@ type UndeleteStream struct {
 
 func (x *UndeleteStream) Reset() {
 	*x = UndeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2305,7 @@ func (x *UndeleteStream) String() string {
 func (*UndeleteStream) ProtoMessage() {}
 
 func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2318,7 @@ func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteStream.ProtoReflect.Descriptor instead.
 func (*UndeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UndeleteStream) GetStreamId() uint64 {
@@ -2083,7 +2347,7 @@ type PurgeStream struct {
 
 func (x *PurgeStream) Reset() {
 	*x = PurgeStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2359,7 @@ func (x *PurgeStream) String() string {
 func (*PurgeStream) ProtoMessage() {}
 
 func (x *PurgeStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2372,7 @@ func (x *PurgeStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeStream.ProtoReflect.Descriptor instead.
 func (*PurgeStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PurgeStream) GetStreamId() uint64 {
@@ -2137,7 +2401,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2413,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2426,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -2206,7 +2470,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2482,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2495,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -2281,7 +2545,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2557,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2570,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -2348,7 +2612,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2624,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2637,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -2404,7 +2668,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2680,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2693,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -2485,7 +2749,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2761,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2774,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -2545,7 +2809,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2821,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2834,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -2592,7 +2856,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2868,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2881,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -2665,7 +2929,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2941,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2954,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -2850,7 +3114,7 @@ type SetMode struct {
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +3126,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +3139,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -2917,7 +3181,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3193,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3206,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetQueue) GetVisibilityS() uint32 {
@@ -2968,7 +3232,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3244,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3257,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -3012,7 +3276,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3288,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3301,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -3058,7 +3322,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3070,7 +3334,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3083,7 +3347,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -3116,7 +3380,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3392,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3405,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -3161,7 +3425,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3173,7 +3437,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3186,7 +3450,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -3207,7 +3471,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3483,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3496,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -3259,7 +3523,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3535,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3548,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -3307,7 +3571,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3583,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3596,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -3368,7 +3632,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3644,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3657,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -3422,7 +3686,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3698,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3711,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -3495,7 +3759,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3771,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3784,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -3563,7 +3827,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3839,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3852,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -3620,7 +3884,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3896,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3909,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -3692,7 +3956,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3968,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3981,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -3810,7 +4074,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3822,7 +4086,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3835,7 +4099,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeepCopy) GetStreamId() uint64 {
@@ -3879,7 +4143,7 @@ type ReleaseCopy struct {
 
 func (x *ReleaseCopy) Reset() {
 	*x = ReleaseCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +4155,7 @@ func (x *ReleaseCopy) String() string {
 func (*ReleaseCopy) ProtoMessage() {}
 
 func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +4168,7 @@ func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
 func (*ReleaseCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReleaseCopy) GetStreamId() uint64 {
@@ -3944,7 +4208,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3956,7 +4220,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3969,7 +4233,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -3992,7 +4256,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4268,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4281,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -4057,7 +4321,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4333,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4346,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -4104,7 +4368,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4380,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4393,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -4169,7 +4433,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4181,7 +4445,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4194,7 +4458,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -4216,7 +4480,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4492,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4505,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -4268,7 +4532,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4280,7 +4544,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4293,7 +4557,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -4314,7 +4578,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4326,7 +4590,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4339,7 +4603,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -4372,7 +4636,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4384,7 +4648,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4397,7 +4661,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -4420,7 +4684,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4696,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4709,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -4511,14 +4775,16 @@ type Reshard struct {
 	// COUNT, feature level 11: the open shards get equal hash ranges. Without it, shards are only
 	// halved and merged in pairs. Only the raft leader sets it, because a leader of an older release
 	// would pass it on to brokers that apply it differently.
-	EqualRanges   bool `protobuf:"varint,14,opt,name=equal_ranges,json=equalRanges,proto3" json:"equal_ranges,omitempty"`
+	EqualRanges   bool              `protobuf:"varint,14,opt,name=equal_ranges,json=equalRanges,proto3" json:"equal_ranges,omitempty"`
+	Children      []*SourceShard    `protobuf:"bytes,15,rep,name=children,proto3" json:"children,omitempty"`                                                                                                  // MIRROR: by number
+	SourceEnds    map[uint32]string `protobuf:"bytes,16,rep,name=source_ends,json=sourceEnds,proto3" json:"source_ends,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // MIRROR: the EndingSequenceNumber of each of their parents
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4530,7 +4796,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4543,7 +4809,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -4644,6 +4910,20 @@ func (x *Reshard) GetEqualRanges() bool {
 	return false
 }
 
+func (x *Reshard) GetChildren() []*SourceShard {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
+func (x *Reshard) GetSourceEnds() map[uint32]string {
+	if x != nil {
+		return x.SourceEnds
+	}
+	return nil
+}
+
 // ShardPair names two shards with adjacent hash ranges.
 type ShardPair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4655,7 +4935,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4947,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4960,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -4708,7 +4988,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +5000,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +5013,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -4754,7 +5034,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4766,7 +5046,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4779,7 +5059,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -4813,7 +5093,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +5105,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +5118,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -4864,7 +5144,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4876,7 +5156,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4889,7 +5169,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -4927,7 +5207,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5219,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5232,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -5011,7 +5291,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5303,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5316,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -5081,7 +5361,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5373,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5386,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -5156,7 +5436,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5448,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5461,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -5267,7 +5547,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5559,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5572,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -5329,7 +5609,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5621,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5634,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -5396,7 +5676,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +5688,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +5701,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -5493,7 +5773,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5785,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5798,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -5547,7 +5827,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5559,7 +5839,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5572,7 +5852,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -5601,7 +5881,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5613,7 +5893,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5626,7 +5906,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -5645,7 +5925,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5657,7 +5937,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5670,7 +5950,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -5692,7 +5972,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,7 +5984,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5717,7 +5997,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -5737,7 +6017,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5749,7 +6029,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5762,7 +6042,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -5785,7 +6065,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +6077,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +6090,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -5841,7 +6121,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5853,7 +6133,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5866,7 +6146,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -5893,7 +6173,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5905,7 +6185,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +6198,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -5952,7 +6232,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6244,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6257,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -6079,7 +6359,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6371,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6384,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6216,7 +6496,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6228,7 +6508,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6241,7 +6521,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -6341,7 +6621,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6633,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6646,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6401,7 +6681,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6413,7 +6693,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6426,7 +6706,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6454,7 +6734,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\"\xf9\x1e\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\xbe\x1f\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6527,7 +6807,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"putMapping\x127\n" +
 	"\tkeep_copy\x18F \x01(\v2\x18.shardstream.v1.KeepCopyH\x00R\bkeepCopy\x12@\n" +
 	"\frelease_copy\x18G \x01(\v2\x1b.shardstream.v1.ReleaseCopyH\x00R\vreleaseCopy\x12I\n" +
-	"\x0fset_compression\x18H \x01(\v2\x1e.shardstream.v1.SetCompressionH\x00R\x0esetCompressionB\x04\n" +
+	"\x0fset_compression\x18H \x01(\v2\x1e.shardstream.v1.SetCompressionH\x00R\x0esetCompression\x12C\n" +
+	"\rfollow_source\x18I \x01(\v2\x1c.shardstream.v1.FollowSourceH\x00R\ffollowSourceB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6541,7 +6822,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x10last_incarnation\x18\x02 \x01(\x04R\x0flastIncarnation\x12#\n" +
 	"\rjournal_frame\x18\x03 \x01(\x04R\fjournalFrame\x126\n" +
 	"\x14expected_incarnation\x18\x04 \x01(\x04H\x00R\x13expectedIncarnation\x88\x01\x01B\x17\n" +
-	"\x15_expected_incarnation\"\xee\x04\n" +
+	"\x15_expected_incarnation\"\xa8\x05\n" +
 	"\fCreateStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\tnew_queue\x18\f \x01(\v2\x18.shardstream.v1.NewQueueR\bnewQueue\x12\x1f\n" +
@@ -6559,10 +6840,32 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"warm_mibps\x18\t \x01(\rR\twarmMibps\x12%\n" +
 	"\x0ecreating_limit\x18\n" +
 	" \x01(\rR\rcreatingLimit\x12+\n" +
-	"\x11auto_distribution\x18F \x01(\bR\x10autoDistribution\x1a7\n" +
+	"\x11auto_distribution\x18F \x01(\bR\x10autoDistribution\x128\n" +
+	"\n" +
+	"new_mirror\x18\x0e \x01(\v2\x19.shardstream.v1.NewMirrorR\tnewMirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
+	"\tNewMirror\x12.\n" +
+	"\x06mirror\x18\x01 \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
+	"\x11source_created_ms\x18\x02 \x01(\x03R\x0fsourceCreatedMs\x123\n" +
+	"\x06shards\x18\x03 \x03(\v2\x1b.shardstream.v1.SourceShardR\x06shards\x12?\n" +
+	"\n" +
+	"encryption\x18\x04 \x01(\v2\x1f.shardstream.v1.StartEncryptionR\n" +
+	"encryption\"\x8d\x01\n" +
+	"\vSourceShard\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
+	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +
+	"\aparents\x18\x03 \x03(\rR\aparents\x12\x1b\n" +
+	"\tcreated_s\x18\x04 \x01(\x03R\bcreatedS\"\x89\x02\n" +
+	"\fFollowSource\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
+	"\x06broken\x18\x02 \x01(\tR\x06broken\x12.\n" +
+	"\x04mode\x18\x03 \x01(\x0e2\x1a.shardstream.v1.StreamModeR\x04mode\x12+\n" +
+	"\x11auto_distribution\x18\x04 \x01(\bR\x10autoDistribution\x12$\n" +
+	"\x0emax_record_kib\x18\x05 \x01(\rR\fmaxRecordKib\x12'\n" +
+	"\x0fretention_hours\x18\x06 \x01(\rR\x0eretentionHours\x12\x18\n" +
+	"\arelease\x18\a \x01(\tR\arelease\"\x9b\x01\n" +
 	"\bNewQueue\x12+\n" +
 	"\x05queue\x18\x01 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12%\n" +
@@ -6783,7 +7086,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12-\n" +
 	"\x12replication_factor\x18\x04 \x01(\rR\x11replicationFactor\x12\x1e\n" +
-	"\vmin_in_sync\x18\x05 \x01(\rR\tminInSync\"\x8f\x04\n" +
+	"\vmin_in_sync\x18\x05 \x01(\rR\tminInSync\"\xd1\x05\n" +
 	"\aReshard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.shardstream.v1.ReshardKindR\x04kind\x12\x14\n" +
@@ -6800,7 +7103,13 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\ton_demand\x18\v \x01(\bR\bonDemand\x12\x16\n" +
 	"\x06splits\x18\f \x03(\rR\x06splits\x121\n" +
 	"\x06merges\x18\r \x03(\v2\x19.shardstream.v1.ShardPairR\x06merges\x12!\n" +
-	"\fequal_ranges\x18\x0e \x01(\bR\vequalRanges\"1\n" +
+	"\fequal_ranges\x18\x0e \x01(\bR\vequalRanges\x127\n" +
+	"\bchildren\x18\x0f \x03(\v2\x1b.shardstream.v1.SourceShardR\bchildren\x12H\n" +
+	"\vsource_ends\x18\x10 \x03(\v2'.shardstream.v1.Reshard.SourceEndsEntryR\n" +
+	"sourceEnds\x1a=\n" +
+	"\x0fSourceEndsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
 	"\tShardPair\x12\x10\n" +
 	"\x03low\x18\x01 \x01(\rR\x03low\x12\x12\n" +
 	"\x04high\x18\x02 \x01(\rR\x04high\">\n" +
@@ -6935,13 +7244,15 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vSnapshotEnd\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\x04R\astreams\x12\x16\n" +
 	"\x06shards\x18\x02 \x01(\x04R\x06shards\x12\x18\n" +
-	"\abrokers\x18\x03 \x01(\x04R\abrokers*\x86\x01\n" +
+	"\abrokers\x18\x03 \x01(\x04R\abrokers*\xb9\x01\n" +
 	"\vReshardKind\x12\x18\n" +
 	"\x14RESHARD_KIND_UNKNOWN\x10\x00\x12\x16\n" +
 	"\x12RESHARD_KIND_SPLIT\x10\x01\x12\x16\n" +
 	"\x12RESHARD_KIND_MERGE\x10\x02\x12\x16\n" +
 	"\x12RESHARD_KIND_COUNT\x10\x03\x12\x15\n" +
-	"\x11RESHARD_KIND_LIST\x10\x04*\xc0\x06\n" +
+	"\x11RESHARD_KIND_LIST\x10\x04\x12\x17\n" +
+	"\x13RESHARD_KIND_MIRROR\x10\x05\x12\x18\n" +
+	"\x14RESHARD_KIND_PROMOTE\x10\x06*\xd4\x06\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_SHARD_UNKNOWN\x10\x01\x12\x1a\n" +
@@ -6973,7 +7284,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x17REFUSAL_CHANNEL_UNKNOWN\x10\x1c\x12\x19\n" +
 	"\x15REFUSAL_CHANNEL_STATE\x10\x1d\x12\x19\n" +
 	"\x15REFUSAL_CHANNEL_LIMIT\x10\x1e\x12\x1b\n" +
-	"\x17REFUSAL_STREAM_CHANNELS\x10\x1f\x12\x1d\n" +
+	"\x17REFUSAL_STREAM_CHANNELS\x10\x1f\x12\x12\n" +
+	"\x0eREFUSAL_MIRROR\x10 \x12\x1d\n" +
 	"\x19REFUSAL_AUTO_DISTRIBUTION\x10FB\xab\x01\n" +
 	"\x12com.shardstream.v1B\fCommandProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
@@ -6990,7 +7302,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -6998,226 +7310,241 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*InitCluster)(nil),        // 3: shardstream.v1.InitCluster
 	(*RegisterBroker)(nil),     // 4: shardstream.v1.RegisterBroker
 	(*CreateStream)(nil),       // 5: shardstream.v1.CreateStream
-	(*NewQueue)(nil),           // 6: shardstream.v1.NewQueue
-	(*ReplicaNodes)(nil),       // 7: shardstream.v1.ReplicaNodes
-	(*ReplicasCreated)(nil),    // 8: shardstream.v1.ReplicasCreated
-	(*ReplicaRef)(nil),         // 9: shardstream.v1.ReplicaRef
-	(*ActivateStream)(nil),     // 10: shardstream.v1.ActivateStream
-	(*DeleteStream)(nil),       // 11: shardstream.v1.DeleteStream
-	(*RemoveStream)(nil),       // 12: shardstream.v1.RemoveStream
-	(*ProtectStream)(nil),      // 13: shardstream.v1.ProtectStream
-	(*SetCompression)(nil),     // 14: shardstream.v1.SetCompression
-	(*UndeleteStream)(nil),     // 15: shardstream.v1.UndeleteStream
-	(*PurgeStream)(nil),        // 16: shardstream.v1.PurgeStream
-	(*SetRetention)(nil),       // 17: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 18: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 19: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 20: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 21: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 22: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 23: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 24: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 25: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 26: shardstream.v1.SetMode
-	(*SetQueue)(nil),           // 27: shardstream.v1.SetQueue
-	(*SetWarm)(nil),            // 28: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 29: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 30: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 31: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 32: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 33: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 34: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 35: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 36: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 37: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 38: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 39: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 40: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 41: shardstream.v1.InSyncChange
-	(*KeepCopy)(nil),           // 42: shardstream.v1.KeepCopy
-	(*ReleaseCopy)(nil),        // 43: shardstream.v1.ReleaseCopy
-	(*MoveLeaders)(nil),        // 44: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 45: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 46: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 47: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 48: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 49: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 50: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 51: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 52: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 53: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 54: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 55: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 56: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 57: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 58: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 59: shardstream.v1.SealShards
-	(*Seal)(nil),               // 60: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 61: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 62: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 63: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 64: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 65: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 66: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 67: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 68: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 69: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 70: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 71: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 72: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 73: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 74: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 75: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 76: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 77: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 78: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 79: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 80: shardstream.v1.SnapshotEnd
-	nil,                        // 81: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 82: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 83: shardstream.v1.RegisterConsumer.TagsEntry
-	(*CreateChannel)(nil),      // 84: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 85: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 86: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 87: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 88: shardstream.v1.Limits
-	(*Broker)(nil),             // 89: shardstream.v1.Broker
-	(StreamMode)(0),            // 90: shardstream.v1.StreamMode
-	(*Queue)(nil),              // 91: shardstream.v1.Queue
-	(Compression)(0),           // 92: shardstream.v1.Compression
-	(ShardMetric)(0),           // 93: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 94: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 95: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 96: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 97: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 98: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 99: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 100: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 101: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 102: shardstream.v1.Stream
-	(*Shard)(nil),              // 103: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 104: shardstream.v1.ClusterInfo
+	(*NewMirror)(nil),          // 6: shardstream.v1.NewMirror
+	(*SourceShard)(nil),        // 7: shardstream.v1.SourceShard
+	(*FollowSource)(nil),       // 8: shardstream.v1.FollowSource
+	(*NewQueue)(nil),           // 9: shardstream.v1.NewQueue
+	(*ReplicaNodes)(nil),       // 10: shardstream.v1.ReplicaNodes
+	(*ReplicasCreated)(nil),    // 11: shardstream.v1.ReplicasCreated
+	(*ReplicaRef)(nil),         // 12: shardstream.v1.ReplicaRef
+	(*ActivateStream)(nil),     // 13: shardstream.v1.ActivateStream
+	(*DeleteStream)(nil),       // 14: shardstream.v1.DeleteStream
+	(*RemoveStream)(nil),       // 15: shardstream.v1.RemoveStream
+	(*ProtectStream)(nil),      // 16: shardstream.v1.ProtectStream
+	(*SetCompression)(nil),     // 17: shardstream.v1.SetCompression
+	(*UndeleteStream)(nil),     // 18: shardstream.v1.UndeleteStream
+	(*PurgeStream)(nil),        // 19: shardstream.v1.PurgeStream
+	(*SetRetention)(nil),       // 20: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 21: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 22: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 23: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 24: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 25: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 26: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 27: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 28: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 29: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 30: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 31: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 32: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 33: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 34: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 35: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 36: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 37: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 38: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 39: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 40: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 41: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 42: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 43: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 44: shardstream.v1.InSyncChange
+	(*KeepCopy)(nil),           // 45: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 46: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 47: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 48: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 49: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 50: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 51: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 52: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 53: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 54: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 55: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 56: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 57: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 58: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 59: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 60: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 61: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 62: shardstream.v1.SealShards
+	(*Seal)(nil),               // 63: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 64: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 65: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 66: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 67: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 68: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 69: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 70: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 71: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 72: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 73: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 74: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 75: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 76: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 77: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 78: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 79: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 80: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 81: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 82: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 83: shardstream.v1.SnapshotEnd
+	nil,                        // 84: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 85: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 86: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 87: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 88: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 89: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 90: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 91: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 92: shardstream.v1.Limits
+	(*Broker)(nil),             // 93: shardstream.v1.Broker
+	(StreamMode)(0),            // 94: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 95: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 96: shardstream.v1.HashRange
+	(*Queue)(nil),              // 97: shardstream.v1.Queue
+	(Compression)(0),           // 98: shardstream.v1.Compression
+	(ShardMetric)(0),           // 99: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 100: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 101: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 102: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 103: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 104: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 105: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 106: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 107: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 108: shardstream.v1.Stream
+	(*Shard)(nil),              // 109: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 110: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
 	4,   // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
 	5,   // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
-	8,   // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
-	10,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
-	11,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
-	12,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	17,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	18,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	19,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	35,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	36,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	38,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	39,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	40,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	44,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	46,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	48,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	49,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	52,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	50,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	54,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	58,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	59,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	67,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	69,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	70,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	73,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	74,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	76,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	21,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	22,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	23,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	24,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	25,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	32,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	33,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	56,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	34,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	71,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	72,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
-	13,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
-	15,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
-	16,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	84,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	85,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	61,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	62,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	86,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	64,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	65,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	68,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	75,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	87,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	42,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
-	43,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
-	14,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
-	88,  // 57: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	89,  // 58: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	6,   // 59: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	90,  // 60: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	81,  // 61: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	7,   // 62: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	91,  // 63: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	9,   // 64: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	92,  // 65: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	82,  // 66: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	20,  // 67: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	20,  // 68: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	83,  // 69: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	20,  // 70: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	20,  // 71: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	27,  // 72: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	26,  // 73: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	28,  // 74: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	29,  // 75: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	30,  // 76: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	31,  // 77: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	90,  // 78: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	93,  // 79: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	94,  // 80: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	9,   // 81: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	37,  // 82: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	9,   // 83: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	41,  // 84: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	95,  // 85: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	95,  // 86: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	45,  // 87: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	47,  // 88: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	45,  // 89: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	51,  // 90: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	53,  // 91: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 92: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	7,   // 93: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	55,  // 94: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	57,  // 95: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	96,  // 96: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	60,  // 97: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	63,  // 98: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	97,  // 99: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	98,  // 100: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	66,  // 101: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	99,  // 102: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	37,  // 103: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	100, // 104: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	101, // 105: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	100, // 106: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 107: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	79,  // 108: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	102, // 109: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	103, // 110: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	89,  // 111: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	80,  // 112: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	104, // 113: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	11,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
+	13,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
+	14,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
+	15,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
+	20,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	21,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	22,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	38,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	39,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	41,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	42,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	43,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	47,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	49,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	51,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	52,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	55,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	53,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	57,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	61,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	62,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	70,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	72,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	73,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	76,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	77,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	79,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	24,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	25,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	26,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	27,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	28,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	35,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	36,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	59,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	37,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	74,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	75,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	16,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
+	18,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	19,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	88,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	89,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	64,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	65,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	90,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	67,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	68,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	71,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	78,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	91,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	45,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	46,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	17,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
+	8,   // 57: shardstream.v1.Command.follow_source:type_name -> shardstream.v1.FollowSource
+	92,  // 58: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	93,  // 59: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	9,   // 60: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	94,  // 61: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	84,  // 62: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	10,  // 63: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	6,   // 64: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
+	95,  // 65: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	7,   // 66: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
+	33,  // 67: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
+	96,  // 68: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	94,  // 69: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	97,  // 70: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	12,  // 71: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	98,  // 72: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	85,  // 73: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	23,  // 74: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 75: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	86,  // 76: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	23,  // 77: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 78: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	30,  // 79: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	29,  // 80: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	31,  // 81: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	32,  // 82: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	33,  // 83: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	34,  // 84: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	94,  // 85: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	99,  // 86: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	100, // 87: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	12,  // 88: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	40,  // 89: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	12,  // 90: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	44,  // 91: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	101, // 92: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	101, // 93: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	48,  // 94: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	50,  // 95: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	48,  // 96: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	54,  // 97: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	56,  // 98: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 99: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	10,  // 100: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	58,  // 101: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 102: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	87,  // 103: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	60,  // 104: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	102, // 105: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	63,  // 106: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	66,  // 107: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	103, // 108: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	104, // 109: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	69,  // 110: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	105, // 111: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	40,  // 112: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	106, // 113: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	107, // 114: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	106, // 115: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 116: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	82,  // 117: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	108, // 118: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	109, // 119: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	93,  // 120: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	83,  // 121: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	110, // 122: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -7229,6 +7556,7 @@ func file_shardstream_v1_command_proto_init() {
 	file_shardstream_v1_channel_proto_init()
 	file_shardstream_v1_mapping_proto_init()
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_mirror_proto_init()
 	file_shardstream_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
 		(*Command_RegisterBroker)(nil),
@@ -7287,10 +7615,11 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_KeepCopy)(nil),
 		(*Command_ReleaseCopy)(nil),
 		(*Command_SetCompression)(nil),
+		(*Command_FollowSource)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[23].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[26].OneofWrappers = []any{
 		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
@@ -7300,8 +7629,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StopEncryption)(nil),
 		(*UpdateStream_AutoDistribution)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[25].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[76].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[79].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -7314,7 +7643,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   82,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

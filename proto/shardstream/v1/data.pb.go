@@ -31,6 +31,10 @@ const (
 	Position_POSITION_LATEST       Position = 2
 	Position_POSITION_AT_TIME      Position = 3 // the first record with arrival >= time_ms
 	Position_POSITION_NONE         Position = 4 // no position: the call only counts against the limits
+	// Only mirrored shards have the other positions.
+	Position_POSITION_AT_NUMBER    Position = 5 // the first record whose sequence number is at least number
+	Position_POSITION_AFTER_NUMBER Position = 6 // the first record whose sequence number is above number
+	Position_POSITION_AT_OFFSET    Position = 7 // offset; the call only asks for the answer's number
 )
 
 // Enum value maps for Position.
@@ -41,6 +45,9 @@ var (
 		2: "POSITION_LATEST",
 		3: "POSITION_AT_TIME",
 		4: "POSITION_NONE",
+		5: "POSITION_AT_NUMBER",
+		6: "POSITION_AFTER_NUMBER",
+		7: "POSITION_AT_OFFSET",
 	}
 	Position_value = map[string]int32{
 		"POSITION_UNKNOWN":      0,
@@ -48,6 +55,9 @@ var (
 		"POSITION_LATEST":       2,
 		"POSITION_AT_TIME":      3,
 		"POSITION_NONE":         4,
+		"POSITION_AT_NUMBER":    5,
+		"POSITION_AFTER_NUMBER": 6,
+		"POSITION_AT_OFFSET":    7,
 	}
 )
 
@@ -613,7 +623,8 @@ func (x *ShardRef) GetShard() uint32 {
 }
 
 // ShardBatch contains a batch from stream.NewBatch that is not stamped yet. The call
-// passes the bytes to the broker, which stamps them in place.
+// passes the bytes to the broker, which stamps them in place. A batch with origins names
+// its offset, and fails with GAP unless the log ends there (M3).
 type ShardBatch struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Shard  *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -1295,6 +1306,8 @@ type LocateRequest struct {
 	Position      Position               `protobuf:"varint,2,opt,name=position,proto3,enum=shardstream.v1.Position" json:"position,omitempty"`
 	TimeMs        int64                  `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	Iterator      bool                   `protobuf:"varint,4,opt,name=iterator,proto3" json:"iterator,omitempty"` // for a GetShardIterator: the call counts against the shard's limit
+	Number        string                 `protobuf:"bytes,5,opt,name=number,proto3" json:"number,omitempty"`
+	Offset        uint64                 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,11 +1370,26 @@ func (x *LocateRequest) GetIterator() bool {
 	return false
 }
 
+func (x *LocateRequest) GetNumber() string {
+	if x != nil {
+		return x.Number
+	}
+	return ""
+}
+
+func (x *LocateRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 type LocateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
 	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
 	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Number        string                 `protobuf:"bytes,4,opt,name=number,proto3" json:"number,omitempty"` // for AT_OFFSET: a sequence number at and after which a reader gets this offset
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1415,6 +1443,13 @@ func (x *LocateResponse) GetOffset() uint64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *LocateResponse) GetNumber() string {
+	if x != nil {
+		return x.Number
+	}
+	return ""
 }
 
 type ProgressRequest struct {
@@ -1488,7 +1523,11 @@ type ProgressQuery struct {
 	SpanBytes     uint64                 `protobuf:"varint,5,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"` // if set, measure a span of about this size for each reader
 	// If set, spans count stored bytes and not unpacked ones, and the answer has the saving. Older brokers
 	// ignore this field, and have no compressed batches.
-	Stored        bool `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored bool `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`
+	// In a mirrored shard: the sequence number after which a reader continues, by its index in offsets. The
+	// answer has the reader's offset.
+	Checkpoints   map[uint32]string `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	StartNumber   bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // in a mirrored shard: the answer has start_number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1565,6 +1604,20 @@ func (x *ProgressQuery) GetStored() bool {
 	return false
 }
 
+func (x *ProgressQuery) GetCheckpoints() map[uint32]string {
+	if x != nil {
+		return x.Checkpoints
+	}
+	return nil
+}
+
+func (x *ProgressQuery) GetStartNumber() bool {
+	if x != nil {
+		return x.StartNumber
+	}
+	return false
+}
+
 type ProgressResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*ShardProgress       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`             // in the order of the request
@@ -1628,6 +1681,7 @@ type ShardProgress struct {
 	// They are 0 if the leader has not sampled the log yet.
 	LogBytes      uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	SavedBytes    uint64 `protobuf:"varint,7,opt,name=saved_bytes,json=savedBytes,proto3" json:"saved_bytes,omitempty"`
+	StartNumber   string `protobuf:"bytes,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // as LocateResponse.number, for start
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1709,6 +1763,13 @@ func (x *ShardProgress) GetSavedBytes() uint64 {
 		return x.SavedBytes
 	}
 	return 0
+}
+
+func (x *ShardProgress) GetStartNumber() string {
+	if x != nil {
+		return x.StartNumber
+	}
+	return ""
 }
 
 type ReaderProgress struct {
@@ -2150,21 +2211,24 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x12&\n" +
 	"\x0flast_arrival_ms\x18\x04 \x01(\x03R\rlastArrivalMs\x12\x14\n" +
 	"\x05ended\x18\x05 \x01(\bR\x05ended\x12\x1a\n" +
-	"\bsettling\x18\x06 \x01(\bR\bsettling\"\xaa\x01\n" +
+	"\bsettling\x18\x06 \x01(\bR\bsettling\"\xda\x01\n" +
 	"\rLocateRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x124\n" +
 	"\bposition\x18\x02 \x01(\x0e2\x18.shardstream.v1.PositionR\bposition\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
-	"\biterator\x18\x04 \x01(\bR\biterator\"q\n" +
+	"\biterator\x18\x04 \x01(\bR\biterator\x12\x16\n" +
+	"\x06number\x18\x05 \x01(\tR\x06number\x12\x16\n" +
+	"\x06offset\x18\x06 \x01(\x04R\x06offset\"\x89\x01\n" +
 	"\x0eLocateResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x83\x01\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\tR\x06number\"\x83\x01\n" +
 	"\x0fProgressRequest\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
 	"\n" +
-	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xcf\x01\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\x84\x03\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
@@ -2172,10 +2236,15 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\afrom_ms\x18\x04 \x01(\x03R\x06fromMs\x12\x1d\n" +
 	"\n" +
 	"span_bytes\x18\x05 \x01(\x04R\tspanBytes\x12\x16\n" +
-	"\x06stored\x18\x06 \x01(\bR\x06stored\"`\n" +
+	"\x06stored\x18\x06 \x01(\bR\x06stored\x12P\n" +
+	"\vcheckpoints\x18\a \x03(\v2..shardstream.v1.ProgressQuery.CheckpointsEntryR\vcheckpoints\x12!\n" +
+	"\fstart_number\x18\b \x01(\bR\vstartNumber\x1a>\n" +
+	"\x10CheckpointsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\x10ProgressResponse\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xa4\x02\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xc7\x02\n" +
 	"\rShardProgress\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
@@ -2184,7 +2253,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\rsubscriptions\x18\x05 \x03(\v2\x1e.shardstream.v1.ReaderProgressR\rsubscriptions\x12\x1b\n" +
 	"\tlog_bytes\x18\x06 \x01(\x04R\blogBytes\x12\x1f\n" +
 	"\vsaved_bytes\x18\a \x01(\x04R\n" +
-	"savedBytes\"\xfa\x01\n" +
+	"savedBytes\x12!\n" +
+	"\fstart_number\x18\b \x01(\tR\vstartNumber\"\xfa\x01\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -2210,13 +2280,16 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12.\n" +
 	"\x04lost\x18\x03 \x03(\v2\x1a.shardstream.v1.LostChunksR\x04lost\x12\x16\n" +
 	"\x06chunks\x18\x04 \x01(\x04R\x06chunks\x12\x12\n" +
-	"\x04next\x18\x05 \x01(\x04R\x04next*y\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next*\xc4\x01\n" +
 	"\bPosition\x12\x14\n" +
 	"\x10POSITION_UNKNOWN\x10\x00\x12\x19\n" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
 	"\x0fPOSITION_LATEST\x10\x02\x12\x14\n" +
 	"\x10POSITION_AT_TIME\x10\x03\x12\x11\n" +
-	"\rPOSITION_NONE\x10\x042\xaa\b\n" +
+	"\rPOSITION_NONE\x10\x04\x12\x16\n" +
+	"\x12POSITION_AT_NUMBER\x10\x05\x12\x19\n" +
+	"\x15POSITION_AFTER_NUMBER\x10\x06\x12\x16\n" +
+	"\x12POSITION_AT_OFFSET\x10\a2\xaa\b\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
@@ -2250,7 +2323,7 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_shardstream_v1_data_proto_goTypes = []any{
 	(Position)(0),                // 0: shardstream.v1.Position
 	(*AppendFrame)(nil),          // 1: shardstream.v1.AppendFrame
@@ -2283,77 +2356,79 @@ var file_shardstream_v1_data_proto_goTypes = []any{
 	(*CheckArchiveRequest)(nil),  // 28: shardstream.v1.CheckArchiveRequest
 	(*CheckArchiveResponse)(nil), // 29: shardstream.v1.CheckArchiveResponse
 	nil,                          // 30: shardstream.v1.StoredResponse.BytesEntry
-	(ErrorKind)(0),               // 31: shardstream.v1.ErrorKind
-	(*LostChunks)(nil),           // 32: shardstream.v1.LostChunks
-	(*ReceiveRequest)(nil),       // 33: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),        // 34: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),       // 35: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),         // 36: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),      // 37: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),       // 38: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),      // 39: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),        // 40: shardstream.v1.LeaseResponse
+	nil,                          // 31: shardstream.v1.ProgressQuery.CheckpointsEntry
+	(ErrorKind)(0),               // 32: shardstream.v1.ErrorKind
+	(*LostChunks)(nil),           // 33: shardstream.v1.LostChunks
+	(*ReceiveRequest)(nil),       // 34: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),        // 35: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),       // 36: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),         // 37: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),      // 38: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),       // 39: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),      // 40: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),        // 41: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
 	30, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
 	9,  // 3: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	31, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 5: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
 	10, // 6: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 7: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	31, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	32, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 9: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	31, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 11: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
 	17, // 12: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
 	9,  // 13: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
 	0,  // 14: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	31, // 15: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 15: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
 	22, // 16: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
 	9,  // 17: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	24, // 18: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	25, // 19: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	25, // 20: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	9,  // 21: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
-	31, // 22: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
-	32, // 23: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
-	11, // 24: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	14, // 25: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	16, // 26: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	19, // 27: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	7,  // 28: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	5,  // 29: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	33, // 30: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	34, // 31: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	35, // 32: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	36, // 33: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	21, // 34: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	3,  // 35: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	26, // 36: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	28, // 37: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 38: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 39: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 40: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	18, // 41: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	20, // 42: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 43: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 44: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	37, // 45: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	38, // 46: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	39, // 47: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	40, // 48: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	23, // 49: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 50: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	27, // 51: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	29, // 52: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 53: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	39, // [39:54] is the sub-list for method output_type
-	24, // [24:39] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	31, // 18: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
+	24, // 19: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	25, // 20: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	25, // 21: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	9,  // 22: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
+	32, // 23: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	33, // 24: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
+	11, // 25: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	14, // 26: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	16, // 27: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	19, // 28: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	7,  // 29: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	5,  // 30: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	34, // 31: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	35, // 32: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	36, // 33: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	37, // 34: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	21, // 35: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	3,  // 36: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	26, // 37: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	28, // 38: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 39: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 40: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 41: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	18, // 42: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	20, // 43: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 44: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 45: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	38, // 46: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	39, // 47: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	40, // 48: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	41, // 49: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	23, // 50: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 51: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	27, // 52: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	29, // 53: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 54: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	40, // [40:55] is the sub-list for method output_type
+	25, // [25:40] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -2371,7 +2446,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

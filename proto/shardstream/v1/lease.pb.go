@@ -842,6 +842,7 @@ type Table struct {
 	Settings        map[string]string `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Protected       bool              `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`                                    // against deletion
 	ExpiryAttribute string            `protobuf:"bytes,10,opt,name=expiry_attribute,json=expiryAttribute,proto3" json:"expiry_attribute,omitempty"` // holds the time at which an item expires; empty without time to live
+	Mirror          string            `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`                                          // the id of the only mirror that may change the table; empty: clients may (M5)
 	// The store sets the fields below.
 	CreatedMs     int64  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Items         uint64 `protobuf:"varint,8,opt,name=items,proto3" json:"items,omitempty"`
@@ -925,6 +926,13 @@ func (x *Table) GetProtected() bool {
 func (x *Table) GetExpiryAttribute() string {
 	if x != nil {
 		return x.ExpiryAttribute
+	}
+	return ""
+}
+
+func (x *Table) GetMirror() string {
+	if x != nil {
+		return x.Mirror
 	}
 	return ""
 }
@@ -1047,9 +1055,11 @@ type LeaseRequest struct {
 	//	*LeaseRequest_Get
 	//	*LeaseRequest_Write
 	//	*LeaseRequest_Search
-	Call          isLeaseRequest_Call `protobuf_oneof:"call"`
-	Backups       bool                `protobuf:"varint,9,opt,name=backups,proto3" json:"backups,omitempty"` // of an operation on backups, which has its own error for a missing table
-	Caller        string              `protobuf:"bytes,10,opt,name=caller,proto3" json:"caller,omitempty"`   // callers take turns at the leader
+	Call    isLeaseRequest_Call `protobuf_oneof:"call"`
+	Backups bool                `protobuf:"varint,9,opt,name=backups,proto3" json:"backups,omitempty"` // of an operation on backups, which has its own error for a missing table
+	Caller  string              `protobuf:"bytes,10,opt,name=caller,proto3" json:"caller,omitempty"`   // callers take turns at the leader
+	// The id of the mirror that makes the call. It may change no client's table. Feature level 12.
+	Mirror        string `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1177,6 +1187,13 @@ func (x *LeaseRequest) GetCaller() string {
 	return ""
 }
 
+func (x *LeaseRequest) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
 type isLeaseRequest_Call interface {
 	isLeaseRequest_Call()
 }
@@ -1239,6 +1256,7 @@ type UpdateTable struct {
 	Settings      map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // to add or replace; an empty value means no setting
 	Protected     *bool                  `protobuf:"varint,7,opt,name=protected,proto3,oneof" json:"protected,omitempty"`
 	TimeToLive    *TimeToLive            `protobuf:"bytes,8,opt,name=time_to_live,json=timeToLive,proto3" json:"time_to_live,omitempty"` // needs feature level 11, because older leaders ignore it
+	Release       bool                   `protobuf:"varint,9,opt,name=release,proto3" json:"release,omitempty"`                          // clears Table.mirror; only that mirror may set it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1327,6 +1345,13 @@ func (x *UpdateTable) GetTimeToLive() *TimeToLive {
 		return x.TimeToLive
 	}
 	return nil
+}
+
+func (x *UpdateTable) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
 }
 
 type TimeToLive struct {
@@ -1858,6 +1883,7 @@ type LeaseFailure struct {
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Item          []byte                 `protobuf:"bytes,3,opt,name=item,proto3" json:"item,omitempty"`       // an encoded Item, for old_on_failure
 	Reasons       []*LeaseFailure        `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"` // of a transaction
+	Copied        *Table                 `protobuf:"bytes,5,opt,name=copied,proto3" json:"copied,omitempty"`   // the name and the mirror of a table that refuses a client's change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1916,6 +1942,13 @@ func (x *LeaseFailure) GetItem() []byte {
 func (x *LeaseFailure) GetReasons() []*LeaseFailure {
 	if x != nil {
 		return x.Reasons
+	}
+	return nil
+}
+
+func (x *LeaseFailure) GetCopied() *Table {
+	if x != nil {
+		return x.Copied
 	}
 	return nil
 }
@@ -2228,7 +2261,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\rACTION_DELETE\x10\x04\"M\n" +
 	"\aKeyPart\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
-	"\x04type\x18\x02 \x01(\x0e2\x1a.shardstream.v1.Value.TypeR\x04type\"\xfc\x03\n" +
+	"\x04type\x18\x02 \x01(\x0e2\x1a.shardstream.v1.Value.TypeR\x04type\"\x94\x04\n" +
 	"\x05Table\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x03key\x18\x02 \x03(\v2\x17.shardstream.v1.KeyPartR\x03key\x124\n" +
@@ -2237,7 +2270,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\bsettings\x18\x05 \x03(\v2#.shardstream.v1.Table.SettingsEntryR\bsettings\x12\x1c\n" +
 	"\tprotected\x18\x06 \x01(\bR\tprotected\x12)\n" +
 	"\x10expiry_attribute\x18\n" +
-	" \x01(\tR\x0fexpiryAttribute\x12\x1d\n" +
+	" \x01(\tR\x0fexpiryAttribute\x12\x16\n" +
+	"\x06mirror\x18\v \x01(\tR\x06mirror\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\a \x01(\x03R\tcreatedMs\x12\x14\n" +
 	"\x05items\x18\b \x01(\x04R\x05items\x12\x14\n" +
@@ -2255,7 +2289,7 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12\x1a\n" +
 	"\bincluded\x18\x04 \x03(\tR\bincluded\x12\x14\n" +
 	"\x05items\x18\x05 \x01(\x04R\x05items\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\xcf\x03\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\xe7\x03\n" +
 	"\fLeaseRequest\x12:\n" +
 	"\fcreate_table\x18\x01 \x01(\v2\x15.shardstream.v1.TableH\x00R\vcreateTable\x12@\n" +
 	"\fupdate_table\x18\x02 \x01(\v2\x1b.shardstream.v1.UpdateTableH\x00R\vupdateTable\x12#\n" +
@@ -2268,8 +2302,9 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\x06search\x18\b \x01(\v2\x1b.shardstream.v1.SearchItemsH\x00R\x06search\x12\x18\n" +
 	"\abackups\x18\t \x01(\bR\abackups\x12\x16\n" +
 	"\x06caller\x18\n" +
-	" \x01(\tR\x06callerB\x06\n" +
-	"\x04call\"\x93\x04\n" +
+	" \x01(\tR\x06caller\x12\x16\n" +
+	"\x06mirror\x18\v \x01(\tR\x06mirrorB\x06\n" +
+	"\x04call\"\xad\x04\n" +
 	"\vUpdateTable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12A\n" +
 	"\x0ecreate_indexes\x18\x02 \x03(\v2\x1a.shardstream.v1.TableIndexR\rcreateIndexes\x12%\n" +
@@ -2280,7 +2315,8 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\bsettings\x18\x06 \x03(\v2).shardstream.v1.UpdateTable.SettingsEntryR\bsettings\x12!\n" +
 	"\tprotected\x18\a \x01(\bH\x00R\tprotected\x88\x01\x01\x12<\n" +
 	"\ftime_to_live\x18\b \x01(\v2\x1a.shardstream.v1.TimeToLiveR\n" +
-	"timeToLive\x1a7\n" +
+	"timeToLive\x12\x18\n" +
+	"\arelease\x18\t \x01(\bR\arelease\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -2355,12 +2391,13 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\ascanned\x18\t \x01(\rR\ascanned\x12/\n" +
 	"\blast_key\x18\n" +
 	" \x01(\v2\x14.shardstream.v1.ItemR\alastKey\x12\x15\n" +
-	"\x06now_ms\x18\v \x01(\x03R\x05nowMs\"\x88\x01\n" +
+	"\x06now_ms\x18\v \x01(\x03R\x05nowMs\"\xb7\x01\n" +
 	"\fLeaseFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04item\x18\x03 \x01(\fR\x04item\x126\n" +
-	"\areasons\x18\x04 \x03(\v2\x1c.shardstream.v1.LeaseFailureR\areasons\"C\n" +
+	"\areasons\x18\x04 \x03(\v2\x1c.shardstream.v1.LeaseFailureR\areasons\x12-\n" +
+	"\x06copied\x18\x05 \x01(\v2\x15.shardstream.v1.TableR\x06copied\"C\n" +
 	"\n" +
 	"LeaseEntry\x125\n" +
 	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\"\xf0\x02\n" +
@@ -2473,15 +2510,16 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	13, // 42: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
 	5,  // 43: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
 	23, // 44: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
-	25, // 45: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
-	13, // 46: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
-	13, // 47: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
-	5,  // 48: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	13, // 45: shardstream.v1.LeaseFailure.copied:type_name -> shardstream.v1.Table
+	25, // 46: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
+	13, // 47: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
+	13, // 48: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
+	5,  // 49: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_lease_proto_init() }

@@ -1619,6 +1619,7 @@ type Stream struct {
 	ForgottenMs      int64       `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
 	Mappings         []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
 	Compression      Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`   // of new batches. Feature level 12.
+	Mirror           *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                              // set while the stream is a mirror. Feature level 12.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1896,6 +1897,13 @@ func (x *Stream) GetCompression() Compression {
 		return x.Compression
 	}
 	return Compression_COMPRESSION_DEFAULT
+}
+
+func (x *Stream) GetMirror() *Mirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -2583,8 +2591,12 @@ type Shard struct {
 	Forgotten bool `protobuf:"varint,21,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
 	// How many members of in_sync may lack a committed record. A commit needs the disks of all
 	// others, and a new leader compares its log with this many members (I2). Feature level 11.
-	Spare         uint32      `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
-	LastCopies    []*LastCopy `protobuf:"bytes,30,rep,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // feature level 12
+	Spare      uint32      `protobuf:"varint,22,opt,name=spare,proto3" json:"spare,omitempty"`
+	LastCopies []*LastCopy `protobuf:"bytes,30,rep,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // feature level 12
+	// The shard is a copy, and its batches have origins. That outlasts a promotion. created_ms is the last
+	// millisecond of the source's second of creation, and closed_ms is this cluster's time. Feature level 12.
+	Mirrored      bool   `protobuf:"varint,31,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	SourceEnd     string `protobuf:"bytes,32,opt,name=source_end,json=sourceEnd,proto3" json:"source_end,omitempty"` // the EndingSequenceNumber at the source; empty unless the source has closed the shard
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2778,6 +2790,20 @@ func (x *Shard) GetLastCopies() []*LastCopy {
 		return x.LastCopies
 	}
 	return nil
+}
+
+func (x *Shard) GetMirrored() bool {
+	if x != nil {
+		return x.Mirrored
+	}
+	return false
+}
+
+func (x *Shard) GetSourceEnd() string {
+	if x != nil {
+		return x.SourceEnd
+	}
+	return ""
 }
 
 // LastCopy is a copy with committed records that its shard has lost. Its broker keeps it
@@ -2992,7 +3018,7 @@ var File_shardstream_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\"\xaf\x06\n" +
+	"\x1dshardstream/v1/metadata.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1bshardstream/v1/mirror.proto\"\xaf\x06\n" +
 	"\vClusterInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0eformat_version\x18\x02 \x01(\rR\rformatVersion\x12\x1b\n" +
@@ -3083,7 +3109,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xa5\f\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xd5\f\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3123,7 +3149,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bchannels\x18\" \x03(\v2\x17.shardstream.v1.ChannelR\bchannels\x12!\n" +
 	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x123\n" +
 	"\bmappings\x18$ \x03(\v2\x17.shardstream.v1.MappingR\bmappings\x12=\n" +
-	"\vcompression\x18% \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\x1a7\n" +
+	"\vcompression\x18% \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\x12.\n" +
+	"\x06mirror\x18& \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -3191,7 +3218,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xc0\x06\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xfb\x06\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -3221,7 +3248,10 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\tforgotten\x18\x15 \x01(\bR\tforgotten\x12\x14\n" +
 	"\x05spare\x18\x16 \x01(\rR\x05spare\x129\n" +
 	"\vlast_copies\x18\x1e \x03(\v2\x18.shardstream.v1.LastCopyR\n" +
-	"lastCopies\"\xca\x01\n" +
+	"lastCopies\x12\x1a\n" +
+	"\bmirrored\x18\x1f \x01(\bR\bmirrored\x12\x1d\n" +
+	"\n" +
+	"source_end\x18  \x01(\tR\tsourceEnd\"\xca\x01\n" +
 	"\bLastCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -3374,6 +3404,7 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*RestoredFrom)(nil), // 38: shardstream.v1.RestoredFrom
 	(*Channel)(nil),      // 39: shardstream.v1.Channel
 	(*Mapping)(nil),      // 40: shardstream.v1.Mapping
+	(*Mirror)(nil),       // 41: shardstream.v1.Mirror
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
@@ -3401,22 +3432,23 @@ var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	39, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
 	40, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
 	6,  // 24: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
-	35, // 25: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	7,  // 26: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	36, // 27: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 28: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	29, // 29: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 30: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	30, // 31: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	33, // 32: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	14, // 33: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	32, // 34: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	24, // 35: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	41, // 25: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
+	35, // 26: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 27: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	36, // 28: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 29: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	29, // 30: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 31: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	30, // 32: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	33, // 33: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 34: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	32, // 35: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	24, // 36: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3427,6 +3459,7 @@ func file_shardstream_v1_metadata_proto_init() {
 	file_shardstream_v1_backup_proto_init()
 	file_shardstream_v1_channel_proto_init()
 	file_shardstream_v1_mapping_proto_init()
+	file_shardstream_v1_mirror_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 )
 
 // A record batch is the unit of storage, replication, checksum and index. The
@@ -15,7 +16,8 @@ import (
 //	  4    4  length of the whole batch, header included, bytes
 //	  8    4  CRC32C of bytes 12..length
 //	 12    1  version (1)
-//	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go)
+//	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go);
+//	          8 = origins extend the header (origin.go)
 //	 14    2  attempt of the SDK (amz-sdk-request), 0 if it sent none
 //	 16    8  stream id
 //	 24    4  shard number
@@ -54,8 +56,11 @@ const (
 	// FlagEncrypted marks a batch whose records are encrypted.
 	FlagEncrypted = 1
 
+	// FlagOrigins marks a batch of a mirrored shard.
+	FlagOrigins = 8
+
 	// KnownFlags has the flags of a batch that this release can read.
-	KnownFlags = FlagEncrypted | uint32(S2|Zstd)
+	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -161,7 +166,7 @@ func (b Batch) Records() func(yield func(Offset, Record) bool) {
 		panic("stream: Records called on an encrypted or compressed batch")
 	}
 	return func(yield func(Offset, Record) bool) {
-		rest, offset := b[BatchHeaderSize:], b.Base()
+		rest, offset := b[b.headerLen():], b.Base()
 		for range b.Count() {
 			r, n, ok := nextRecord(rest)
 			if !ok || !yield(offset, r) {
@@ -171,6 +176,36 @@ func (b Batch) Records() func(yield func(Offset, Record) bool) {
 			offset++
 		}
 	}
+}
+
+// Excerpt returns a copy of a plain batch's records from an offset on, as many as fit into limit bytes. It returns
+// nil if the copy would have none.
+func (b Batch) Excerpt(from Offset, limit int) Batch {
+	switch from = max(from, b.Base()); {
+	case from >= b.End():
+		return nil
+	case from == b.Base() && len(b) <= limit:
+		return slices.Clone(b)
+	}
+	each := (b.headerLen() - BatchHeaderSize) / b.Count() // bytes of an origin
+	start, size, count := b.headerLen(), 0, 0
+	for o, r := range b.Records() {
+		if n := RecordHeaderSize + len(r.PartitionKey) + len(r.Data); o < from {
+			start += n
+		} else if BatchHeaderSize+(count+1)*each+size+n <= limit {
+			size, count = size+n, count+1
+		} else {
+			break
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	origins := b[BatchHeaderSize+int(from-b.Base())*each:][:count*each]
+	part := slices.Concat(b[:BatchHeaderSize], origins, b[start:start+size])
+	FinishBatch(part, count)
+	part.Stamp(b.Epoch(), from, b.Arrival())
+	return part
 }
 
 func nextRecord(b []byte) (r Record, size int, ok bool) {
@@ -257,7 +292,7 @@ func (b Batch) checkRecords() error {
 		return fmt.Errorf("flags %#x with data key %d", b[13], b.DataKey())
 	}
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
-	case b.isPlain():
+	case b.isPlain() && rest >= 0:
 		return b.walkRecords()
 	case count == 0 || rest < 0 || b.Encrypted() && rest < encryptedNonce+encryptedTag:
 		return fmt.Errorf("%d records in a batch of %d bytes", count, len(b))
@@ -271,7 +306,7 @@ func (b Batch) checkRecords() error {
 }
 
 func (b Batch) walkRecords() error {
-	count, rest := b.Count(), b[BatchHeaderSize:]
+	count, rest := b.Count(), b[b.headerLen():]
 	if count == 0 {
 		return fmt.Errorf("no records")
 	}

@@ -32,9 +32,9 @@ func (b Batch) UnpackedLen() int {
 	case !b.Compressed():
 		return len(b)
 	case b.Encrypted():
-		return BatchHeaderSize + b.RecordBytes() + EncryptedSize(b.Count())
+		return b.headerLen() + b.RecordBytes() + EncryptedSize(b.Count())
 	}
-	return BatchHeaderSize + b.RecordBytes()
+	return b.headerLen() + b.RecordBytes()
 }
 
 // CompressSpace returns the capacity with which Compress needs no other memory.
@@ -43,7 +43,7 @@ func (b Batch) CompressSpace() int { return len(b) + len(b)/128 + 6*b.Count() + 
 // Compress returns a compressed copy of a plain batch, which needs a new Stamp. It overwrites the capacity of
 // space. If the copy would gain too little, Compress returns b.
 func (b Batch) Compress(space []byte, codec Codec) Batch {
-	out := append(Batch(space[:0]), b[:BatchHeaderSize]...)
+	out := append(Batch(space[:0]), b[:b.headerLen()]...)
 	out[13] |= byte(codec)
 	for ordinal := range b.Ordinals() {
 		out = binary.LittleEndian.AppendUint16(out, ordinal)
@@ -52,7 +52,7 @@ func (b Batch) Compress(space []byte, codec Codec) Batch {
 	for size := range b.Sizes() {
 		out = binary.AppendUvarint(out, uint64(size))
 	}
-	if out = codec.encode(out, b[BatchHeaderSize:]); len(out) > len(b)-len(b)/minGain {
+	if out = codec.encode(out, b[b.headerLen():]); len(out) > len(b)-len(b)/minGain {
 		return b
 	}
 	FinishBatch(out, b.Count())
@@ -71,10 +71,10 @@ func (b Batch) Unpack(space []byte) (Batch, error) {
 		return nil, &Error{Kind: Corrupt, Op: op, Err: err}
 	}
 	plain := Batch(slices.Grow(space[:0], b.UnpackSpace())[:b.UnpackedLen():b.UnpackSpace()])
-	copy(plain, b[:BatchHeaderSize])
+	copy(plain, b[:b.headerLen()])
 	plain[13] &^= byte(b.Codec())
 	FinishBatch(plain, b.Count())
-	if err = b.Codec().decode(plain[BatchHeaderSize:], packed); err == nil {
+	if err = b.Codec().decode(plain[b.headerLen():], packed); err == nil {
 		err = plain.walkRecords()
 	}
 	if err != nil {

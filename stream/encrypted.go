@@ -23,7 +23,7 @@ import (
 // neither partition keys nor the sizes of single records. If the shard has limits,
 // the gateway also sends those sizes to the leader, which does not store them.
 //
-// The AEAD authenticates the ordinals, the size, and all fields of the header from the version on except those
+// The AEAD authenticates the origins, the ordinals, the size, and all fields of the header from the version on except those
 // that the leader stamps. Decrypt therefore detects a changed stream, shard, request or data key.
 // Nothing authenticates the epoch, offset and arrival time.
 const (
@@ -50,14 +50,14 @@ func NewEncryptedBatch(dst []byte, shard ShardID, request, invocation [16]byte, 
 // header. The AEAD must accept random 24-byte nonces and produce 16-byte tags. Encrypt works in
 // place if b has capacity for the tag.
 func (b Batch) Encrypt(aead cipher.AEAD, count int) Batch {
-	from := BatchHeaderSize + 2*count + encryptedNonce
+	from := b.headerLen() + 2*count + encryptedNonce
 	rest := b[from:]
 	for i := range count {
 		r, n, ok := nextRecord(rest)
 		if !ok {
 			panic(fmt.Sprintf("stream: Encrypt found only %d of %d records", i, count))
 		}
-		binary.LittleEndian.PutUint16(b[BatchHeaderSize+2*i:], r.Ordinal)
+		binary.LittleEndian.PutUint16(b[b.headerLen()+2*i:], r.Ordinal)
 		rest = rest[n:]
 	}
 	binary.LittleEndian.PutUint32(b[48:], uint32(count))
@@ -92,7 +92,7 @@ func (b Batch) seal(aead cipher.AEAD) Batch {
 func (b Batch) Decrypt(dst []byte, aead cipher.AEAD) (Batch, error) {
 	const op = "stream.Decrypt"
 	count := b.Count()
-	from, begin, kept := b.prefixLen()+encryptedNonce, len(dst), BatchHeaderSize
+	from, begin, kept := b.prefixLen()+encryptedNonce, len(dst), b.headerLen()
 	if b.Compressed() {
 		kept = b.prefixLen()
 	}

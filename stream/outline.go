@@ -13,11 +13,11 @@ func (b Batch) isPlain() bool { return !b.Encrypted() && !b.Compressed() }
 func (b Batch) prefixLen() int {
 	switch {
 	case b.Compressed():
-		return BatchHeaderSize + 2*b.Count() + 4
+		return b.headerLen() + 2*b.Count() + 4
 	case b.Encrypted():
-		return BatchHeaderSize + 2*b.Count()
+		return b.headerLen() + 2*b.Count()
 	}
-	return BatchHeaderSize
+	return b.headerLen()
 }
 
 // RecordBytes returns the size of the plain records in bytes, with their headers.
@@ -26,9 +26,9 @@ func (b Batch) RecordBytes() int {
 	case b.Compressed():
 		return int(binary.LittleEndian.Uint32(b[b.prefixLen()-4:]))
 	case b.Encrypted():
-		return len(b) - BatchHeaderSize - EncryptedSize(b.Count())
+		return len(b) - b.headerLen() - EncryptedSize(b.Count())
 	}
-	return len(b) - BatchHeaderSize
+	return len(b) - b.headerLen()
 }
 
 // DataBytes returns the size of all data and partition keys.
@@ -64,13 +64,13 @@ func (b Batch) Ordinals() func(yield func(uint16) bool) {
 	return func(yield func(uint16) bool) {
 		if b.isPlain() {
 			// Records would be slower, and each replica does this for each batch.
-			for at := BatchHeaderSize; at+RecordHeaderSize <= len(b) && yield(binary.LittleEndian.Uint16(b[at+6:])); {
+			for at := b.headerLen(); at+RecordHeaderSize <= len(b) && yield(binary.LittleEndian.Uint16(b[at+6:])); {
 				at += RecordHeaderSize + int(binary.LittleEndian.Uint32(b[at:])) + int(binary.LittleEndian.Uint16(b[at+4:]))
 			}
 			return
 		}
 		for i := range b.Count() {
-			if !yield(binary.LittleEndian.Uint16(b[BatchHeaderSize+2*i:])) {
+			if !yield(binary.LittleEndian.Uint16(b[b.headerLen()+2*i:])) {
 				return
 			}
 		}

@@ -1,0 +1,77 @@
+package stream
+
+import (
+	"cmp"
+	"encoding/binary"
+)
+
+// A batch with FlagOrigins has copies of another service's records. Their origins extend its header, so they
+// are never compressed or encrypted, and the other parts of the batch follow them. For each record:
+//
+//	off size
+//	  0    8  counter of the sequence number
+//	  8    8  arrival second of the sequence number
+//	 16    8  arrival time, Unix ms
+//
+// The shard gives the other parts of the number. The batch's own arrival time is that of the copy, and
+// decides when the records expire.
+const originSize = 24
+
+// Origin is what clients know a record by, besides its shard. In a shard, counters increase, and arrival
+// times never decrease.
+type Origin struct {
+	Counter   uint64
+	Second    int64 // the arrival time in the sequence number, Unix seconds
+	ArrivalMs int64
+}
+
+// Sequence returns the record's sequence number in a shard that was created in this Unix second.
+func (o Origin) Sequence(shard uint32, created int64) SequenceNumber {
+	return SequenceNumber{Created: created, Shard: shard, Counter: o.Counter, Arrival: o.Second}
+}
+
+// Compare compares the record's sequence number with another number of its shard.
+func (o Origin) Compare(n SequenceNumber) int {
+	if n.Behind && o.Counter == n.Counter {
+		return -1
+	}
+	return cmp.Or(cmp.Compare(o.Counter, n.Counter), cmp.Compare(o.Second, n.Arrival))
+}
+
+// NewMirroredBatch returns the header of an unstamped batch that a leader stores only at the offset base (M3).
+// The caller adds a record for each origin with AppendRecord, and then calls FinishBatch.
+func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Origin, recordBytes int) Batch {
+	b := NewBatch(make([]byte, 0, BatchHeaderSize+len(origins)*originSize+recordBytes), shard, request, [16]byte{}, 0)
+	b[13] = FlagOrigins
+	binary.LittleEndian.PutUint64(b[32:], uint64(base))
+	for _, o := range origins {
+		b = binary.LittleEndian.AppendUint64(b, o.Counter)
+		b = binary.LittleEndian.AppendUint64(b, uint64(o.Second))
+		b = binary.LittleEndian.AppendUint64(b, uint64(o.ArrivalMs))
+	}
+	return b
+}
+
+// HasOrigins reports whether the batch belongs to a mirrored shard.
+func (b Batch) HasOrigins() bool { return b[13]&FlagOrigins != 0 }
+
+// headerLen returns the length of the header with its origins.
+func (b Batch) headerLen() int {
+	if b.HasOrigins() {
+		return BatchHeaderSize + originSize*b.Count()
+	}
+	return BatchHeaderSize
+}
+
+// Origin returns the origin of the record at an offset of the batch. It works on a batch of any form. Readers
+// must take numbers and times from here, because a mirrored record has those of its source (M2).
+func (b Batch) Origin(o Offset) Origin {
+	if !b.HasOrigins() {
+		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival()}
+	}
+	at := b[BatchHeaderSize+originSize*int(o-b.Base()):]
+	return Origin{
+		Counter: binary.LittleEndian.Uint64(at), Second: int64(binary.LittleEndian.Uint64(at[8:])),
+		ArrivalMs: int64(binary.LittleEndian.Uint64(at[16:])),
+	}
+}

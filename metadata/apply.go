@@ -41,6 +41,9 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	if res := d.checkDeleted(c); res != nil {
 		return res
 	}
+	if res := d.checkMirror(c); res != nil {
+		return res
+	}
 	switch op := c.GetOp().(type) {
 	case *pb.Command_RegisterBroker:
 		return d.registerBroker(op.RegisterBroker)
@@ -154,6 +157,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.changeChannel(op.ChangeChannel)
 	case *pb.Command_PutMapping:
 		return d.putMapping(op.PutMapping)
+	case *pb.Command_FollowSource:
+		return d.followSource(op.FollowSource)
 	}
 	panic(fmt.Sprintf("metadata: command at index %d has no known op", d.index))
 }

@@ -69,6 +69,7 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 		sh.FinalOffset = lostFrom
 	}
 	d.elect(sh)
+	d.noteLoss(sh)
 	return &pb.CommandResult{}
 }
 

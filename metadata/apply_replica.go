@@ -78,6 +78,7 @@ func (d *draft) acceptLoss(c *pb.AcceptLoss) *pb.CommandResult {
 			AtMs: d.now, By: c.GetBy(), ReplicaId: lost.GetReplica().GetReplicaId(),
 			Start: lost.GetStart(), End: lost.GetEnd(), Reason: lost.GetReason(),
 		})
+		d.noteLoss(sh)
 		if sh.GetReplicas()[i].GetState() == pb.ReplicaState_REPLICA_STATE_SUSPECT {
 			setReplica(sh, i, pb.ReplicaState_REPLICA_STATE_CREATED)
 		}

@@ -27,6 +27,7 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	}
 	current := uint64(len(openPieces(e.shards)))
 	if len(plan.made) == 0 {
+		d.reshardMirror(c, plan)
 		return &pb.CommandResult{StreamId: c.GetStreamId(), Current: current}
 	}
 	if res := d.checkPlacement(c.GetPlacement(), len(plan.children())); res != nil {
@@ -43,6 +44,9 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 			StreamId: s.GetId(), Number: p.number, State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
 			Range: NewHashRange(p.keys), Parents: p.parents, Version: 1,
 		}
+		if p.sourceCreatedS != 0 {
+			sh.Mirrored, sh.CreatedMs = true, SourceCreatedMs(p.sourceCreatedS)
+		}
 		if p.passing {
 			s.Reshard.Passing = append(s.Reshard.Passing, p.number)
 		} else {
@@ -52,6 +56,7 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 		e.shards = append(e.shards, sh)
 	}
 	d.recount(e)
+	d.reshardMirror(c, plan)
 	return &pb.CommandResult{StreamId: s.GetId(), Current: current}
 }
 
@@ -91,6 +96,7 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 		return nil, refuse(stream.NotFound, "no stream %d", c.GetStreamId())
 	case e.stream.GetStatus() != pb.StreamStatus_STREAM_STATUS_ACTIVE:
 		return nil, wrongState(e.stream)
+	case isForMirror(c): // in any mode
 	case c.GetOnDemand() && e.stream.GetMode() != pb.StreamMode_STREAM_MODE_ON_DEMAND:
 		return nil, wrongState(e.stream) // the mode changed after the controller planned this reshard
 	case !c.GetOnDemand() && e.stream.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND:
@@ -107,6 +113,10 @@ func (s *State) planReshard(c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 		plan, res = s.planCount(e, c)
 	case pb.ReshardKind_RESHARD_KIND_LIST:
 		plan, res = s.planList(e, c)
+	case pb.ReshardKind_RESHARD_KIND_MIRROR:
+		plan, res = s.planMirror(e, c)
+	case pb.ReshardKind_RESHARD_KIND_PROMOTE:
+		plan, res = planPromotion(e)
 	default:
 		return nil, refuse(stream.Invalid, "unknown reshard kind %d", c.GetKind())
 	}

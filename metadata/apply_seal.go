@@ -171,9 +171,14 @@ func (d *draft) endReshard(id uint64) {
 	}
 	for _, n := range re.GetChildren() {
 		sh := d.editShard(id, n)
-		sh.State, sh.CreatedMs = pb.ShardState_SHARD_STATE_OPEN, created[n]
+		if sh.State = pb.ShardState_SHARD_STATE_OPEN; !sh.GetMirrored() {
+			sh.CreatedMs = created[n]
+		}
 	}
 	s := d.editStream(id)
+	if s.GetMirror().GetPromoting() {
+		s.Mirror = nil
+	}
 	s.Status, s.TransitionAfterMs, s.Reshard = pb.StreamStatus_STREAM_STATUS_ACTIVE, 0, nil
 	d.recount(d.entry(id))
 }

@@ -54,6 +54,9 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 		d.attachQueue(s, n.GetQueue())
 		res.Current = uint64(d.now)
 	}
+	if n := c.GetNewMirror(); n != nil {
+		d.attachMirror(s, shards, n)
+	}
 	if c.GetLeaseStore() {
 		// The empty Queue makes gateways of feature level 7 hide this ledger from clients too.
 		s.LeaseStore, s.Queue, s.RetentionHours = true, &pb.Queue{}, 0
@@ -91,6 +94,11 @@ func retentionOf(c *pb.CreateStream) uint32 {
 
 // checkCreation checks a CreateStream, except for its placement.
 func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
+	if c.GetNewMirror() != nil {
+		if res := checkNewMirror(c); res != nil {
+			return res
+		}
+	}
 	if c.GetLeaseStore() {
 		return d.checkLeaseStore(c)
 	}

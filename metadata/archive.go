@@ -118,6 +118,7 @@ func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
 		sh.Recoveries = append(slices.Clip(sh.GetRecoveries()), &pb.Recovery{
 			AtMs: d.now, By: c.GetBy(), Start: lost.GetStart(), End: lost.GetEnd(), Reason: c.GetReason(), Archived: true,
 		})
+		d.noteLoss(sh)
 	}
 	return &pb.CommandResult{}
 }

@@ -31,7 +31,7 @@ func ClientDiff(old, new *State) []*pb.MetadataEvent { return differ{forClients:
 
 // WatchDiff returns the differences in the form that a watcher has asked for.
 func WatchDiff(req *pb.WatchMetadataRequest, old, new *State) []*pb.MetadataEvent {
-	return differ{forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps()}.diff(old, new)
+	return differ{forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps(), noMirrors: !req.GetWithMirrors()}.diff(old, new)
 }
 
 func (d differ) diff(old, new *State) []*pb.MetadataEvent {
@@ -65,6 +65,7 @@ type differ struct {
 	index      uint64
 	forClients bool
 	fillGaps   bool // the receiver indexes shards by number, so it needs a stand-in for each forgotten shard
+	noMirrors  bool // the receiver does not know mirrored shards
 	events     []*pb.MetadataEvent
 	size       int // estimated bytes in the last event
 }
@@ -142,6 +143,9 @@ func (d *differ) entry(old, new *entry) {
 // shards adds the differences between a stream's previous shards and those of an entry, by number.
 func (d *differ) shards(old []*pb.Shard, new *entry) {
 	add := func(sh *pb.Shard) {
+		if d.noMirrors && d.forClients {
+			sh = forOlderGateway(sh)
+		}
 		e := d.room(shardSize(sh))
 		e.Shards = append(e.Shards, sh)
 	}
@@ -199,7 +203,7 @@ func streamSize(s *pb.Stream) int {
 	for _, m := range s.GetMappings() {
 		size += mappingSize(m)
 	}
-	return size
+	return size + proto.Size(s.GetMirror())
 }
 
 func channelSize(c *pb.Channel) int {
@@ -223,7 +227,7 @@ func tagsSize(tags map[string]string) int {
 }
 
 func shardSize(s *pb.Shard) int {
-	size := 160 + 16*len(s.GetParents())
+	size := 160 + 16*len(s.GetParents()) + len(s.GetSourceEnd())
 	if a := s.GetArchive(); a != nil {
 		size += 32 + 80*len(a.GetSpans())
 	}

@@ -170,7 +170,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		EncryptionStartsMs: s.GetEncryptionStartsMs(), EncryptionStopsMs: s.GetEncryptionStopsMs(),
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
-		Mappings: s.GetMappings(), Compression: s.GetCompression(),
+		Mappings: s.GetMappings(), Compression: s.GetCompression(), Mirror: s.GetMirror(),
 	}
 }
 
@@ -183,8 +183,8 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
-		LastCopies: s.GetLastCopies(),
-		Archive:    s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(),
+		LastCopies: s.GetLastCopies(), Mirrored: s.GetMirrored(), SourceEnd: s.GetSourceEnd(),
+		Archive: s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(),
 	}
 }
 

@@ -52,6 +52,8 @@ const (
 	FeatureVerdicts = 12
 	// FeatureCompression is the feature level that adds compressed batches and chunks.
 	FeatureCompression = FeatureVerdicts
+	// FeatureMirrors is the feature level that adds mirrors, and batches with origins.
+	FeatureMirrors = FeatureVerdicts
 )
 
 // FeatureLevel is the feature level of this release.
@@ -133,6 +135,9 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	}
 	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil || c.GetAddTags().GetChannelId() != "" || c.GetRemoveTags().GetChannelId() != "" {
 		newer, level = true, FeatureChannels
+	}
+	if c.GetCreateStream().GetNewMirror() != nil || isForMirror(c.GetReshard()) || c.GetFollowSource() != nil {
+		newer, level = true, FeatureMirrors
 	}
 	if !newer || s.AllHave(level) {
 		return nil

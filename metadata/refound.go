@@ -118,6 +118,7 @@ func (d *draft) refoundBrokers(r Refounding) {
 
 // refoundStream changes one stream for Refound, and returns the shards that need a placement.
 func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
+	d.breakMirror(id, "this cluster was recovered or restored")
 	s := d.editStream(id)
 	e := d.editShards(id)
 	// A reshard in progress is undone. Its new shards are last in the list, and have no records.
@@ -139,6 +140,7 @@ func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
 		}
 		if sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED && !IsLedger(s) {
 			sh.State, sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = pb.ShardState_SHARD_STATE_SEALING, false, 0, 0
+			sh.SourceEnd = ""
 			re.Parents = append(re.Parents, sh.GetNumber())
 			plan.renew(pieceOf(sh))
 		}

@@ -16,6 +16,8 @@ type piece struct {
 	// passing is set if this reshard splits or merges the piece. A new piece that
 	// is passing never takes a record.
 	passing bool
+	// sourceCreatedS is the piece's second of creation at a mirror's source, or 0.
+	sourceCreatedS int64
 }
 
 // rescaling collects the pieces that the splits and merges of a reshard create.

@@ -1,0 +1,252 @@
+package metadata
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// The commands of streams create, reshard and delete a mirror. This file has the rules that differ for mirrors.
+
+// Mirrors iterates over the streams that are mirrors and not deleted, in no particular order.
+func (m *View) Mirrors(yield func(*Stream) bool) {
+	for v := range m.All {
+		if v.GetMirror() != nil && !IsDeleted(v.Stream) && !yield(v) {
+			return
+		}
+	}
+}
+
+// MirrorRuns reports whether a gateway should copy records into a stream.
+func MirrorRuns(s *pb.Stream) bool {
+	m := s.GetMirror()
+	return m != nil && m.GetBroken() == "" && !m.GetPromoting() && !comesOrGoes(s)
+}
+
+// CopierOf returns the mirror with an id if it still copies a lease table, or nil. Otherwise the table belongs to clients (M5).
+func (m *View) CopierOf(mirror, table string) *Stream {
+	for v := range m.Mirrors {
+		if v.GetMirror().GetId() == mirror && slices.Contains(v.GetMirror().GetTables(), table) {
+			return v
+		}
+	}
+	return nil
+}
+
+// SourceCreatedMs returns the creation time of a mirrored shard. A source reveals only the second. The end of that
+// second is the safe choice: a reader that starts at a time in it starts in the parents, and so misses no record.
+func SourceCreatedMs(second int64) int64 { return second*1000 + 999 }
+
+// checkMirror refuses a command that would make a mirror differ from its source.
+func (d *draft) checkMirror(c *pb.Command) *pb.CommandResult {
+	id := c.GetSetRetention().GetStreamId()
+	if r := c.GetReshard(); !isForMirror(r) {
+		id = cmp.Or(id, r.GetStreamId())
+	}
+	if u := c.GetUpdateStream(); u.GetShardMetrics() == nil && u.GetStartEncryption() == nil && u.GetStopEncryption() == nil {
+		id = cmp.Or(id, u.GetStreamId())
+	}
+	if s := d.Stream(id); s.GetMirror() != nil {
+		return because(pb.Refusal_REFUSAL_MIRROR, refuse(stream.Invalid, "stream %q is a mirror", s.GetName()))
+	}
+	return nil
+}
+
+func isForMirror(c *pb.Reshard) bool {
+	return c.GetKind() == pb.ReshardKind_RESHARD_KIND_MIRROR || c.GetKind() == pb.ReshardKind_RESHARD_KIND_PROMOTE
+}
+
+// checkNewMirror checks the part of a CreateStream that only a mirror has.
+func checkNewMirror(c *pb.CreateStream) *pb.CommandResult {
+	n := c.GetNewMirror()
+	if n.GetMirror().GetId() == "" || len(n.GetShards()) != int(c.GetShardCount()) || c.GetLeaseStore() || c.GetNewQueue() != nil {
+		return refuse(stream.Invalid, "a mirror needs an id and its shards")
+	}
+	pieces, res := sourcePieces(n.GetShards(), 0)
+	return cmp.Or(res, checkSourceCover(pieces))
+}
+
+// attachMirror gives a new stream the shards of its source.
+func (d *draft) attachMirror(s *pb.Stream, shards []*pb.Shard, n *pb.NewMirror) {
+	s.Mirror, s.CreatedMs = proto.CloneOf(n.GetMirror()), n.GetSourceCreatedMs()
+	s.Mirror.CreatedMs = d.now
+	for i, from := range n.GetShards() {
+		sh := shards[i]
+		sh.Number, sh.Range, sh.Parents = from.GetNumber(), from.GetRange(), from.GetParents()
+		sh.Mirrored, sh.CreatedMs = true, SourceCreatedMs(from.GetCreatedS())
+	}
+	if e := n.GetEncryption(); e != nil {
+		s.DataKey, s.DataKeys = 1, []*pb.DataKey{{Id: 1, KeyId: e.GetKeyId(), Wrapped: e.GetWrapped(), CreatedMs: d.now}}
+	}
+	d.noteNumbers(s, shards)
+}
+
+// noteNumbers follows new shards in a stream that the caller may change. The numbers that a mirror's source
+// has skipped, or no longer lists, count as forgotten shards.
+func (d *draft) noteNumbers(s *pb.Stream, shards []*pb.Shard) {
+	if s.NextShardNumber = NextNumber(shards); int(s.GetNextShardNumber()) > len(shards) && s.GetForgottenMs() == 0 {
+		s.ForgottenMs = d.now
+	}
+}
+
+// sourcePieces returns the pieces for shards of a source. Their numbers must increase from next on.
+func sourcePieces(shards []*pb.SourceShard, next uint32) (pieces []*piece, _ *pb.CommandResult) {
+	for _, sh := range shards {
+		number := sh.GetNumber()
+		p := &piece{number: number, keys: HashRange(&pb.Shard{Range: sh.GetRange()}), parents: sh.GetParents(), sourceCreatedS: sh.GetCreatedS()}
+		isLater := func(parent uint32) bool { return parent >= number }
+		if number < next || number >= 1<<31 || p.sourceCreatedS <= 0 || p.keys.End.Less(p.keys.Start) || slices.ContainsFunc(p.parents, isLater) {
+			return nil, refuse(stream.Invalid, "the source's %s does not follow its other shards", stream.ShardName(number))
+		}
+		pieces, next = append(pieces, p), number+1
+	}
+	return pieces, nil
+}
+
+// checkSourceCover refuses pieces unless they cover each hash key once.
+func checkSourceCover(pieces []*piece) *pb.CommandResult {
+	pieces = slices.SortedFunc(slices.Values(pieces), func(x, y *piece) int { return x.keys.Start.Compare(y.keys.Start) })
+	ok := len(pieces) > 0 && pieces[0].keys.Start == stream.HashKey{} && pieces[len(pieces)-1].keys.End == stream.MaxHashKey
+	for i := 1; i < len(pieces); i++ {
+		ok = ok && adjacent(pieces[i-1], pieces[i])
+	}
+	if !ok {
+		return refuse(stream.Invalid, "the source's shards do not cover each hash key once")
+	}
+	return nil
+}
+
+// planMirror checks and plans the splits and merges that a source has made. The proposer has copied the parents' ends (M4).
+func (s *State) planMirror(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
+	if !MirrorRuns(e.stream) {
+		return nil, refuse(stream.Invalid, "stream %q follows no source", e.stream.GetName())
+	}
+	made, res := sourcePieces(c.GetChildren(), NextNumber(e.shards))
+	if res != nil {
+		return nil, res
+	}
+	ends := make(map[uint32]bool)
+	for _, p := range made {
+		for _, parent := range p.parents {
+			ends[parent] = true
+		}
+	}
+	for _, parent := range slices.Sorted(maps.Keys(ends)) {
+		if e.shard(parent).GetState() != pb.ShardState_SHARD_STATE_OPEN || c.GetSourceEnds()[parent] == "" {
+			return nil, about(parent, refuse(stream.Invalid, "%s is not open here, or has no end", stream.ShardName(parent)))
+		}
+	}
+	plan, after := &reshardPlan{made: made}, slices.Clone(made)
+	for _, p := range openPieces(e.shards) {
+		if ends[p.number] {
+			plan.parents = append(plan.parents, p.number)
+		} else {
+			after = append(after, p)
+		}
+	}
+	if more := len(made) - len(ends); more > 0 {
+		res = s.checkShardQuota(uint64(more))
+	}
+	return plan, cmp.Or(checkSourceCover(after), res)
+}
+
+// planPromotion replaces each open mirrored shard. The new shards begin in a later second, so their numbers are
+// higher than all copied ones (M6). After Refound, no such shard is left.
+func planPromotion(e *entry) (*reshardPlan, *pb.CommandResult) {
+	if e.stream.GetMirror() == nil {
+		return nil, refuse(stream.Invalid, "stream %q is no mirror", e.stream.GetName())
+	}
+	plan, r := &reshardPlan{}, rescaling{next: NextNumber(e.shards)}
+	for _, p := range openPieces(e.shards) {
+		if e.shard(p.number).GetMirrored() {
+			plan.parents = append(plan.parents, p.number)
+			r.renew(p)
+		}
+	}
+	plan.made = r.made
+	return plan, nil
+}
+
+// reshardMirror completes a Reshard that has added its shards, if it has any.
+func (d *draft) reshardMirror(c *pb.Reshard, plan *reshardPlan) {
+	id := c.GetStreamId()
+	switch {
+	case c.GetKind() == pb.ReshardKind_RESHARD_KIND_MIRROR:
+		for _, parent := range plan.parents {
+			d.editShard(id, parent).SourceEnd = c.GetSourceEnds()[parent]
+		}
+		d.noteNumbers(d.editStream(id), d.Shards(id))
+	case c.GetKind() != pb.ReshardKind_RESHARD_KIND_PROMOTE:
+	case len(plan.made) == 0:
+		d.editStream(id).Mirror = nil
+	default:
+		d.editMirror(id).Promoting = true
+	}
+}
+
+func (d *draft) editMirror(id uint64) *pb.Mirror {
+	s := d.editStream(id)
+	s.Mirror = proto.CloneOf(s.GetMirror())
+	return s.Mirror
+}
+
+// breakMirror stops a stream's copy for good, if the stream is a mirror. The first reason stays.
+func (d *draft) breakMirror(id uint64, why string) {
+	if m := d.Stream(id).GetMirror(); m != nil && m.GetBroken() == "" {
+		d.editMirror(id).Broken = why
+	}
+}
+
+// noteLoss breaks a mirror after an operator has given up records of one of its shards.
+func (d *draft) noteLoss(sh *pb.Shard) {
+	d.breakMirror(sh.GetStreamId(), "this cluster has lost records of "+stream.ShardName(sh.GetNumber()))
+}
+
+func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
+	s := d.Stream(c.GetStreamId())
+	switch hours := c.GetRetentionHours(); {
+	case s.GetMirror() == nil:
+		return refuse(stream.NotFound, "no mirror %d", c.GetStreamId())
+	case c.GetBroken() != "":
+		d.breakMirror(s.GetId(), c.GetBroken())
+	case c.GetRelease() != "":
+		if i := slices.Index(s.GetMirror().GetTables(), c.GetRelease()); i >= 0 {
+			m := d.editMirror(s.GetId())
+			m.Tables, m.Released = slices.Delete(m.Tables, i, i+1), append(m.Released, c.GetRelease())
+		}
+	case !MirrorRuns(s):
+		return wrongState(s)
+	case c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 || hours > maxRetentionHours:
+		return refuse(stream.Invalid, "the source's settings are not valid")
+	default:
+		expired := ExpiredBefore(d.cluster, s, d.now)
+		s = d.editStream(s.GetId())
+		if s.Mode, s.MaxRecordKib = c.GetMode(), c.GetMaxRecordKib(); hours > s.GetRetentionHours() {
+			s.RetentionHours, s.ExpiredBeforeMs = hours, expired
+		}
+		if res := d.setDistribution(s, c.GetAutoDistribution()); res != nil {
+			return res
+		}
+	}
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+// forOlderGateway returns a shard for a gateway that takes offsets from sequence numbers. Such a gateway would
+// report the end of a closed mirrored shard too early, without a call to a broker. So the shard gets no end. The
+// closing time is the one from which that gateway computes the source's EndingSequenceNumber.
+func forOlderGateway(sh *pb.Shard) *pb.Shard {
+	if !sh.GetMirrored() || sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED {
+		return sh
+	}
+	sh = copyShard(sh)
+	sh.FinalOffset = stream.MaxCounter
+	if end, err := stream.ParseSequence(sh.GetSourceEnd()); err == nil {
+		sh.ClosedMs = SourceCreatedMs(end.Arrival)
+	}
+	return sh
+}

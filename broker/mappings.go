@@ -13,8 +13,8 @@ const (
 	sweepTimeout = time.Minute
 )
 
-// sweepMappings deletes the assignments and checkpoints that no event source mapping needs, while this node is the
-// raft leader. Gateways can't do that, because they do not see the deleted streams that the cluster keeps.
+// sweepMappings deletes the assignments and checkpoints that no event source mapping or mirror needs, while this node
+// is the raft leader. Gateways can't do that, because they do not see the deleted streams that the cluster keeps.
 func (b *Broker) sweepMappings(ctx context.Context) {
 	for wait.For(ctx, sweepPause) == nil {
 		if !b.meta.IsLeader() || b.meta.State().StreamByName(metadata.LeaseLedger) == nil {
@@ -38,6 +38,9 @@ func neededByMappings(state *metadata.State) func(mapping string, shard int) boo
 	for _, s := range state.Streams() {
 		for _, m := range s.Mappings {
 			streams[m.Id] = s.Id
+		}
+		if s.Mirror != nil {
+			streams[s.Mirror.Id] = s.Id
 		}
 	}
 	return func(mapping string, shard int) bool {

@@ -142,7 +142,7 @@ func (k *Backup) batches(ctx context.Context, p *part, forLog bool, progress *Pr
 			if uint64(b.End()) <= next || uint64(b.End()) > p.End {
 				continue
 			}
-			if codec != stream.NoCodec && b.Flags() == 0 {
+			if codec != stream.NoCodec && !b.Encrypted() && !b.Compressed() {
 				space = slices.Grow(space, b.CompressSpace())
 				b = slices.Clone(b.Compress(space, codec)) // the log keeps the batch, which must not keep its whole chunk
 				b.Stamp(b.Epoch(), b.Base(), b.Arrival())

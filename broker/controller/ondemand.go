@@ -70,7 +70,7 @@ func (s *scaler) addReport(state *metadata.State, report *pb.LoadReport, nowMs i
 }
 
 func scalable(s *pb.Stream) bool {
-	return s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND && !metadata.IsDeleted(s)
+	return s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND && !metadata.IsDeleted(s) && s.Mirror == nil
 }
 
 func (s *scaler) historyLocked(st *pb.Stream) *ondemand.History {

@@ -336,7 +336,8 @@ func errThrottled(op string, shard stream.ShardID, n int, b stream.Batch) error 
 //
 // Kinds: NotLeader; Throttled if too many bytes are uncommitted, or if the batch exceeds the
 // shard's limits (see Admitted); Unavailable if the shard accepts no records now, or if the batch
-// may be a repeat of a batch that Restore has not read yet; and those of the log.
+// may be a repeat of a batch that Restore has not read yet; Gap if a batch with origins names another offset than
+// the log's end (M3); and those of the log.
 func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (stream.Offset, int64, error) {
 	const op = "replica.Append"
 	r.mu.Lock()
@@ -346,6 +347,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	if r.view.Stranded && !o.Rewrite {
 		return 0, 0, errStranded(op, r.key.Shard)
+	}
+	if b.HasOrigins() != r.view.Mirrored {
+		return 0, 0, stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
 	}
 	l := r.lead
 	now := r.env.Elapsed()
@@ -366,6 +370,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	if r.repeats.takenOverAfter(b.InvocationID(), b.Attempt()) { // the SDK no longer waits for b
 		return 0, 0, errThrottled(op, r.key.Shard, 0, b)
+	}
+	if b.HasOrigins() && b.Base() != r.log.End() {
+		return 0, 0, stream.Errorf(stream.Gap, op, "the copy continues at %d, but shard %s ends at %d", b.Base(), r.key.Shard, r.log.End())
 	}
 	if o.Refusal != nil {
 		return 0, 0, o.Refusal

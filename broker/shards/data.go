@@ -177,8 +177,16 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	}
 	// A gateway with old metadata must not store records in a deleted stream. Reads stay possible,
 	// for backups.
-	if metadata.IsKept(s.Host.meta.State().Stream(uint64(shard.Stream))) {
+	of := s.Host.meta.State().Stream(uint64(shard.Stream))
+	if metadata.IsKept(of) {
 		return stream.Errorf(stream.NotFound, "broker.Append", "the stream of shard %s is deleted", shard)
+	}
+	if m := of.GetMirror(); m != nil && !b.HasOrigins() {
+		kind := stream.Invalid
+		if m.Promoting || m.Broken != "" { // the gateway may already know the promotion's end
+			kind = stream.Stale
+		}
+		return stream.Errorf(kind, "broker.Append", "stream %s is a mirror, and is read-only until an operator promotes it", of.Name)
 	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
@@ -187,7 +195,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 		return stream.Errorf(stream.Stale, "broker.Append", "not all brokers can store a compressed batch")
 	}
 	options.Repeat, options.Part = sb.Repeat, sb.Part
-	if s.Host.Limits != nil {
+	if s.Host.Limits != nil && !b.HasOrigins() {
 		sizes, err := recordSizes(b, sb.Sizes)
 		if err != nil {
 			return err
@@ -226,8 +234,11 @@ func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse,
 }
 
 func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Space) (*pb.ReadResponse, error) {
-	r, err := s.read(ctx, space, shardOf(req.Shard), stream.Offset(req.Offset),
-		min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
+	r, err := replica.ReadResult{}, s.Host.checkReader(req.Shard, req.KnownFlags)
+	if err == nil {
+		r, err = s.read(ctx, space, shardOf(req.Shard), stream.Offset(req.Offset),
+			min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
+	}
 	if err == nil {
 		r.Batches, err = forReader(r.Batches, req.KnownFlags)
 	}
@@ -276,39 +287,6 @@ func (s *Data) read(ctx context.Context, space *rpc.Space, id stream.ShardID, fr
 	h.traffic.addRead(bytes, time.Since(began))
 	h.traffic.addLag(r.Batches, s.Host.clock)
 	return r, nil
-}
-
-// Locate returns the offset of a position.
-func (s *Data) Locate(ctx context.Context, req *pb.LocateRequest) (*pb.LocateResponse, error) {
-	o, err := s.locate(ctx, req)
-	if err != nil {
-		return &pb.LocateResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
-	}
-	return &pb.LocateResponse{Offset: uint64(o)}, nil
-}
-
-func (s *Data) locate(ctx context.Context, req *pb.LocateRequest) (stream.Offset, error) {
-	h, err := s.Host.reading(shardOf(req.Shard))
-	if err != nil {
-		return 0, err
-	}
-	if l := s.Host.Limits; l != nil && req.Iterator {
-		if err := l.iterator(shardOf(req.Shard)); err != nil {
-			return 0, err
-		}
-	}
-	switch req.Position {
-	case pb.Position_POSITION_NONE:
-		return 0, nil
-	case pb.Position_POSITION_TRIM_HORIZON:
-		return s.Host.Archive.Oldest(ctx, s.Host.whole(h))
-	case pb.Position_POSITION_LATEST:
-		return h.Latest()
-	case pb.Position_POSITION_AT_TIME:
-		s.Host.awaitTime(ctx, h, req.TimeMs)
-		return s.Host.Archive.FindTime(ctx, s.Host.whole(h), req.TimeMs)
-	}
-	return 0, stream.Errorf(stream.Invalid, "broker.Locate", "unknown position %d", req.Position)
 }
 
 // FindRepeat returns which records of a request a shard has stored. If req.Retried is set, it

@@ -72,6 +72,7 @@ type hosted struct {
 	traffic       traffic
 	subscriptions subscriptions // used while this node leads the shard
 	markedStart   markedStart
+	hints         atomic.Pointer[checkpointHints] // nil until a query has checkpoints
 }
 
 // hostedStream is shared by all shards of a stream.

@@ -1,6 +1,19 @@
 package shards
 
-import "shardstream/stream"
+import (
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// checkReader refuses each read of a mirrored shard to a reader that takes offsets from sequence numbers. Even
+// an empty answer would be wrong. The Kind is that of forReader.
+func (h *Host) checkReader(ref *pb.ShardRef, known uint32) error {
+	if known&stream.FlagOrigins != 0 || !h.meta.State().Shard(ref.GetStreamId(), ref.GetShard()).GetMirrored() {
+		return nil
+	}
+	return stream.Errorf(stream.Internal, "broker.Read", "shard %s has the records of a mirror, "+
+		"which this gateway or command can't read: update it to the brokers' release", shardOf(ref))
+}
 
 // forReader returns the batches in a form that a reader with the known flags understands. They end before a
 // batch that has no such form. If that is the first one, forReader fails.

@@ -74,6 +74,15 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	for _, o := range q.Offsets {
 		p.Readers = append(p.Readers, &pb.ReaderProgress{Offset: o})
 	}
+	if err = c.host.findCheckpoints(ctx, h, q, p.Readers); err == nil && q.StartNumber {
+		p.StartNumber, err = c.host.numberBefore(ctx, h, start)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i := range q.Checkpoints { // a search may see later records than bounds did
+		p.Readers[i].Offset = min(p.Readers[i].Offset, p.HighWatermark)
+	}
 	if q.Subscriptions {
 		p.Subscriptions = h.subscriptions.positions(c.consumersOf(shard.StreamId), c.consumer, shard.Epoch, nowMs-c.host.clock.Since().Milliseconds())
 	}
@@ -134,7 +143,7 @@ func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuer
 		}
 	}
 	if q.FromMs != 0 {
-		start, err = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
+		start, err = c.host.findTime(ctx, h, q.FromMs)
 	} else {
 		start, err = c.host.Archive.Start(c.host.whole(h))
 	}

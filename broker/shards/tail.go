@@ -56,6 +56,9 @@ func (s *Data) openTail(req *pb.TailRequest) (*tailReader, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.Host.checkReader(req.Shard, req.KnownFlags); err != nil {
+		return nil, err
+	}
 	if !h.Leading() {
 		return nil, stream.Errorf(stream.NotLeader, "broker.Tail", "this node does not lead shard %s", shard)
 	}

@@ -3,8 +3,8 @@
 // A chunk has the batches of a range of a shard's offsets, and never changes. Encrypted records stay
 // encrypted. The object has the batches byte for byte, or is compressed whole (zstd.go).
 //
-// A chunk's name is FROM-TO-LAST-CRC. If the object or one of its batches is compressed, -BYTES-CODEC
-// follows. Releases without compression ignore such a name, so they never rely on a chunk that they can't read.
+// A chunk's name is FROM-TO-LAST-CRC. If the object or one of its batches is compressed, or has origins,
+// -BYTES-CODEC follows. Earlier releases ignore such a name, so they never rely on a chunk that they can't read.
 package chunk
 
 import (
@@ -30,7 +30,7 @@ type Chunk struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Compressed reports whether the object or one of its batches is compressed.
+// Compressed reports whether the object or one of its batches is compressed, or has origins.
 func (c Chunk) Compressed() bool { return c.BatchBytes != 0 }
 
 // Name returns the last part of the object's key.
@@ -65,7 +65,7 @@ func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, [
 	for _, b := range batches {
 		content = append(content, b...)
 	}
-	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec {
+	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec || len(batches) > 0 && batches[0].HasOrigins() {
 		c.BatchBytes = uint32(size)
 	}
 	return c, content

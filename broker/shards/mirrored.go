@@ -1,0 +1,126 @@
+package shards
+
+import (
+	"context"
+	"sort"
+	"sync/atomic"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// In a mirrored shard, a sequence number does not contain the offset, and the log's index has the times of the copy.
+// This file finds offsets by the records' origins, and the reverse.
+
+func (h *Host) metadataOf(s *hosted) *pb.Shard {
+	id := s.Key().Shard
+	return h.meta.State().Shard(uint64(id.Stream), id.Number)
+}
+
+// findTime returns the offset of the first visible record that clients see as arrived at or after a time, Unix ms.
+func (h *Host) findTime(ctx context.Context, s *hosted, ms int64) (stream.Offset, error) {
+	if !h.metadataOf(s).GetMirrored() {
+		return h.Archive.FindTime(ctx, h.whole(s), ms)
+	}
+	return h.findOrigin(ctx, s, stream.MaxCounter, func(o stream.Origin) bool { return o.ArrivalMs >= ms })
+}
+
+// findNumber returns the offset of the first visible record whose sequence number is at least, or above, a number of
+// the shard. The search begins at the offset near.
+func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after bool, near stream.Offset) (stream.Offset, error) {
+	n, err := stream.ParseSequence(number)
+	if err != nil {
+		return 0, &stream.Error{Kind: stream.Invalid, Op: "broker.Locate", Err: err}
+	}
+	return h.findOrigin(ctx, s, near, func(o stream.Origin) bool {
+		order := o.Compare(n.SequenceNumber)
+		return order > 0 || order == 0 && !after
+	})
+}
+
+// findOrigin returns the first visible offset whose origin has reached a position, or the high watermark. Its steps
+// double from near on, because most readers are close to the end, and older batches cost a read of the disk or the archive.
+func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, reached func(stream.Origin) bool) (stream.Offset, error) {
+	hi, err := s.Latest()
+	if err != nil {
+		return 0, err
+	}
+	lo, err := h.Archive.Start(h.whole(s))
+	if err != nil {
+		return 0, err
+	}
+	for step := stream.Offset(1); lo < hi; {
+		probe := min(max(near, lo), hi-1)
+		b, err := h.batchFrom(ctx, s, probe)
+		if err != nil {
+			return 0, err
+		}
+		if b == nil || b.Base() >= hi { // a hole
+			hi, near = probe, lo+(probe-lo)/2
+			continue
+		}
+		step = max(2*min(step, hi), stream.Offset(b.Count()))
+		from, to := max(b.Base(), lo), min(b.End(), hi)
+		switch first := from + stream.Offset(sort.Search(int(to-from), func(i int) bool { return reached(b.Origin(from + stream.Offset(i))) })); first {
+		case from:
+			hi = min(from, probe)
+			near = hi - min(step, (hi-lo+1)/2)
+		case to:
+			lo = to
+			near = lo + min(step, (hi-lo)/2)
+		default:
+			return first, nil
+		}
+	}
+	return hi, nil
+}
+
+// batchFrom returns the first visible batch that ends after an offset, or nil.
+func (h *Host) batchFrom(ctx context.Context, s *hosted, o stream.Offset) (stream.Batch, error) {
+	r, err := h.Archive.Read(ctx, h.whole(s), o, 1, 1)
+	if err != nil || len(r.Batches) == 0 {
+		return nil, err
+	}
+	return r.Batches[0], nil
+}
+
+// numberBefore returns a sequence number that lies between the record at an offset and the previous record.
+func (h *Host) numberBefore(ctx context.Context, s *hosted, o stream.Offset) (string, error) {
+	if _, err := s.Latest(); err != nil { // a new leader may not serve the previous record yet
+		return "", err
+	}
+	sh := h.metadataOf(s)
+	n := stream.StartSequence(sh.GetNumber(), metadata.CreatedSecond(sh))
+	b, err := h.batchFrom(ctx, s, max(o, 1)-1)
+	switch {
+	case b == nil || o == 0: // no earlier record is visible
+	case b.Base() < o:
+		n = b.Origin(o-1).Sequence(n.Shard, n.Created)
+		n.Behind = true
+	case b.Origin(b.Base()).Counter > 0: // the previous record has expired, or is lost
+		n.Counter, n.Behind = b.Origin(b.Base()).Counter-1, true
+	}
+	return n.String(), err
+}
+
+// checkpointHints has the last offsets of a shard's readers, by their index in a query. A wrong hint costs only time.
+type checkpointHints [8]atomic.Uint64
+
+// findCheckpoints sets the offsets of the readers that a query names by their sequence numbers.
+func (h *Host) findCheckpoints(ctx context.Context, s *hosted, q *pb.ProgressQuery, readers []*pb.ReaderProgress) error {
+	for i, number := range q.Checkpoints {
+		if int(i) >= len(readers) {
+			return stream.Errorf(stream.Invalid, "broker.Progress", "there is no reader %d", i)
+		}
+		s.hints.CompareAndSwap(nil, new(checkpointHints))
+		hint := &s.hints.Load()[int(i)%len(checkpointHints{})]
+		o, err := h.findNumber(ctx, s, number, true, stream.Offset(hint.Load()-1)) // the end, at first
+		if err != nil {
+			return err
+		}
+		readers[i].Offset = uint64(o)
+		hint.Store(uint64(o))
+	}
+	return nil
+}

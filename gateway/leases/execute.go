@@ -26,7 +26,7 @@ var (
 	subject = operation.Subject{Name: metadata.LeaseLedger}
 )
 
-// Checkpoints returns the store of event source mappings.
+// Checkpoints returns the store of event source mappings and mirrors.
 func Checkpoints(s *operation.Service) mappingstate.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		c := s.OwnCall(ctx, "lambda:Checkpoint")
@@ -36,6 +36,24 @@ func Checkpoints(s *operation.Service) mappingstate.Store {
 			return nil, failure
 		}
 		return response, nil
+	}
+}
+
+// executeForClient is like execute. It unlocks the tables that no mirror copies any more, because a deletion or
+// an interrupted promotion leaves them locked.
+func executeForClient(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
+	for {
+		response, failure := execute(c, request, changed)
+		t := response.GetFailure().GetCopied()
+		if t == nil {
+			return response, failure
+		}
+		if m, failure := c.Linearizable(); failure != nil || m.CopierOf(t.Mirror, t.Name) != nil {
+			return response, failure
+		}
+		if err := Checkpoints(c.Service).Copy(t.Mirror, t.Name).Unlock(c.Context()); err != nil {
+			return nil, c.Fail(err, subject)
+		}
 	}
 }
 

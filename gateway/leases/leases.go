@@ -119,7 +119,7 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 	if r.Changes() {
 		changed = r.Tables()[0]
 	}
-	response, failure := execute(c, r.Lease, changed)
+	response, failure := executeForClient(c, r.Lease, changed)
 	if failure != nil {
 		return failure
 	}

@@ -44,7 +44,10 @@ func (s *Store) Bytes() int64 { return s.used.bytes + tokenCost*int64(s.tokens.L
 // with the store and the request, so the caller must not modify them.
 func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseResponse, []*pb.LeaseChange) {
 	var changes []*pb.LeaseChange
-	var f *pb.LeaseFailure
+	f := s.checkCopies(request)
+	if f != nil {
+		return &pb.LeaseResponse{Failure: f}, nil
+	}
 	c, out := &call{work: s.limits.Work}, new(pb.LeaseResponse)
 	switch r := request.GetCall().(type) {
 	case *pb.LeaseRequest_CreateTable:
@@ -79,6 +82,28 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 		return &pb.LeaseResponse{Failure: f}, nil
 	}
 	return out, changes
+}
+
+// checkCopies lets only its mirror change a copied table, and lets a mirror change no table of clients (M5).
+func (s *Store) checkCopies(request *pb.LeaseRequest) *pb.LeaseFailure {
+	check := func(name string) *pb.LeaseFailure {
+		switch t := s.tables[name]; {
+		case t == nil || t.def.Mirror == request.GetMirror() || strings.HasPrefix(name, OwnPrefix):
+			return nil
+		case request.GetMirror() != "":
+			return invalid("The table %s is no longer a copy of this mirror", name)
+		default:
+			f := invalid("The table %s is a mirror's copy, and is read-only until an operator runs 'shardstream mirror release' or 'mirror promote'", name)
+			f.Copied = &pb.Table{Name: name, Mirror: t.def.Mirror}
+			return f
+		}
+	}
+	for _, w := range request.GetWrite().GetWrites() {
+		if f := check(w.GetTable()); f != nil {
+			return f
+		}
+	}
+	return check(cmp.Or(request.GetUpdateTable().GetName(), request.GetDeleteTable()))
 }
 
 func notFound() *pb.LeaseFailure { return fail(codeNotFound, "Requested resource not found") }
@@ -153,6 +178,9 @@ func (s *Store) updateTable(u *pb.UpdateTable, out *pb.LeaseResponse) ([]*pb.Lea
 	}
 	if u.Protected != nil {
 		def.Protected = *u.Protected
+	}
+	if u.Release {
+		def.Mirror = ""
 	}
 	return s.define(def, out)
 }

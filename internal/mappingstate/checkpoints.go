@@ -3,6 +3,8 @@
 // All mappings share two tables. In one, the hash key is a mapping's id, with a checkpoint for each shard. The
 // other has each mapping's assignment and each gateway's beat. So one query shows who works on what, one write renews
 // all assignments of a gateway, and too many checkpoints can't keep a gateway from its beat.
+//
+// Mirrors use the same assignments, under their ids (mirrors.go).
 package mappingstate
 
 import (
@@ -88,9 +90,7 @@ func (s Store) LoadShard(ctx context.Context, mapping string, shard uint32) (*pb
 // assignment has this epoch (E3). After an error, some may be written, and the caller may repeat the call.
 func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.MappingCheckpoint) error {
 	for some := range slices.Chunk(all, writesAtOnce-1) {
-		holds := put(assignmentsGroup, mapping, hasEpoch(epoch))
-		holds.Kind = pb.WriteItem_KIND_CHECK
-		writes := []*pb.WriteItem{holds}
+		writes := []*pb.WriteItem{holds(mapping, epoch)}
 		for _, c := range some {
 			encoded, err := proto.Marshal(c)
 			if err != nil {
@@ -107,17 +107,25 @@ func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.Mappi
 	return nil
 }
 
+// holds returns the part of a transaction that fails unless an assignment has this epoch.
+func holds(mapping, epoch string) *pb.WriteItem {
+	w := put(assignmentsGroup, mapping, hasEpoch(epoch))
+	w.Kind = pb.WriteItem_KIND_CHECK
+	return w
+}
+
 // Sweep deletes old beats, and the old items that nobody needs. needed is asked about each checkpoint, and
-// with the shard -1 about each assignment.
+// with the shard -1 about each assignment and each mirror's status.
 func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int) bool) error {
 	items, err := s.read(ctx, "")
 	assignments, errAssignments := s.read(ctx, assignmentsGroup)
-	err = cmp.Or(err, errAssignments)
+	mirrors, errMirrors := s.read(ctx, mirrorsGroup)
+	err = cmp.Or(err, errAssignments, errMirrors)
 	var writes []*pb.WriteItem
-	for _, it := range append(items, assignments...) {
+	for _, it := range slices.Concat(items, assignments, mirrors) {
 		group, name := it.get("group"), it.get("name")
 		mapping, shard := name, -1
-		if group != assignmentsGroup {
+		if group != assignmentsGroup && group != mirrorsGroup {
 			mapping = group
 			shard, _ = strconv.Atoi(name)
 		}

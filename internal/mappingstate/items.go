@@ -26,7 +26,7 @@ const (
 var ErrNoTable = errors.New("the lease store has no table for mappings")
 
 func tableOf(group string) string {
-	if group == assignmentsGroup {
+	if group == assignmentsGroup || group == mirrorsGroup {
 		return Prefix + assignmentsGroup
 	}
 	return Prefix + "checkpoints"
@@ -64,12 +64,16 @@ type item struct {
 func (it item) get(name string) string { return string(leasestore.Get(it.Item, name).GetScalar()) }
 
 // read returns the items of a group, or all checkpoints if group is empty. After an error, it returns none.
-func (s Store) read(ctx context.Context, group string) (items []item, err error) {
+func (s Store) read(ctx context.Context, group string) ([]item, error) {
+	if group == "" {
+		return s.search(ctx, tableOf(group), nil)
+	}
+	return s.search(ctx, tableOf(group), compare(pb.Expression_KIND_EQ, text("group", group)))
+}
+
+func (s Store) search(ctx context.Context, table string, key *pb.Expression) (items []item, err error) {
 	for page := (*pb.LeaseResponse)(nil); page == nil || page.LastKey != nil; {
-		search := &pb.SearchItems{Table: tableOf(group), After: page.GetLastKey()}
-		if group != "" {
-			search.KeyCondition = compare(pb.Expression_KIND_EQ, text("group", group))
-		}
+		search := &pb.SearchItems{Table: table, KeyCondition: key, After: page.GetLastKey()}
 		if page, err = s.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: search}}, codeNoTable); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,162 @@
+package mappingstate
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/internal/leasestore"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file has a mirror's status, and its copies of lease tables. Both need the mirror's assignment for a write.
+
+const (
+	mirrorsGroup = "mirrors"
+	// copyBytes keeps a transaction below the store's limit, even with one more item of the largest size.
+	copyBytes = 512 << 10
+	codeOther = "ValidationException" // the store's code for a table that is not the mirror's
+)
+
+// SavedMirror is a mirror's status with the time since it was saved.
+type SavedMirror struct {
+	*pb.MirrorStatus
+	Age time.Duration
+}
+
+// SaveMirror stores a mirror's status. It fails with ErrLost unless the assignment has this epoch.
+func (s Store) SaveMirror(ctx context.Context, mirror, epoch string, status *pb.MirrorStatus) error {
+	encoded, err := proto.Marshal(status)
+	if err != nil {
+		return err
+	}
+	return s.write(ctx, holds(mirror, epoch), put(mirrorsGroup, mirror, nil, attribute("value", pb.Value_TYPE_B, string(encoded))))
+}
+
+// Mirrors returns the status of each mirror that has saved one, by the mirror's id.
+func (s Store) Mirrors(ctx context.Context) (map[string]SavedMirror, error) {
+	items, err := s.read(ctx, mirrorsGroup)
+	all := make(map[string]SavedMirror)
+	for _, it := range items {
+		saved := SavedMirror{new(pb.MirrorStatus), it.age}
+		if err := proto.Unmarshal([]byte(it.get("value")), saved.MirrorStatus); err != nil {
+			return nil, err
+		}
+		all[it.get("name")] = saved
+	}
+	return all, err
+}
+
+// Copy is a mirror's copy of a lease table. While it is locked, only that mirror can change it (M5).
+type Copy struct {
+	store         Store
+	mirror, table string
+}
+
+// Copy makes no call.
+func (s Store) Copy(mirror, table string) Copy {
+	return Copy{func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		request.Mirror = mirror
+		return s(ctx, request)
+	}, mirror, table}
+}
+
+// Describe returns the table of the copy's name, whoever it belongs to, or nil.
+func (c Copy) Describe(ctx context.Context) (*pb.Table, error) {
+	r, err := c.store.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: c.table}}, codeNoTable)
+	if len(r.GetTables()) == 0 {
+		return nil, err
+	}
+	return r.Tables[0], nil
+}
+
+// ErrNotCopy means that a table is missing, or belongs to somebody else.
+var ErrNotCopy = errors.New("the table in this cluster is not the mirror's copy")
+
+// Create creates the locked table. It fails with ErrNotCopy if somebody else has a table of that name.
+func (c Copy) Create(ctx context.Context, t *pb.Table) error {
+	t = proto.CloneOf(t)
+	t.Name, t.Mirror = c.table, c.mirror
+	if _, err := c.store.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: t}}, "ResourceInUseException"); err != nil {
+		return err
+	}
+	_, err := c.own(ctx)
+	return err
+}
+
+func (c Copy) own(ctx context.Context) (*pb.Table, error) {
+	t, err := c.Describe(ctx)
+	if err == nil && t.GetMirror() != c.mirror {
+		return nil, ErrNotCopy
+	}
+	return t, err
+}
+
+// Delete deletes the table, if it is still the mirror's.
+func (c Copy) Delete(ctx context.Context) error {
+	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DeleteTable{DeleteTable: c.table}})
+}
+
+// Unlock gives the table to clients for good, if it is still the mirror's.
+func (c Copy) Unlock(ctx context.Context) error {
+	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Release: true}}})
+}
+
+func (c Copy) ifLocked(ctx context.Context, request *pb.LeaseRequest) error {
+	if _, err := c.store.call(ctx, request, codeOther); !errors.Is(err, ErrNoTable) {
+		return err
+	}
+	return nil
+}
+
+// Replace gives the table exactly these items. It deletes last, so that a lease of a parent shard never goes before
+// those of its children have come. It fails with ErrLost unless the mirror's assignment has this epoch.
+func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error {
+	t, err := c.own(ctx)
+	if err != nil {
+		return err
+	}
+	stored, err := c.store.search(ctx, c.table, nil)
+	if err != nil {
+		return err
+	}
+	type key [2]string
+	keyOf := func(it *pb.Item) (k key) {
+		for i, part := range t.Key {
+			k[i] = string(leasestore.Get(it, part.Name).GetScalar())
+		}
+		return k
+	}
+	left := make(map[key]*pb.Item, len(stored))
+	for _, it := range stored {
+		left[keyOf(it.Item)] = it.Item
+	}
+	var writes []*pb.WriteItem
+	for _, it := range items {
+		if !proto.Equal(it, left[keyOf(it)]) {
+			writes = append(writes, &pb.WriteItem{Kind: pb.WriteItem_KIND_PUT, Table: c.table, Item: it})
+		}
+		delete(left, keyOf(it))
+	}
+	for _, it := range stored {
+		if left[keyOf(it.Item)] != nil {
+			it.Attributes = slices.DeleteFunc(it.Attributes, func(a *pb.Attribute) bool {
+				return !slices.ContainsFunc(t.Key, func(part *pb.KeyPart) bool { return part.Name == a.Name })
+			})
+			writes = append(writes, &pb.WriteItem{Kind: pb.WriteItem_KIND_DELETE, Table: c.table, Item: it.Item})
+		}
+	}
+	for len(writes) > 0 {
+		some := []*pb.WriteItem{holds(c.mirror, epoch)}
+		for size := 0; len(writes) > 0 && len(some) < writesAtOnce && size < copyBytes; writes = writes[1:] {
+			some, size = append(some, writes[0]), size+proto.Size(writes[0])
+		}
+		if err := c.store.write(ctx, some...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -96,6 +96,8 @@ type Shard struct {
 	afterMs int64  // that record did not arrive before this time
 	reader  int    // index in the shard's ProgressQuery.Offsets
 	lost    bool   // see shardLease.isLost
+	// byNumber means that next is unknown, because the shard is mirrored. Its leader must find the Checkpoint.
+	byNumber bool
 }
 
 // State is what is known about a consumer's position in a shard.
@@ -202,6 +204,12 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 			}
 			if q := &probes.of(s.Shard(row.Number)).query; row.State == Started || row.State == Unread {
 				n.Shards[i].reader, q.Offsets = len(q.Offsets), append(q.Offsets, row.next)
+				if row.byNumber {
+					if q.Checkpoints == nil {
+						q.Checkpoints = make(map[uint32]string)
+					}
+					q.Checkpoints[uint32(n.Shards[i].reader)] = row.Checkpoint
+				}
 				if n.sample == &n.Shards[i] {
 					q.Offsets = append(q.Offsets, row.next-1)
 				}

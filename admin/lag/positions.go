@@ -87,6 +87,8 @@ func (a *application) rows() []Shard {
 		case a.stream == nil:
 		case !l.fits(a.stream):
 			row.State = Foreign
+		case l.hasSequence() && a.stream.Shard(l.shard).Mirrored:
+			row.State, row.byNumber = Started, true
 		case l.isLost(a.stream.Shard(l.shard)):
 			row.State, row.next, row.lost = Started, l.sequence.Counter, true
 		case l.checkpoint == shardEnd || l.hasSequence() && isEnd(a.stream.Shard(l.shard), l.sequence.Counter):

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,8 @@ func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to Target)
 	oldest, targets = make(probes), make(probes)
 	for _, shard := range shards {
 		oldest.of(shard)
-		targets.of(shard).query.FromMs = int64(to)
+		q := &targets.of(shard).query
+		q.FromMs, q.StartNumber = int64(to), shard.Mirrored
 	}
 	for _, probes := range []probes{oldest, targets} {
 		c.ask(ctx, probes, "")
@@ -158,12 +160,15 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 				// With a record's own number, the KCL would read most of that record again if it is aggregated.
 				created := metadata.CreatedSecond(shard)
 				step.To = stream.ContinuationSequence(shard.Number, created, stream.Offset(next), created).String()
+				if shard.Mirrored {
+					step.To = cmp.Or(targets[shard].answer.StartNumber, stream.StartSequence(shard.Number, created).String())
+				}
 			}
-			switch row := rows[shard.Number]; row.State {
-			case Started, Unread:
-				*step.Before = metadata.RecordsIn(shard, max(start, row.next), end)
-			case Unknown:
+			switch row := rows[shard.Number]; {
+			case row.State == Unknown || row.byNumber:
 				step.Before = nil
+			case row.State == Started || row.State == Unread:
+				*step.Before = metadata.RecordsIn(shard, max(start, row.next), end)
 			}
 			step.After = metadata.RecordsIn(shard, next, end)
 		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {

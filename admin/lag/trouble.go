@@ -16,6 +16,8 @@ const (
 	Discarded  Reason = "discarded"  // it has given up records within LossShown
 	Expired    Reason = "expired"    // records have expired before it got to them, within LossShown
 	FiltersAll Reason = "filters-all"
+	Broken     Reason = "broken" // a mirror has stopped for good
+	Behind     Reason = "behind" // a mirror lags by more than its polls explain
 )
 
 // LossShown is how long a loss stays a trouble. The totals keep it after that.

@@ -74,7 +74,14 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	if c.DryRun {
 		return kinesis.DryRunPassed(c.Op)
 	}
+	var before string
+	if t.Shard.Mirrored && !records.IsAtEnd(t.Shard, offset) {
+		if before, failure = records.NumberBefore(c, t, offset); failure != nil {
+			return failure
+		}
+	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
+	s.before = before
 	if failure := s.start(); failure != nil {
 		s.close()
 		return failure
@@ -138,8 +145,9 @@ type subscription struct {
 
 	tip shardread.Tip // from the leader's latest message
 
-	second int64 // the time in the last continuation number, Unix s
-	given  bool  // the client has received at least one event
+	second int64  // the time in the last continuation number, Unix s
+	before string // in a mirrored shard, the continuation number of next
+	given  bool   // the client has received at least one event
 }
 
 func newSubscription(c *operation.Call, t operation.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
@@ -375,6 +383,11 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		}
 	}
 	next, behind := stream.Offset(run.End), records.MillisBehind(s.c, run)
+	if s.t.Shard.Mirrored && run.Records > 0 {
+		n := run.Batches[len(run.Batches)-1].Origin(next-1).Sequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard))
+		n.Behind = true
+		s.before = n.String()
+	}
 	s.event(w, size, &kinesis.SubscribeEvent{
 		RecordRun:                  records.RunOf(s.t.Shard, run),
 		ContinuationSequenceNumber: s.continuation(next),
@@ -450,8 +463,11 @@ func (s *subscription) event(w *transport.EventWriter, size int, e *kinesis.Subs
 }
 
 // continuation returns the sequence number at which a client resumes from next.
-// The number increases with time, even without new records.
+// The number increases with time, even without new records, unless the shard is mirrored.
 func (s *subscription) continuation(next stream.Offset) string {
+	if s.t.Shard.Mirrored {
+		return s.before
+	}
 	s.second = max(s.second, s.c.Clock.NowMs()/1000)
 	return stream.ContinuationSequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard), next, s.second).String()
 }

@@ -219,10 +219,6 @@ func (a *RecordRun) size() (count, size int) {
 // recordOverhead is the approximate size in bytes of a record in an answer, without its data and key.
 const recordOverhead = 200
 
-func (a *RecordRun) sequence(o stream.Offset, b stream.Batch) stream.SequenceNumber {
-	return stream.RecordSequence(a.Shard, a.Created, o, b.Arrival()/1000)
-}
-
 func (a *RecordRun) appendJSON(dst []byte) []byte {
 	count, size := a.size()
 	dst = slices.Grow(dst, count*recordOverhead+size+size/3)
@@ -234,10 +230,11 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 		if opening != nil {
 			dst = append(dst, ',')
 		}
-		if from := len(dst); opening == nil || arrival != b.Arrival() {
-			dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(b.Arrival()))
+		origin := b.Origin(o)
+		if from := len(dst); opening == nil || arrival != origin.ArrivalMs {
+			dst = appendSeconds(append(dst, `{"ApproximateArrivalTimestamp":`...), Timestamp(origin.ArrivalMs))
 			dst = append(dst, `,"Data":"`...)
-			opening, arrival = dst[from:], b.Arrival()
+			opening, arrival = dst[from:], origin.ArrivalMs
 		} else {
 			dst = append(dst, opening...)
 		}
@@ -249,7 +246,7 @@ func (a *RecordRun) appendJSON(dst []byte) []byte {
 		if len(r.PartitionKey) > 0 {
 			dst = appendJSONString(append(dst, `,"PartitionKey":`...), r.PartitionKey)
 		}
-		dst = w.append(append(dst, `,"SequenceNumber":"`...), a.sequence(o, b))
+		dst = w.append(append(dst, `,"SequenceNumber":"`...), origin.Sequence(a.Shard, a.Created))
 		dst = append(dst, '"', '}')
 	})
 	return append(dst, ']')
@@ -269,7 +266,8 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 			members++
 		}
 		dst = appendCBORHead(dst, cborMap, members)
-		dst = appendCBORTime(append(dst, cborKeyArrival...), Timestamp(b.Arrival()))
+		origin := b.Origin(o)
+		dst = appendCBORTime(append(dst, cborKeyArrival...), Timestamp(origin.ArrivalMs))
 		dst = appendCBORBytes(append(dst, cborKeyData...), r.Data)
 		if b.DataKey() != 0 {
 			dst = appendCBORString(append(dst, cborKeyEncryptionType...), EncryptionTypeKMS)
@@ -277,7 +275,7 @@ func (a *RecordRun) appendCBOR(dst []byte) []byte {
 		if len(r.PartitionKey) > 0 {
 			dst = appendCBORString(append(dst, cborKeyPartitionKey...), r.PartitionKey)
 		}
-		dst = w.append(append(dst, cborKeySequenceNumber...), a.sequence(o, b))
+		dst = w.append(append(dst, cborKeySequenceNumber...), origin.Sequence(a.Shard, a.Created))
 	})
 	return dst
 }

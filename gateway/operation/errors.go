@@ -107,6 +107,9 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 	if r.Refusal == pb.Refusal_REFUSAL_HAS_CHANNELS {
 		return kinesis.StreamHasChannels(s.Name, s.Account)
 	}
+	if r.Refusal == pb.Refusal_REFUSAL_MIRROR {
+		return kinesis.StreamIsMirror(s.Name)
+	}
 	s.state = StatusName(r.Status)
 	return c.Fail(resultError(r.Error, r.Detail), s)
 }

@@ -81,7 +81,12 @@ type Iterator struct {
 	Offset   stream.Offset // the next record to read
 	issuedMs int64
 	Name     string
+	// Mirrored is set for a mirrored shard. Release 1.0.0 does not set it, and may have taken the offset from a sequence number.
+	Mirrored bool
 }
+
+// mirroredBit is a bit of the issue time. Release 1.0.0 accepts a time in the future, and then gets a broker's refusal.
+const mirroredBit = 1 << 60
 
 const iteratorPurpose = "shard iterator"
 
@@ -93,6 +98,9 @@ func (i Iterator) append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Shard.Stream))
 	dst = binary.BigEndian.AppendUint32(dst, i.Shard.Number)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Offset))
+	if i.Mirrored {
+		i.issuedMs |= mirroredBit
+	}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(i.issuedMs))
 	return append(dst, i.Name...)
 }
@@ -104,7 +112,8 @@ func parseIterator(b []byte) (i Iterator, ok bool) {
 	return Iterator{
 		Shard:    stream.ShardID{Stream: stream.StreamID(binary.BigEndian.Uint64(b)), Number: binary.BigEndian.Uint32(b[8:])},
 		Offset:   stream.Offset(binary.BigEndian.Uint64(b[12:])),
-		issuedMs: int64(binary.BigEndian.Uint64(b[20:])),
+		issuedMs: int64(binary.BigEndian.Uint64(b[20:]) &^ mirroredBit),
+		Mirrored: binary.BigEndian.Uint64(b[20:])&mirroredBit != 0,
 		Name:     string(b[iteratorFixed:]),
 	}, true
 }

@@ -196,7 +196,7 @@ func (p *poll) collect(deliveries []*pb.Delivery) *collected {
 		default:
 			record := kinesis.QueueRecord{
 				ReceiptHandle: signer.handle(d.Receipt), RecordId: recordID(q.Metadata.Cluster.Id, found.batch, found.offset),
-				Data: bytes.Clone(found.Data), ApproximateArrivalTimestamp: kinesis.Timestamp(found.batch.Arrival()),
+				Data: bytes.Clone(found.Data), ApproximateArrivalTimestamp: kinesis.Timestamp(found.batch.Origin(found.offset).ArrivalMs),
 				FirstReceiveTimestamp: kinesis.Timestamp(d.FirstReceivedMs), ReceiveCount: int32(d.Count),
 			}
 			if len(found.PartitionKey) > 0 {

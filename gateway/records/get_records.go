@@ -67,6 +67,9 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	if t.Shard.Mirrored && !i.Mirrored {
+		return kinesis.IteratorOfOlderGateway(i.Name)
+	}
 	if c.DryRun {
 		return kinesis.DryRunPassed(c.Op)
 	}
@@ -185,7 +188,7 @@ func answerRead(
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {
-		text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: i.Shard, Offset: next, Name: i.Name})
+		text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: i.Shard, Offset: next, Name: i.Name, Mirrored: i.Mirrored})
 		if failure != nil {
 			return run, 0, failure
 		}

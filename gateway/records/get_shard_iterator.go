@@ -21,7 +21,7 @@ import (
 //	AT_TIMESTAMP           the first record that arrived at or after that time
 //
 // A sequence number must belong to this shard and stream, but its record need
-// not exist, because the number contains the offset. A missing or CREATING
+// not exist. In a mirrored shard, a number beyond the copy leads to the copy's end. A missing or CREATING
 // stream gives the error for a missing shard. In a closed shard, LATEST is the
 // end. For a time up to 2 s ahead, the call waits until that time has come.
 //
@@ -55,7 +55,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 			return nil, failure
 		}
 	}
-	text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name})
+	text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name, Mirrored: t.Shard.Mirrored})
 	if failure != nil {
 		return nil, failure
 	}
@@ -126,7 +126,7 @@ func position(c *operation.Call, t operation.Target, kind string, number *string
 		if number == nil {
 			return 0, kinesis.IteratorTypeMismatch(kind, false)
 		}
-		return offsetOf(t, *number, kind == kinesis.ShardIteratorTypeAfterSequenceNumber)
+		return offsetOf(c, t, *number, kind == kinesis.ShardIteratorTypeAfterSequenceNumber)
 	case kinesis.ShardIteratorTypeTrimHorizon:
 		if number != nil {
 			return 0, kinesis.IteratorTypeMismatch(kind, true)
@@ -150,8 +150,8 @@ func position(c *operation.Call, t operation.Target, kind string, number *string
 }
 
 // offsetOf converts a sequence number of this shard to an offset. The number's
-// counter is the offset plus one; counter 0 means the start of the shard.
-func offsetOf(t operation.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
+// counter is the offset plus one; counter 0 means the start of the shard. Only the leader can find a mirrored number.
+func offsetOf(c *operation.Call, t operation.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
 	shard := stream.ShardName(t.Shard.Number)
 	n, err := stream.ParseSequence(text)
 	switch {
@@ -163,6 +163,13 @@ func offsetOf(t operation.Target, text string, after bool) (stream.Offset, *kine
 		return 0, kinesis.InternalFailure()
 	case n.Version != 2 || n.Created != metadata.CreatedSecond(t.Shard):
 		return 0, kinesis.ForeignStreamSequence(text, shard, t.Stream.Name, t.Account)
+	case t.Shard.Mirrored:
+		request := &pb.LocateRequest{Position: pb.Position_POSITION_AT_NUMBER, Number: text}
+		if after {
+			request.Position = pb.Position_POSITION_AFTER_NUMBER
+		}
+		r, failure := locate(c, t, request)
+		return stream.Offset(r.GetOffset()), failure
 	case n.Counter == 0:
 		return 0, nil
 	case after, n.Behind:
@@ -179,20 +186,28 @@ func locateOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64
 
 // askOffset is like locateOffset. Only if counts is set does the call count against the shard's limit.
 func askOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64, counts bool) (stream.Offset, *kinesis.Error) {
-	if end := stream.Offset(t.Shard.FinalOffset); IsAtEnd(t.Shard, end) && (end == 0 || p == pb.Position_POSITION_LATEST) {
-		return end, nil
+	r, failure := locate(c, t, &pb.LocateRequest{Position: p, TimeMs: ms, Iterator: counts})
+	return stream.Offset(r.GetOffset()), failure
+}
+
+// NumberBefore returns a sequence number of a mirrored shard that leads to an offset, both as
+// AT_SEQUENCE_NUMBER and as AFTER_SEQUENCE_NUMBER.
+func NumberBefore(c *operation.Call, t operation.Target, o stream.Offset) (string, *kinesis.Error) {
+	r, failure := locate(c, t, &pb.LocateRequest{Position: pb.Position_POSITION_AT_OFFSET, Offset: uint64(o)})
+	return cmp.Or(r.GetNumber(), stream.StartSequence(t.Shard.Number, metadata.CreatedSecond(t.Shard)).String()), failure
+}
+
+func locate(c *operation.Call, t operation.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
+	if end := t.Shard.FinalOffset; IsAtEnd(t.Shard, stream.Offset(end)) && (end == 0 || request.Position == pb.Position_POSITION_LATEST) {
+		return &pb.LocateResponse{Offset: end}, nil
 	}
-	var offset stream.Offset
-	request := &pb.LocateRequest{
-		Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: p, TimeMs: ms, Iterator: counts,
-	}
-	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
-		r, err := data.Locate(ctx, request)
-		offset = stream.Offset(r.GetOffset())
+	request.Shard = &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}
+	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		r, err = data.Locate(ctx, request)
 		return r.GetError(), r.GetDetail(), err
 	})
 	if err != nil {
-		return 0, c.Fail(err, t.Subject())
+		return nil, c.Fail(err, t.Subject())
 	}
-	return offset, nil
+	return r, nil
 }

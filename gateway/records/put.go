@@ -163,7 +163,7 @@ func (p *put) add(key string, explicit *string, data []byte) {
 }
 
 // putTarget returns the stream for a put. largest is the size of the largest
-// record. If the cached metadata lacks the stream, shows it as CREATING, or has
+// record. If the cached metadata lacks the stream, shows it as CREATING or as a mirror, or has
 // too low a record limit, putTarget checks up-to-date metadata.
 func putTarget(c *operation.Call, a operation.Address, largest int) (*metadata.View, *metadata.Stream, string, *kinesis.Error) {
 	m, failure := c.Cached()
@@ -174,12 +174,15 @@ func putTarget(c *operation.Call, a operation.Address, largest int) (*metadata.V
 		return v != nil && v.Status != pb.StreamStatus_STREAM_STATUS_CREATING
 	}
 	v, account := a.Find(m)
-	if !exists(v) || largest > maxRecordSize(v) {
+	if !exists(v) || v.Mirror != nil || largest > maxRecordSize(v) {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, nil, "", failure
 		}
 		if v, account = a.Find(m); !exists(v) {
 			return nil, nil, "", kinesis.StreamNotFound(a.Name, account)
+		}
+		if v.Mirror != nil {
+			return nil, nil, "", kinesis.StreamIsMirror(v.Name)
 		}
 	}
 	return m, v, account, nil

@@ -1,6 +1,9 @@
 package streams
 
 import (
+	"cmp"
+	"slices"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -120,7 +123,7 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 		shape.AdjacentParentShardId = new(stream.ShardName(s.Parents[1]))
 	}
 	if s.State == pb.ShardState_SHARD_STATE_CLOSED {
-		shape.SequenceNumberRange.EndingSequenceNumber = new(stream.EndSequence(s.Number, created, closedSecond(s)).String())
+		shape.SequenceNumberRange.EndingSequenceNumber = new(cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, created, closedSecond(s)).String()))
 	}
 	return shape
 }
@@ -224,8 +227,9 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 		limit = min(limit, int(*in.MaxResults))
 	}
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
+	at := max(t.Filter.AtMs, trimHorizon(v))
 	for _, s := range v.Shards {
-		if int64(s.Number) <= t.After || !metadata.IsListed(s) || !t.Filter.takes(v, s) {
+		if int64(s.Number) <= t.After || !metadata.IsListed(s) || !t.Filter.takes(v, s, at) {
 			continue
 		}
 		if len(out.Shards) == limit {
@@ -346,23 +350,44 @@ func readFilter(c *operation.Call, in *kinesis.ListShardsInput) (f shardFilter, 
 	return f, after, nil
 }
 
-// takes reports whether a listed shard matches the filter.
-func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard) bool {
-	// Derive the trim horizon from the expired shards, not from the retention,
-	// because only the metadata decides when a shard expires.
-	horizon := max(v.CreatedMs, v.ExpiredMs+1)
-	closed := s.State == pb.ShardState_SHARD_STATE_CLOSED
-	openAt := func(ms int64) bool { return s.CreatedMs <= ms && (!closed || s.ClosedMs >= ms) }
-	at := max(f.AtMs, horizon)
+// trimHorizon returns the earliest time whose shards all still exist. It follows from the expired shards, not from the
+// retention, because only the metadata decides when a shard expires.
+func trimHorizon(v *metadata.Stream) (ms int64) {
+	isListed := func(number uint32) bool { return metadata.IsListed(v.Shard(number)) }
+	if i := slices.IndexFunc(v.Shards, metadata.IsListed); i < 0 || !v.Shards[i].Mirrored {
+		return max(v.CreatedMs, v.ExpiredMs+1)
+	}
+	for _, s := range v.Shards { // the closing times of mirrored shards are not those of the source
+		if metadata.IsListed(s) && !slices.ContainsFunc(s.Parents, isListed) {
+			ms = max(ms, s.CreatedMs)
+		}
+	}
+	return ms
+}
+
+// openUntil returns the last millisecond in which a closed shard was open.
+func openUntil(v *metadata.Stream, s *pb.Shard) int64 {
+	if s.Mirrored {
+		i, _ := metadata.ShardIndex(v.Shards, s.Number)
+		for _, child := range v.Shards[i:] {
+			if slices.Contains(child.Parents, s.Number) {
+				return child.CreatedMs - 1
+			}
+		}
+	}
+	return s.ClosedMs
+}
+
+// takes reports whether a listed shard matches the filter. at is the filter's time, or the trim horizon if that is later.
+func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard, at int64) bool {
+	open := s.State != pb.ShardState_SHARD_STATE_CLOSED
 	switch f.Type {
-	case kinesis.ShardFilterTypeAtTrimHorizon:
-		return openAt(horizon)
+	case kinesis.ShardFilterTypeAtTrimHorizon, kinesis.ShardFilterTypeAtTimestamp:
+		return s.CreatedMs <= at && (open || openUntil(v, s) >= at)
 	case kinesis.ShardFilterTypeAtLatest:
-		return !closed
-	case kinesis.ShardFilterTypeAtTimestamp:
-		return openAt(at)
+		return open
 	case kinesis.ShardFilterTypeFromTimestamp:
-		return !closed || s.ClosedMs >= at
+		return open || openUntil(v, s) >= at
 	}
 	return true
 }

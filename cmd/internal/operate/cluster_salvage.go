@@ -228,8 +228,8 @@ func (s *salvager) write(l health.LastCopy, b stream.Batch) error {
 	created := metadata.CreatedSecond(s.view.Meta.Stream(l.Ref.StreamId).Shard(l.Ref.Shard))
 	for o, r := range b.Records() {
 		if err := cli.PrintLine(s.out, salvagedRecord{
-			Stream: l.Stream, Shard: l.Shard, Sequence: stream.RecordSequence(l.Ref.Shard, created, o, b.Arrival()/1000).String(),
-			Arrival: text.Time(b.Arrival()), PartitionKey: string(r.PartitionKey), Data: r.Data,
+			Stream: l.Stream, Shard: l.Shard, Sequence: b.Origin(o).Sequence(l.Ref.Shard, created).String(),
+			Arrival: text.Time(b.Origin(o).ArrivalMs), PartitionKey: string(r.PartitionKey), Data: r.Data,
 		}); err != nil {
 			return err
 		}

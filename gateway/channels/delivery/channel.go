@@ -8,6 +8,7 @@ import (
 
 	"shardstream/internal/foreign"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // FromTag is the tag with which CreateChannel asks for older records. Its value is trim-horizon, latest,
@@ -49,9 +50,9 @@ type Round struct {
 
 // Record is a decrypted record. Data is valid until the iterator continues.
 type Record struct {
-	Offset    uint64
-	ArrivalMs int64
-	Data      []byte
+	Offset uint64
+	stream.Origin
+	Data []byte
 }
 
 // Result describes a delivered round.
@@ -77,10 +78,10 @@ func (f *Fatal) Error() string { return f.Reason }
 
 // DeadLetter explains why a record was not delivered. It never contains the record's data.
 type DeadLetter struct {
-	Offset    uint64
-	ArrivalMs int64
-	Code      string // such as INVALID_JSON
-	Message   string
+	Offset uint64
+	stream.Origin
+	Code    string // such as INVALID_JSON
+	Message string
 }
 
 // DeadLetters stores the dead letters of a range. It stores no letter twice.

@@ -102,7 +102,7 @@ func (w *writer) writeRange(ctx context.Context, r *pb.ChannelRange) error {
 				err = send()
 			}
 			w.reason = problem.Message
-			letters = append(letters, delivery.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: problem.Code, Message: problem.Message})
+			letters = append(letters, delivery.DeadLetter{Offset: record.Offset, Origin: record.Origin, Code: problem.Code, Message: problem.Message})
 		}
 		if err != nil {
 			return err

@@ -44,7 +44,7 @@ func (l Letters) Write(ctx context.Context, r *pb.ChannelRange, letters []delive
 	var left []letter
 	created := l.CreatedSecond(r.Shard)
 	for _, d := range letters {
-		sequence := stream.RecordSequence(r.Shard, created, stream.Offset(d.Offset), d.ArrivalMs/1000)
+		sequence := d.Sequence(r.Shard, created)
 		left = append(left, letter{l.StreamARN, stream.ShardName(r.Shard), sequence.String(), float64(d.ArrivalMs) / 1000, d.Code, d.Message})
 	}
 	write := func(key string) error {

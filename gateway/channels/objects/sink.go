@@ -114,7 +114,7 @@ func (d *rangeWriter) pass(ctx context.Context, add func([]byte) error) error {
 		if code, message := check(d.Keys.Channel.Settings.Format, record.Data); code != "" {
 			t.DeadLetters++
 			d.reason = message
-			err = letters.add(ctx, delivery.DeadLetter{Offset: record.Offset, ArrivalMs: record.ArrivalMs, Code: code, Message: message})
+			err = letters.add(ctx, delivery.DeadLetter{Offset: record.Offset, Origin: record.Origin, Code: code, Message: message})
 		} else {
 			t.Records++
 			err = add(record.Data)

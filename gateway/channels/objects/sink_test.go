@@ -44,7 +44,7 @@ func roundOf(expired int, data ...string) delivery.Round {
 			return func(yield func(delivery.Record, error) bool) {
 				var buffer []byte
 				for i := expired; i < len(data); i++ {
-					if buffer = append(buffer[:0], data[i]...); !yield(delivery.Record{Offset: uint64(i), ArrivalMs: 1500, Data: buffer}, nil) {
+					if buffer = append(buffer[:0], data[i]...); !yield(delivery.Record{Offset: uint64(i), Origin: stream.Origin{Counter: uint64(i) + 1, Second: 1, ArrivalMs: 1500}, Data: buffer}, nil) {
 						return
 					}
 				}

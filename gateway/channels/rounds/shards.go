@@ -139,9 +139,8 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 			}
 			a.steps.Add(1)
 			for _, b := range p.Batches {
-				arrival := b.Arrival()
-				for o, record := range b.Records() {
-					if o := uint64(o); o >= next && o < p.End && !yield(delivery.Record{Offset: o, ArrivalMs: arrival, Data: record.Data}, nil) {
+				for at, record := range b.Records() {
+					if o := uint64(at); o >= next && o < p.End && !yield(delivery.Record{Offset: o, Origin: b.Origin(at), Data: record.Data}, nil) {
 						return
 					}
 				}

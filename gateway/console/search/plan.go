@@ -74,7 +74,7 @@ func (s *step) begin(name string) *kinesis.Error {
 	for _, sh := range s.stream.Shards {
 		switch {
 		case !metadata.IsListed(sh) || metadata.IsClosedEmpty(sh) || len(q.Shards) > 0 && !named[sh.Number]:
-		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
+		case sh.State == pb.ShardState_SHARD_STATE_CLOSED && !sh.Mirrored && sh.LastArrivalMs != 0 && sh.LastArrivalMs < q.FromMs:
 		case byKey && !s.mayHaveAnyKey(sh) && !key.MayBeIn(metadata.HashRange(sh)):
 			s.answer.ByKey = true
 		default:
@@ -109,11 +109,13 @@ func (s *step) beginAtSequence() *kinesis.Error {
 		return expired
 	}
 	offset, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAtSequenceNumber, &text, nil)
-	if failure != nil {
+	switch {
+	case failure != nil && (failure.Code == kinesis.CodeInvalidArgument || !listed.Mirrored):
 		return foreign
-	}
-	if listed.State == pb.ShardState_SHARD_STATE_EXPIRED {
+	case listed.State == pb.ShardState_SHARD_STATE_EXPIRED:
 		return expired
+	case failure != nil: // only a mirrored shard needs its leader for this
+		return failure
 	}
 	sh := &shard{Shard: listed}
 	var start, end uint64

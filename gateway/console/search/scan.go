@@ -93,7 +93,7 @@ func (w *scanner) advance(ctx context.Context) error {
 			if w.skipTo(uint64(o)); w.shard.isFinished() {
 				return nil
 			}
-			if whole, err := w.examineRecord(ctx, b.Arrival(), r); !whole {
+			if whole, err := w.examineRecord(ctx, b.Origin(o), r); !whole {
 				return err
 			}
 			w.shard.next, w.shard.part = w.shard.next+1, 0
@@ -160,23 +160,23 @@ func (s *step) pause() {
 
 // examineRecord examines the record at the shard's position, and reports whether it has reached the
 // record's end. A step can stop inside an aggregate.
-func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.Record) (whole bool, err error) {
+func (w *scanner) examineRecord(ctx context.Context, origin stream.Origin, r stream.Record) (whole bool, err error) {
 	if !payload.LooksAggregated(r.Data) { // spares other records the cost of an iterator
-		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
+		return w.examine(ctx, origin, r.PartitionKey, r.Data, -1)
 	}
 	content, first := payload.Open(r), w.shard.part
 	if !content.IsAggregate() {
 		if !w.filter.key.Matches(r.PartitionKey) {
 			w.counted.Undecoded++ // one of its parts may have the key
 		}
-		return w.examine(ctx, arrivalMs, r.PartitionKey, r.Data, -1)
+		return w.examine(ctx, origin, r.PartitionKey, r.Data, -1)
 	}
 	for i, part := range content.Parts {
 		if uint64(i) > first && w.stopped.Load() {
 			return false, nil
 		}
 		if uint64(i) >= first {
-			if done, err := w.examine(ctx, arrivalMs, part.PartitionKey, part.Data, int(i)); !done {
+			if done, err := w.examine(ctx, origin, part.PartitionKey, part.Data, int(i)); !done {
 				return false, err
 			}
 			w.shard.part++
@@ -187,7 +187,7 @@ func (w *scanner) examineRecord(ctx context.Context, arrivalMs int64, r stream.R
 
 // examine adds a record or a part to the answer if it matches. part is -1 for a record. done is false
 // if a later step must examine it again.
-func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []byte, part int) (done bool, err error) {
+func (w *scanner) examine(ctx context.Context, origin stream.Origin, key, stored []byte, part int) (done bool, err error) {
 	if w.turn.spend(len(stored)); !w.filter.key.Matches(key) {
 		if w.skippedKey == nil {
 			w.skippedKey = new(string(key))
@@ -200,7 +200,7 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 	}
 	w.sample.Add(data)
 	matches, err := w.filter.Match(ctx, data, &w.scratch)
-	if err != nil || matches && !w.add(w.newRecord(ctx, arrivalMs, key, data, isGzip, part)) {
+	if err != nil || matches && !w.add(w.newRecord(ctx, origin, key, data, isGzip, part)) {
 		return false, err
 	}
 	if payload.IsPacked(data) {
@@ -210,7 +210,7 @@ func (w *scanner) examine(ctx context.Context, arrivalMs int64, key, stored []by
 }
 
 // newRecord copies the data, because the batches are on loan.
-func (w *scanner) newRecord(ctx context.Context, arrivalMs int64, key, data []byte, isGzip bool, part int) Record {
+func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, key, data []byte, isGzip bool, part int) Record {
 	sh, size := w.shard, len(data)
 	var match *recordfilter.Excerpt
 	// The page marks other matches itself. It can't run the regular expression, because a browser may backtrack for hours.
@@ -220,10 +220,10 @@ func (w *scanner) newRecord(ctx context.Context, arrivalMs int64, key, data []by
 	if !w.request.Whole {
 		data = data[:min(size, tail.MaxData)]
 	}
-	sh.order = max(sh.order, arrivalMs)
+	sh.order = max(sh.order, origin.ArrivalMs)
 	r := Record{
-		Shard: sh.Number, ArrivalMs: arrivalMs, Match: match, order: sh.order,
-		Sequence: stream.RecordSequence(sh.Number, metadata.CreatedSecond(sh.Shard), stream.Offset(sh.next), arrivalMs/1000).String(),
+		Shard: sh.Number, ArrivalMs: origin.ArrivalMs, Match: match, order: sh.order,
+		Sequence: origin.Sequence(sh.Number, metadata.CreatedSecond(sh.Shard)).String(),
 		Payload:  tail.Payload{Key: string(key), Data: bytes.Clone(data), Size: size, Gzip: isGzip},
 	}
 	if part >= 0 {

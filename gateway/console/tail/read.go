@@ -131,12 +131,12 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 	s.readTo = run.End // stays only if the page has no records
 	weight := 0
 	for _, b := range run.Batches {
-		if p.cursor.replay && b.Arrival() < p.cursor.fromMs { // the replay began before its time had come
-			continue
-		}
 		for o, stored := range b.Records() {
+			if p.cursor.replay && b.Origin(o).ArrivalMs < p.cursor.fromMs { // the replay began before its time had come
+				continue
+			}
 			if uint64(o) >= run.From && uint64(o) < run.End && weight < maxBytes {
-				r := newRecord(s.Shard, o, b.Arrival(), stored)
+				r := newRecord(s.Shard, b.Origin(o), stored)
 				s.records, s.readTo = append(s.records, r), uint64(o)+1
 				weight += r.weight()
 			}

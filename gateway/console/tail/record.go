@@ -61,8 +61,8 @@ func (r *room) take(key, data []byte) Payload {
 	return p
 }
 
-func newRecord(s *pb.Shard, o stream.Offset, arrivalMs int64, stored stream.Record) Record {
-	r := Record{Shard: s.Number, ArrivalMs: arrivalMs, Sequence: stream.RecordSequence(s.Number, metadata.CreatedSecond(s), o, arrivalMs/1000).String()}
+func newRecord(s *pb.Shard, o stream.Origin, stored stream.Record) Record {
+	r := Record{Shard: s.Number, ArrivalMs: o.ArrivalMs, Sequence: o.Sequence(s.Number, metadata.CreatedSecond(s)).String()}
 	left := room{data: MaxData, plain: MaxData, decoded: payload.MaxLive}
 	if content := payload.Open(stored); content.IsAggregate() {
 		for _, part := range content.Parts {

@@ -77,7 +77,7 @@ func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, an
 	} else {
 		first, last = b.entries[0], b.entries[size-1]
 	}
-	arrival := func(e entry) string { return time.UnixMilli(e.arrivalMs).UTC().Format(failureTime) }
+	arrival := func(e entry) string { return time.UnixMilli(e.origin.ArrivalMs).UTC().Format(failureTime) }
 	record := map[string]any{
 		"requestContext": request, "version": "1.0", "timestamp": now.Format(failureTime),
 		"KinesisBatchInfo": map[string]any{

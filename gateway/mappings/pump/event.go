@@ -86,7 +86,7 @@ func RoleARN(role string, s *pb.MappingSettings, account string) string {
 }
 
 func (s *shard) sequence(e entry) stream.SequenceNumber {
-	return stream.RecordSequence(s.number, s.created, stream.Offset(e.offset), e.arrivalMs/1000)
+	return e.origin.Sequence(s.number, s.created)
 }
 
 // sizeOf returns at least the bytes that a record needs in an event.
@@ -121,8 +121,9 @@ func (s *shard) event(ctx context.Context, b batch, role string) (event []byte, 
 		event = s.sequence(e).Append(event)
 		sequence := event[start:]
 		event = kinesis.AppendBase64(append(event, `","data":"`...), r.Data)
-		event = strconv.AppendInt(append(event, `","approximateArrivalTimestamp":`...), e.arrivalMs/1000, 10)
-		event = append(event, '.', byte('0'+e.arrivalMs/100%10), byte('0'+e.arrivalMs/10%10), byte('0'+e.arrivalMs%10))
+		ms := e.origin.ArrivalMs
+		event = strconv.AppendInt(append(event, `","approximateArrivalTimestamp":`...), ms/1000, 10)
+		event = append(event, '.', byte('0'+ms/100%10), byte('0'+ms/10%10), byte('0'+ms%10))
 		event = append(append(event, `},"eventSource":"aws:kinesis","eventVersion":"1.0","eventID":"`...), name...)
 		event, separator = append(append(append(event, ':'), sequence...), tail...), ","
 	})

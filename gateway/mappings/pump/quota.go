@@ -40,7 +40,7 @@ func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
 
 // isFree reports whether a record costs nothing, because it has exceeded the age limit.
 func (s *shard) isFree(arrivalMs int64) bool {
-	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrivalMs: arrivalMs}}, s.NowMs()) > 0
+	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.NowMs()) > 0
 }
 
 // agedUntil returns the time at which a batch's age counts. Records that have waited for the quota get one call.

@@ -27,10 +27,17 @@ const (
 // entry is a record, or a part of an aggregate, that has passed the filters.
 type entry struct {
 	place
+	arrival
+	size  int32 // in an event
+	index int32 // in its step
+	lane  uint8
+}
+
+// arrival has a stored record's number and times. Ages and windows count from arrivalMs, which in a mirror is the time of
+// the copy. Otherwise a mirror's lag would put records into windows that have closed.
+type arrival struct {
 	arrivalMs int64
-	size      int32 // in an event
-	index     int32 // in its step
-	lane      uint8
+	origin    stream.Origin
 }
 
 // step has the entries up to a place.
@@ -171,7 +178,7 @@ func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch 
 		if st.end.part == 0 && !free {
 			st.unpaid += len(record.PartitionKey) + len(record.Data)
 		}
-		if err := s.addRecord(ctx, st, record, arrivalMs, scratch); err != nil || s.isFull(st) {
+		if err := s.addRecord(ctx, st, record, arrival{arrivalMs, b.Origin(o)}, scratch); err != nil || s.isFull(st) {
 			return true, err
 		}
 	}
@@ -179,14 +186,14 @@ func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch 
 }
 
 // addRecord adds the stored record at the step's end. The step can become full within an aggregate.
-func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, arrivalMs int64, scratch *[]byte) (err error) {
+func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (err error) {
 	first, entries := st.end, len(st.entries)
 	var dropped fate
 	if parts := s.partsOf(record); parts == nil {
-		if dropped, err = s.addEntry(ctx, st, record, arrivalMs, scratch); err != nil {
+		if dropped, err = s.addEntry(ctx, st, record, at, scratch); err != nil {
 			return err
 		}
-	} else if dropped, err = s.addParts(ctx, st, parts, arrivalMs, scratch); st.end.offset == first.offset {
+	} else if dropped, err = s.addParts(ctx, st, parts, at, scratch); st.end.offset == first.offset {
 		return err
 	}
 	if st.end = (place{offset: first.offset + 1}); first.part == 0 && len(st.entries) == entries {
@@ -196,7 +203,7 @@ func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, a
 }
 
 // addParts adds the parts of an aggregate from the step's end on, and returns the highest fate of those that the filters drop.
-func (s *shard) addParts(ctx context.Context, st *step, all parts, arrivalMs int64, scratch *[]byte) (dropped fate, _ error) {
+func (s *shard) addParts(ctx context.Context, st *step, all parts, at arrival, scratch *[]byte) (dropped fate, _ error) {
 	entries := len(st.entries)
 	for i, part := range all {
 		if i < st.end.part {
@@ -205,7 +212,7 @@ func (s *shard) addParts(ctx context.Context, st *step, all parts, arrivalMs int
 		if st.end.part = i; len(st.entries) > entries && s.isFull(st) {
 			return dropped, nil
 		}
-		f, err := s.addEntry(ctx, st, part, arrivalMs, scratch)
+		f, err := s.addEntry(ctx, st, part, at, scratch)
 		if dropped = max(dropped, f); err != nil {
 			return dropped, err
 		}
@@ -215,7 +222,7 @@ func (s *shard) addParts(ctx context.Context, st *step, all parts, arrivalMs int
 }
 
 // addEntry adds an entry at the step's end, or returns why the filters drop its record.
-func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, arrivalMs int64, scratch *[]byte) (dropped fate, _ error) {
+func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (dropped fate, _ error) {
 	switch verdict, err := s.filters.Judge(ctx, record, scratch); {
 	case err != nil, verdict == Differs:
 		return fateFiltered, err
@@ -226,9 +233,9 @@ func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, ar
 	if len(record.PartitionKey) > 0 {
 		lane = xxhash.Sum64(record.PartitionKey)
 	}
-	e := entry{st.end, arrivalMs, s.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.settings.Lanes))}
+	e := entry{st.end, at, s.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.settings.Lanes))}
 	st.entries, st.fates = append(st.entries, e), append(st.fates, s.ledger.replay.fateOf(e.place))
-	st.bytes, st.windowMs = st.bytes+int(e.size), s.windowOf(arrivalMs)
+	st.bytes, st.windowMs = st.bytes+int(e.size), s.windowOf(at.arrivalMs)
 	return fateWaiting, nil
 }
 

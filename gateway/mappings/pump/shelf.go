@@ -1,7 +1,6 @@
 package pump
 
 import (
-	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -81,7 +80,7 @@ func (s *shelf) keep(b stream.Batch, from uint64) {
 	}
 	room := s.roomLocked()
 	s.all.mu.Unlock()
-	if b = excerpt(b, stream.Offset(from), room); b == nil {
+	if b = b.Excerpt(stream.Offset(from), room); b == nil {
 		return
 	}
 	s.all.mu.Lock()
@@ -89,33 +88,6 @@ func (s *shelf) keep(b stream.Batch, from uint64) {
 	if s.busy && s.all.bytes+len(b) <= maxShelved {
 		s.batches, s.bytes, s.all.bytes = append(s.batches, b), s.bytes+len(b), s.all.bytes+len(b)
 	}
-}
-
-// excerpt returns a new batch of at most limit bytes with the first records from an offset on, or nil if it would have none.
-func excerpt(b stream.Batch, from stream.Offset, limit int) stream.Batch {
-	switch from = max(from, b.Base()); {
-	case from >= b.End():
-		return nil
-	case from == b.Base() && len(b) <= limit:
-		return slices.Clone(b)
-	}
-	start, size, count := stream.BatchHeaderSize, 0, 0
-	for o, r := range b.Records() {
-		if n := stream.RecordHeaderSize + len(r.PartitionKey) + len(r.Data); o < from {
-			start += n
-		} else if stream.BatchHeaderSize+size+n <= limit {
-			size, count = size+n, count+1
-		} else {
-			break
-		}
-	}
-	if count == 0 {
-		return nil
-	}
-	part := slices.Concat(b[:stream.BatchHeaderSize], b[start:start+size])
-	stream.FinishBatch(part, count)
-	part.Stamp(b.Epoch(), from, b.Arrival())
-	return part
 }
 
 // dropBelow frees the batches that end at or before an offset, and renews the life of the others. No page may be in use.

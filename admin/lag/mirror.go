@@ -1,0 +1,179 @@
+package lag
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/internal/mappingstate"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// MirrorState is a stage of a mirror's life.
+type MirrorState string
+
+const (
+	MirrorCreating  MirrorState = "CREATING"
+	MirrorCopying   MirrorState = "COPYING"
+	MirrorBroken    MirrorState = "BROKEN"
+	MirrorPromoting MirrorState = "PROMOTING"
+)
+
+const (
+	// mirrorSilence is the age from which a status means that no gateway copies the mirror. A handover takes less.
+	mirrorSilence = 20 * time.Second
+	// mirrorSlack is the lag beyond two polls from which a mirror or a table is behind.
+	mirrorSlack = time.Minute
+)
+
+// Mirror is the state of a mirror. Times are the cluster's, Unix ms.
+type Mirror struct {
+	Stream    string      `json:"stream"`
+	Source    string      `json:"source"`
+	Role      string      `json:"role"`
+	State     MirrorState `json:"state"`
+	Broken    string      `json:"broken,omitempty"` // why the copy has stopped for good
+	CreatedMs int64       `json:"createdMs"`
+	FromMs    int64       `json:"fromMs,omitempty"`
+	PollMs    uint32      `json:"pollMs"`
+
+	// Problem says why the status can't be read. The members below are unknown then, except for names and troubles.
+	Problem string `json:"problem,omitempty"`
+	Gateway string `json:"gateway,omitempty"` // empty if no gateway copies the mirror
+	NowMs   int64  `json:"nowMs"`
+	// LagSeconds is the time since the slowest shard last caught up, or the age of its last copied record if that is less.
+	LagSeconds float64 `json:"lagSeconds"`
+	// CaughtUpMs is a time at which the source had no record or shard that the mirror lacks now, or 0.
+	CaughtUpMs   int64         `json:"caughtUpMs"`
+	Error        string        `json:"error,omitempty"` // why attempts fail now
+	ErrorSinceMs int64         `json:"errorSinceMs,omitempty"`
+	Gaps         uint64        `json:"gaps"`
+	LastGaps     []MirrorGap   `json:"lastGaps,omitempty"`
+	Tables       []MirrorTable `json:"tables"`
+	Troubles     []Trouble     `json:"troubles,omitempty"`
+}
+
+// MirrorGap is a place at which records may have expired before their copy. A number is empty if no record is on that side.
+type MirrorGap struct {
+	Shard  string `json:"shard"`
+	After  string `json:"after,omitempty"`
+	Before string `json:"before,omitempty"`
+	AtMs   int64  `json:"atMs"`
+}
+
+// MirrorTable is the state of a copied lease table.
+type MirrorTable struct {
+	Name     string `json:"name"`
+	Released bool   `json:"released"` // clients may write to it, and the members below are not set
+	// AgeSeconds is the time since the scan that the table shows. Until ScannedMs is set, it is the mirror's age.
+	AgeSeconds float64 `json:"ageSeconds"`
+	ScannedMs  int64   `json:"scannedMs"`
+	Items      uint32  `json:"items"`
+	Error      string  `json:"error,omitempty"`
+}
+
+// Mirrors returns all mirrors, by name. It calls the lease store only if there are some.
+func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
+	streams := slices.SortedFunc(c.Meta.Mirrors, func(a, b *metadata.Stream) int { return cmp.Compare(a.Name, b.Name) })
+	if len(streams) == 0 {
+		return nil
+	}
+	saved, err := c.Checkpoints().Mirrors(ctx)
+	var all []*Mirror
+	for _, v := range streams {
+		all = append(all, MirrorOf(v.Stream, saved[v.Mirror.Id], err, max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())))
+	}
+	return all
+}
+
+// MirrorOf combines a mirror's metadata with its saved status, or with the error of reading that. nowMs counts only
+// for a mirror without a status.
+func MirrorOf(s *pb.Stream, saved mappingstate.SavedMirror, err error, nowMs int64) *Mirror {
+	stored := s.Mirror
+	m := &Mirror{
+		Stream: s.Name, Source: stored.Source, Role: stored.RoleArn, State: mirrorState(s), Broken: stored.Broken,
+		CreatedMs: stored.CreatedMs, FromMs: stored.FromMs, PollMs: stored.PollMs, Tables: []MirrorTable{},
+		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(),
+	}
+	if saved.MirrorStatus == nil {
+		saved.Age = time.Duration(max(0, nowMs-stored.CreatedMs)) * time.Millisecond
+	}
+	// A fresh status counts as it was saved. Otherwise the pause between two saves would look like lag.
+	atMs := cmp.Or(saved.GetAtMs(), stored.CreatedMs)
+	m.NowMs = atMs + saved.Age.Milliseconds()
+	attended := saved.Age < mirrorSilence && metadata.MirrorRuns(s)
+	if attended {
+		m.Gateway, m.Error, m.ErrorSinceMs = saved.GetGateway(), saved.GetError().GetText(), saved.GetError().GetSinceMs()
+	}
+	if m.Gateway == "" {
+		atMs = m.NowMs
+	}
+	since := func(ms int64) float64 { return float64(max(0, atMs-cmp.Or(ms, stored.CreatedMs))) / 1000 }
+	m.LagSeconds = since(saved.GetThroughMs())
+	for _, g := range saved.GetLastGaps() {
+		m.LastGaps = append(m.LastGaps, MirrorGap{stream.ShardName(g.Shard), g.After, g.Before, g.AtMs})
+	}
+	for _, name := range stored.Tables {
+		t := saved.GetTables()[name]
+		m.Tables = append(m.Tables, MirrorTable{name, false, since(t.GetScannedMs()), t.GetScannedMs(), t.GetItems(), t.GetError().GetText()})
+	}
+	for _, name := range stored.Released {
+		m.Tables = append(m.Tables, MirrorTable{Name: name, Released: true})
+	}
+	if err != nil {
+		m.Problem = err.Error()
+	}
+	m.findTroubles(attended)
+	return m
+}
+
+func mirrorState(s *pb.Stream) MirrorState {
+	switch {
+	case s.Mirror.Promoting:
+		return MirrorPromoting
+	case s.Mirror.Broken != "":
+		return MirrorBroken
+	case s.Status == pb.StreamStatus_STREAM_STATUS_CREATING:
+		return MirrorCreating
+	}
+	return MirrorCopying
+}
+
+// findTroubles gives one reason why a mirror does not follow its source, and adds its recent losses.
+func (m *Mirror) findTroubles(attended bool) {
+	add := func(reason Reason, do, what string, args ...any) {
+		m.Troubles = append(m.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
+	}
+	status := "shardstream mirror status " + m.Stream
+	limit := (mirrorSlack + 2*time.Duration(m.PollMs)*time.Millisecond).Seconds()
+	length := func(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
+	failing := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.Error != "" })
+	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit })
+	switch {
+	case m.State == MirrorBroken:
+		add(Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
+			"has stopped for good: %s", m.Broken)
+	case m.State != MirrorCopying:
+	case m.Problem != "":
+		add(Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)
+	case !attended:
+		add(Unattended, "start a gateway without --no-deliver whose --delivery-roles lets "+m.Role+" read "+m.Source, "is copied by no gateway")
+	case m.Error != "":
+		add(Failing, "remove the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
+			"fails: %s", m.Error)
+	case failing >= 0:
+		add(Failing, "remove the cause, and the copy continues", "can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
+	case m.LagSeconds > limit:
+		add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
+	case old >= 0:
+		add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
+	}
+	if n := len(m.LastGaps); n > 0 && isRecent(m.LastGaps[n-1].AtMs, m.NowMs) {
+		add(Expired, "raise the source's retention; for the places, see "+status,
+			"may lack records of %s, which expired at the source before their copy", m.LastGaps[n-1].Shard)
+	}
+}

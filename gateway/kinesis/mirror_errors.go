@@ -1,0 +1,14 @@
+package kinesis
+
+// AWS has no mirrors, so these texts are our own.
+
+// StreamIsMirror returns the error for a change that only a mirror's source may make.
+func StreamIsMirror(name string) *Error {
+	return InvalidArgument("Stream " + name + " is a mirror, and is read-only until an operator promotes it.")
+}
+
+// IteratorOfOlderGateway returns the error for an iterator whose position in a mirrored shard may be wrong.
+func IteratorOfOlderGateway(name string) *Error {
+	return InvalidArgument("The ShardIterator is from a gateway that can't read the mirrored shards of stream " + name +
+		". Get a new iterator, and update all gateways.")
+}

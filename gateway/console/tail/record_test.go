@@ -24,7 +24,7 @@ func TestAggregates(t *testing.T) {
 		"unknown key":    {data: pack.Seal(partA)},
 		"cut message":    {data: pack.Seal(keys + partA + partB[:4])},
 	} {
-		r, parts := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: []byte(c.data)}), ""
+		r, parts := newRecord(&pb.Shard{}, stream.Origin{}, stream.Record{Data: []byte(c.data)}), ""
 		for _, part := range r.Parts {
 			parts += part.Key + string(part.Data)
 		}
@@ -38,14 +38,14 @@ func TestAggregates(t *testing.T) {
 func TestGzip(t *testing.T) {
 	for size, shown := range map[int]int{5: 5, payload.MaxLive: MaxData, payload.MaxLive + 1: 0} {
 		stored := pack.Gzip(bytes.Repeat([]byte("x"), size))
-		r := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: stored})
+		r := newRecord(&pb.Shard{}, stream.Origin{}, stream.Record{Data: stored})
 		if !bytes.Equal(r.Data, stored) || r.Size != len(stored) || string(r.Plain) != strings.Repeat("x", shown) || r.Gzip != (shown > 0) || r.Gzip && r.PlainSize != size {
 			t.Errorf("%d bytes: gzip %v, %d of %d plain bytes", size, r.Gzip, len(r.Plain), r.PlainSize)
 		}
 	}
 	// The parts of an aggregate share the limits.
 	part := "a=" + pack.Gzip(strings.Repeat("x", payload.MaxLive/2))
-	p := newRecord(&pb.Shard{}, 0, 0, stream.Record{Data: []byte(pack.Aggregate(part, part, part))}).Parts
+	p := newRecord(&pb.Shard{}, stream.Origin{}, stream.Record{Data: []byte(pack.Aggregate(part, part, part))}).Parts
 	if len(p) != 3 || len(p[0].Plain) != MaxData || !p[1].Gzip || len(p[1].Plain) != 0 || p[2].Gzip || p[1].Undecoded || !p[2].Undecoded {
 		t.Errorf("got %d parts: %.40v", len(p), p)
 	}

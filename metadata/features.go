@@ -136,7 +136,8 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil || c.GetAddTags().GetChannelId() != "" || c.GetRemoveTags().GetChannelId() != "" {
 		newer, level = true, FeatureChannels
 	}
-	if c.GetCreateStream().GetNewMirror() != nil || isForMirror(c.GetReshard()) || c.GetFollowSource() != nil {
+	if r := c.GetReshard(); isForMirror(r) || len(r.GetChildren())+len(r.GetSourceEnds()) > 0 ||
+		c.GetCreateStream().GetNewMirror() != nil || c.GetFollowSource() != nil {
 		newer, level = true, FeatureMirrors
 	}
 	if !newer || s.AllHave(level) {

@@ -147,7 +147,7 @@ func TestOlderVersionsGetNoNewField(t *testing.T) {
 func fill(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	switch {
 	case f.IsMap():
-		m.Mutable(f).Map().Set(protoreflect.ValueOfString("k").MapKey(), protoreflect.ValueOfString("v"))
+		m.Mutable(f).Map().Set(nonZero(f.MapKey()).MapKey(), nonZero(f.MapValue()))
 	case f.IsList() && f.Message() != nil:
 		inner := m.Mutable(f).List().AppendMutable().Message()
 		for i := range inner.Descriptor().Fields().Len() {
@@ -155,17 +155,18 @@ func fill(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 		}
 	case f.Message() != nil:
 		m.Mutable(f)
+	case f.IsList():
+		m.Mutable(f).List().Append(nonZero(f))
 	default:
-		one := map[protoreflect.Kind]any{
-			protoreflect.BoolKind: true, protoreflect.StringKind: "v", protoreflect.BytesKind: []byte("v"), protoreflect.EnumKind: protoreflect.EnumNumber(1),
-			protoreflect.Uint32Kind: uint32(1), protoreflect.Uint64Kind: uint64(1), protoreflect.Int64Kind: int64(1),
-		}[f.Kind()]
-		if f.IsList() {
-			m.Mutable(f).List().Append(protoreflect.ValueOf(one))
-			return
-		}
-		m.Set(f, protoreflect.ValueOf(one))
+		m.Set(f, nonZero(f))
 	}
+}
+
+func nonZero(f protoreflect.FieldDescriptor) protoreflect.Value {
+	return protoreflect.ValueOf(map[protoreflect.Kind]any{
+		protoreflect.BoolKind: true, protoreflect.StringKind: "v", protoreflect.BytesKind: []byte("v"), protoreflect.EnumKind: protoreflect.EnumNumber(1),
+		protoreflect.Uint32Kind: uint32(1), protoreflect.Uint64Kind: uint64(1), protoreflect.Int64Kind: int64(1),
+	}[f.Kind()])
 }
 
 // TestTimeMayJumpWhenAllKnowGaps checks that commands may record time gaps as soon as all brokers

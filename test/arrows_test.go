@@ -44,7 +44,7 @@ var arrows = map[string][]string{
 	"gateway/awsquery":                  {"gateway/access/issuer", "gateway/kinesis", "gateway/transport"},
 	"gateway/brokers":                   {"internal/mtls", "internal/rpc", "internal/tcp", "internal/wait", "proto/shardstream/v1", "stream"},
 	"gateway/channels":                  {"admin/lag", "gateway/channels/delivery", "gateway/channels/destination", "gateway/channels/iceberg/columns", "gateway/channels/keys", "gateway/kinesis", "gateway/operation", "gateway/records", "gateway/resources", "gateway/transport", "internal/values", "metadata", "proto/shardstream/v1", "stream"},
-	"gateway/channels/delivery":         {"internal/foreign", "proto/shardstream/v1"},
+	"gateway/channels/delivery":         {"internal/foreign", "proto/shardstream/v1", "stream"},
 	"gateway/channels/destination":      {"gateway/mappings/function", "internal/bucket", "internal/lazy", "internal/values", "internal/yamlfile", "proto/shardstream/v1"},
 	"gateway/channels/iceberg":          {"gateway/channels/delivery", "gateway/channels/iceberg/catalog", "gateway/channels/iceberg/columns", "gateway/channels/iceberg/manifest", "gateway/channels/iceberg/rows", "internal/bucket", "proto/shardstream/v1"},
 	"gateway/channels/iceberg/avro":     {},

@@ -55,7 +55,7 @@ var (
 		"Longest time for which due records of a shard have had neither progress nor a failure; 0 up to a minute.", mappingLabels, nil)
 )
 
-// Exporter is a prometheus.Collector of the lag of all consumers. A scrape makes no calls.
+// Exporter is a prometheus.Collector of the lag of all consumers and mirrors. A scrape makes no calls.
 type Exporter struct {
 	// Leads reports whether this process is the one in the cluster that exports the lag.
 	Leads   func() bool
@@ -69,7 +69,7 @@ type measurement struct {
 	pause    time.Duration // until the next measurement
 	metrics  []prometheus.Metric
 	totals   []*pb.ConsumerLag
-	channels []*pb.ConsumerLag // those with troubles
+	channels []*pb.ConsumerLag // the channels and mirrors with troubles
 	problem  string            // why consumers are missing
 }
 
@@ -92,12 +92,9 @@ func (e *Exporter) measure(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxAge)
 	defer cancel()
 	m := &measurement{began: time.Now()}
-	add := func(d *prometheus.Desc, value float64, labels ...string) {
-		if metric, err := prometheus.NewConstMetric(d, prometheus.GaugeValue, value, labels...); err == nil { // a name may be invalid UTF-8
-			m.metrics = append(m.metrics, metric)
-		}
-	}
-	cluster := e.Cluster()
+	add, cluster := m.gauge, e.Cluster()
+	mirrors := make(chan []*Mirror, 1) // a silent lease store must not delay the measurement once more
+	go func() { mirrors <- cluster.Mirrors(ctx) }()
 	list, err := cluster.Measure(ctx, Filter{})
 	var partial float64
 	if err != nil || len(list) > maxExported {
@@ -147,6 +144,9 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descTrouble, 1, n.Name, n.Stream, string(n.Kind), string(t.Reason))
 		}
 	}
+	for _, mirror := range <-mirrors {
+		m.addMirror(mirror, cluster.Meta.StreamByName(mirror.Stream).Mirror.Id)
+	}
 	for s := range cluster.Meta.Channels {
 		m.pause += time.Duration(len(s.Shards)) * pausePerRow
 	}
@@ -157,6 +157,16 @@ func (e *Exporter) measure(ctx context.Context) {
 	}
 	m.pause = max(m.pause, minPause)
 	e.last.Store(m)
+}
+
+func (m *measurement) add(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
+	if metric, err := prometheus.NewConstMetric(d, kind, value, labels...); err == nil { // a name may be invalid UTF-8
+		m.metrics = append(m.metrics, metric)
+	}
+}
+
+func (m *measurement) gauge(d *prometheus.Desc, value float64, labels ...string) {
+	m.add(d, prometheus.GaugeValue, value, labels...)
 }
 
 // shardLag is a shard in which a consumer has unfinished records.
@@ -191,7 +201,7 @@ func (e *Exporter) fresh() *measurement {
 func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
-		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled,
+		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled, descMirrorLag, descMirrorGaps, descMirrorBroken, descLeaseAge,
 	} {
 		out <- d
 	}

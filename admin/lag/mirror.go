@@ -24,6 +24,8 @@ const (
 )
 
 const (
+	// mirrorFresh is the age up to which a status counts as it was saved. Otherwise the pause between two saves would look like lag.
+	mirrorFresh = 5 * time.Second
 	// mirrorSilence is the age from which a status means that no gateway copies the mirror. A handover takes less.
 	mirrorSilence = 20 * time.Second
 	// mirrorSlack is the lag beyond two polls from which a mirror or a table is behind.
@@ -78,7 +80,7 @@ type MirrorTable struct {
 
 // Mirrors returns all mirrors, by name. It calls the lease store only if there are some.
 func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
-	streams := slices.SortedFunc(c.Meta.Mirrors, func(a, b *metadata.Stream) int { return cmp.Compare(a.Name, b.Name) })
+	streams := sortedMirrors(c.Meta)
 	if len(streams) == 0 {
 		return nil
 	}
@@ -88,6 +90,10 @@ func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
 		all = append(all, MirrorOf(v.Stream, saved[v.Mirror.Id], err, max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())))
 	}
 	return all
+}
+
+func sortedMirrors(meta *metadata.View) []*metadata.Stream {
+	return slices.SortedFunc(meta.Mirrors, func(a, b *metadata.Stream) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // MirrorOf combines a mirror's metadata with its saved status, or with the error of reading that. nowMs counts only
@@ -102,14 +108,13 @@ func MirrorOf(s *pb.Stream, saved mappingstate.SavedMirror, err error, nowMs int
 	if saved.MirrorStatus == nil {
 		saved.Age = time.Duration(max(0, nowMs-stored.CreatedMs)) * time.Millisecond
 	}
-	// A fresh status counts as it was saved. Otherwise the pause between two saves would look like lag.
 	atMs := cmp.Or(saved.GetAtMs(), stored.CreatedMs)
 	m.NowMs = atMs + saved.Age.Milliseconds()
 	attended := saved.Age < mirrorSilence && metadata.MirrorRuns(s)
 	if attended {
 		m.Gateway, m.Error, m.ErrorSinceMs = saved.GetGateway(), saved.GetError().GetText(), saved.GetError().GetSinceMs()
 	}
-	if m.Gateway == "" {
+	if atMs = max(atMs, m.NowMs-mirrorFresh.Milliseconds()); m.Gateway == "" {
 		atMs = m.NowMs
 	}
 	since := func(ms int64) float64 { return float64(max(0, atMs-cmp.Or(ms, stored.CreatedMs))) / 1000 }
@@ -119,7 +124,11 @@ func MirrorOf(s *pb.Stream, saved mappingstate.SavedMirror, err error, nowMs int
 	}
 	for _, name := range stored.Tables {
 		t := saved.GetTables()[name]
-		m.Tables = append(m.Tables, MirrorTable{name, false, since(t.GetScannedMs()), t.GetScannedMs(), t.GetItems(), t.GetError().GetText()})
+		table := MirrorTable{Name: name, AgeSeconds: since(t.GetScannedMs()), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
+		if attended {
+			table.Error = t.GetError().GetText()
+		}
+		m.Tables = append(m.Tables, table)
 	}
 	for _, name := range stored.Released {
 		m.Tables = append(m.Tables, MirrorTable{Name: name, Released: true})
@@ -143,7 +152,7 @@ func mirrorState(s *pb.Stream) MirrorState {
 	return MirrorCopying
 }
 
-// findTroubles gives one reason why a mirror does not follow its source, and adds its recent losses.
+// findTroubles adds why a mirror does not follow its source, and its recent losses. It omits a lag that an error explains.
 func (m *Mirror) findTroubles(attended bool) {
 	add := func(reason Reason, do, what string, args ...any) {
 		m.Troubles = append(m.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
@@ -152,7 +161,7 @@ func (m *Mirror) findTroubles(attended bool) {
 	limit := (mirrorSlack + 2*time.Duration(m.PollMs)*time.Millisecond).Seconds()
 	length := func(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
 	failing := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.Error != "" })
-	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit })
+	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
 	switch {
 	case m.State == MirrorBroken:
 		add(Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
@@ -165,12 +174,15 @@ func (m *Mirror) findTroubles(attended bool) {
 	case m.Error != "":
 		add(Failing, "remove the cause, and the mirror continues; if the source is lost: shardstream mirror promote "+m.Stream+" --force",
 			"fails: %s", m.Error)
-	case failing >= 0:
-		add(Failing, "remove the cause, and the copy continues", "can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
-	case m.LagSeconds > limit:
-		add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
-	case old >= 0:
-		add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
+	default:
+		if failing >= 0 {
+			add(Failing, "remove the cause, and the copy continues", "can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
+		}
+		if m.LagSeconds > limit {
+			add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
+		} else if old >= 0 {
+			add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
+		}
 	}
 	if n := len(m.LastGaps); n > 0 && isRecent(m.LastGaps[n-1].AtMs, m.NowMs) {
 		add(Expired, "raise the source's retention; for the places, see "+status,

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"slices"
 	"time"
 
 	"shardstream/metadata"
@@ -63,5 +64,5 @@ func NameFunctions(m *metadata.View, list []*Consumer) {
 
 // ChannelsFromTotals returns the channels in which a measurement has found troubles. totals may be nil.
 func ChannelsFromTotals(totals *pb.LagTotals) []*Consumer {
-	return FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()})
+	return slices.DeleteFunc(FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()}), func(n *Consumer) bool { return n.Kind == MirrorKind })
 }

@@ -63,12 +63,16 @@ func (x *examiner) consumers() {
 	}
 }
 
-// trouble reports a consumer's loss or standstill. The finding is only a note, because a client's function or bucket must
-// not keep an operator from updating a cluster that is otherwise healthy.
+// trouble reports a consumer's loss or standstill. The finding is only a note, because a client's function or bucket, or a
+// mirror's source, must not keep an operator from updating a cluster that is otherwise healthy.
 func (x *examiner) trouble(kind lag.Kind, name, stream string, t lag.Trouble) {
 	group := Consumer{Kind: kind, Reason: t.Reason}
+	subject := string(kind) + " " + name
+	if kind != lag.MirrorKind {
+		subject += " of stream " + stream
+	}
 	if x.troubles[group]++; x.troubles[group] <= maxTroubles {
-		x.noteOn(Consumer{kind, name, stream, t.Reason}, t.Do, string(kind)+" "+name+" of stream "+stream+" "+t.What)
+		x.noteOn(Consumer{kind, name, stream, t.Reason}, t.Do, subject+" "+t.What)
 	}
 }
 
@@ -79,8 +83,11 @@ func (x *examiner) otherTroubles() {
 			continue
 		}
 		group, do := Consumer{Kind: f.Consumer.Kind, Reason: f.Consumer.Reason}, "see 'shardstream consumers list'"
-		if group.Kind == "channel" {
+		switch group.Kind {
+		case lag.ChannelKind:
 			do = "see 'shardstream channel list'"
+		case lag.MirrorKind:
+			do = listMirrors
 		}
 		if more := x.troubles[group] - maxTroubles; more > 0 {
 			x.noteOn(group, do, text.Plural(more, "other "+string(group.Kind))+" with a problem: "+string(group.Reason))

@@ -23,7 +23,7 @@ type Finding struct {
 	Severity Severity `json:"severity"`
 	What     string   `json:"what"`
 	Do       string   `json:"do,omitempty"`
-	// Consumer is set if the finding is about a mapping, a queue or a channel.
+	// Consumer is set if the finding is about a mapping, a queue, a channel or a mirror.
 	Consumer *Consumer `json:"consumer,omitempty"`
 }
 
@@ -80,6 +80,7 @@ func Examine(v *View) *Report {
 	x.regrouping()
 	x.channels()
 	x.consumers()
+	x.mirrors()
 	x.otherTroubles()
 	x.archives()
 	x.backups()

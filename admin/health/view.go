@@ -38,6 +38,7 @@ type View struct {
 	// Consumers is the caller's own measurement. If it is nil, the diagnosis uses the one that a node has reported.
 	Consumers []*lag.Consumer
 	Channels  []*lag.Consumer // the same for the channels with troubles
+	Mirrors   []*lag.Mirror   // the same for mirrors
 }
 
 type Node struct {

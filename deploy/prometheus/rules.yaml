@@ -310,9 +310,9 @@ groups:
           runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
 
       - alert: ShardstreamConsumerLosesRecords
-        # The dead letters of queues and channels have their own alerts.
+        # Mirrors, and the dead letters of queues and channels, have their own alerts.
         expr: >-
-          max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{reason="expired"}[5m])
+          max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{kind!="mirror", reason="expired"}[5m])
           or max_over_time(shardstream_consumer_trouble{kind="mapping", reason="discarded"}[5m])) > 0
         labels: {severity: ticket}
         annotations:
@@ -324,7 +324,7 @@ groups:
         expr: >-
           max by (job, stream, consumer) (
           label_replace(max_over_time(shardstream_mapping_stalled_seconds[2m]), "consumer", "$1", "mapping", "(.*)") > 15 * 60
-          or max_over_time(shardstream_consumer_trouble{kind!="mapping", reason=~"unattended|failing|stalled"}[2m]))
+          or max_over_time(shardstream_consumer_trouble{kind!~"mapping|mirror", reason=~"unattended|failing|stalled"}[2m]))
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -461,6 +461,53 @@ groups:
         annotations:
           summary: "The mapping from {{ $labels.stream }} to function {{ $labels.function }} keeps failing, or no gateway works on it."
           runbook_url: docs/alerts.md#shardstreammappingstuck
+
+  # Only the raft leader exports these series. The range bridges a change of the leader.
+  - name: shardstream-mirrors
+    rules:
+      - alert: ShardstreamMirrorBroken
+        expr: max by (job, stream) (max_over_time(shardstream_mirror_broken[2m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Mirror {{ $labels.stream }} has stopped for good."
+          runbook_url: docs/alerts.md#shardstreammirrorbroken
+
+      - alert: ShardstreamMirrorStuck
+        # A mirror whose status is unreadable has no lag, and counts as unattended.
+        expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason=~"unattended|failing"}[2m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Mirror {{ $labels.stream }} keeps failing, no gateway copies it, or its state is unknown."
+          runbook_url: docs/alerts.md#shardstreammirrorstuck
+
+      - alert: ShardstreamMirrorBehind
+        # A mirror polls at least once a minute.
+        expr: >-
+          max by (job, stream) (max_over_time(shardstream_mirror_lag_seconds[2m])) > 300
+          unless on (job, stream) max_over_time(shardstream_mirror_broken[2m]) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Mirror {{ $labels.stream }} is {{ $value | humanizeDuration }} behind its source."
+          runbook_url: docs/alerts.md#shardstreammirrorbehind
+
+      - alert: ShardstreamMirrorTableOld
+        expr: >-
+          max by (job, stream, table) (max_over_time(shardstream_mirror_lease_age_seconds[2m])) > 300
+          unless on (job, stream) max_over_time(shardstream_mirror_broken[2m]) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The checkpoints in table {{ $labels.table }} of mirror {{ $labels.stream }} are {{ $value | humanizeDuration }} old."
+          runbook_url: docs/alerts.md#shardstreammirrortableold
+
+      - alert: ShardstreamMirrorGap
+        expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="expired"}[5m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Records may have expired at the source before mirror {{ $labels.stream }} copied them."
+          runbook_url: docs/alerts.md#shardstreammirrorgap
 
   # All brokers report the same backups. "min by" ignores a broker with old metadata.
   - name: shardstream-backups

@@ -1,0 +1,55 @@
+# Run with: promtool test rules deploy/prometheus/mirrors_test.yaml
+rule_files: [rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: a break alerts at once, and its lag adds no alert
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_mirror_broken{job="b", stream="orders"}', values: 0x4 1x40}
+      - {series: 'shardstream_mirror_lag_seconds{job="b", stream="orders"}', values: 0x4 0+60x40}
+      - {series: 'shardstream_mirror_lease_age_seconds{job="b", stream="orders", table="billing"}', values: 0x4 0+60x40}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="orders", consumer="orders", kind="mirror", reason="broken"}', values: _x5 1x40}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ShardstreamMirrorBroken
+        exp_alerts:
+          - exp_labels: {severity: page, job: b, stream: orders}
+            exp_annotations:
+              summary: "Mirror orders has stopped for good."
+              runbook_url: docs/alerts.md#shardstreammirrorbroken
+    promql_expr_test:
+      - {eval_time: 4m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 40m, expr: count(ALERTS), exp_samples: [{value: 1}]}
+
+  - name: a lasting failure or an unknown state alerts once, across a change of the raft leader
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_consumer_trouble{job="b", instance="1", stream="down", consumer="down", kind="mirror", reason="failing"}', values: 1x5 stale}
+      - {series: 'shardstream_consumer_trouble{job="b", instance="2", stream="down", consumer="down", kind="mirror", reason="failing"}', values: _x7 1x20}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="unknown", consumer="unknown", kind="mirror", reason="unattended"}', values: 1x20}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="brief", consumer="brief", kind="mirror", reason="failing"}', values: 1x5 stale}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 11m
+        expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="ShardstreamMirrorStuck", stream="down"}', value: 1}
+          - {labels: '{alertname="ShardstreamMirrorStuck", stream="unknown"}', value: 1}
+
+  - name: a lag, an old table and a gap alert, but the slowest poll does not
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_mirror_lag_seconds{job="b", stream="late"}', values: 301x20}
+      - {series: 'shardstream_mirror_broken{job="b", stream="late"}', values: 0x20}
+      - {series: 'shardstream_mirror_lag_seconds{job="b", stream="slow"}', values: 120x20}
+      - {series: 'shardstream_mirror_lease_age_seconds{job="b", stream="slow", table="fresh"}', values: 130x20}
+      - {series: 'shardstream_mirror_lease_age_seconds{job="b", stream="slow", table="old"}', values: 301x20}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="holes", consumer="holes", kind="mirror", reason="expired"}', values: _x9 1x10}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 1}]}
+      - eval_time: 15m
+        expr: count by (alertname, stream, table) (ALERTS)
+        exp_samples:
+          - {labels: '{alertname="ShardstreamMirrorBehind", stream="late"}', value: 1}
+          - {labels: '{alertname="ShardstreamMirrorTableOld", stream="slow", table="old"}', value: 1}
+          - {labels: '{alertname="ShardstreamMirrorGap", stream="holes"}', value: 1}

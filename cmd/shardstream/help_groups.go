@@ -6,7 +6,7 @@ var helpGroups = cli.HelpGroups{Commands: commandGroups, Flags: flagGroups, Shar
 
 var commandGroups = []cli.Group{
 	{Title: "Run servers", Names: "dev playground broker gateway"},
-	{Title: "Work with streams", Names: "stream put tail search consumers"},
+	{Title: "Work with streams", Names: "stream put tail search consumers mirror"},
 	{Title: "Process and deliver records", Names: "queue work function channel mapping"},
 	{Title: "Test and measure", Names: "fault bench"},
 	{Title: "Operate a cluster", Names: "cluster backup restore archive access certs keyring log support-bundle"},
@@ -91,7 +91,7 @@ func serverGroups(own ...cli.Group) []cli.Group {
 		{Title: "Access and TLS", Names: "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
 		{Title: "Console and monitoring", Names: "console* http-listen pprof grpc-listen"},
 		{Title: "Streams and queues", Names: "account-id default-compression keep-deleted queues-on-provisioned on-demand-*"},
-		{Title: "Channels and mappings", Names: "function function-timeout delivery-* deliver* iceberg-* schemas"},
+		{Title: "Channels, mappings and mirrors", Names: "function function-timeout delivery-* deliver* iceberg-* schemas"},
 		{Title: "Encryption of streams", Names: "kms-*"},
 		{Title: "Archive", Names: "archive*"},
 		{

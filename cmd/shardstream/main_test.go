@@ -155,6 +155,7 @@ func TestHelpHasExamples(t *testing.T) {
 		{"put", "--help"},
 		{"tail", "--help"},
 		{"queue", "--help"},
+		{"mirror", "--help"},
 		{"work", "--help"},
 		{"bench", "--help"},
 		{"cluster", "recover", "--help"},

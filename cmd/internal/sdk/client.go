@@ -1,6 +1,6 @@
 // Package sdk is the command line's client of the Kinesis API: it puts and tails records, and works with
-// streams, queues, channels and mappings. It uses the AWS SDK, so it works with any Kinesis endpoint. Records
-// with the same partition key keep their order, and every error is one line.
+// streams, queues, channels, mappings and mirrors. It uses the AWS SDK, so it works with any Kinesis endpoint.
+// Records with the same partition key keep their order, and every error is one line.
 package sdk
 
 import (

@@ -15,6 +15,8 @@ import (
 
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/internal/text"
 )
 
 const (
@@ -26,7 +28,11 @@ const (
 // certificates. It sends in as JSON unless in is nil, and decodes the answer into out. The API's
 // refusals are of the type CallError.
 func CallConsole(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
+	return callConsoleWithin(ctx, consoleTimeout, client, method, path, in, out)
+}
+
+func callConsoleWithin(ctx context.Context, timeout time.Duration, client *kinesis.Client, method, path string, in, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := consoleRequest(ctx, client.Options(), method, path, in)
 	if err != nil {
@@ -48,7 +54,8 @@ func CallConsole(ctx context.Context, client *kinesis.Client, method, path strin
 	case failure.Code == "UnknownRoute":
 		return errOlderGateway
 	}
-	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: fmt.Errorf("%s: %s", failure.Code, failure.Message)}
+	message := text.Printable([]byte(failure.Code + ": " + failure.Message)) // it can quote a mirror's source
+	return &CallError{Code: failure.Code, Status: response.StatusCode, Err: errors.New(message)}
 }
 
 // ErrNoConsole means that the endpoint does not serve the console's API.

@@ -13,6 +13,7 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file has the calls for which the Kinesis API does not suffice.
@@ -35,11 +36,16 @@ func ServesCluster(ctx context.Context, client *kinesis.Client, m *metadata.View
 		return false, errors.New("it does not report its cluster, and has no streams to compare")
 	}
 	for _, listed := range streams {
-		if s := m.StreamByName(*listed.StreamName); s != nil && listed.StreamCreationTimestamp != nil && s.CreatedMs/1000 == listed.StreamCreationTimestamp.Unix() {
+		s := m.StreamByName(*listed.StreamName)
+		switch {
+		case s == nil || listed.StreamCreationTimestamp == nil || s.CreatedMs/1000 != listed.StreamCreationTimestamp.Unix():
+		case slices.ContainsFunc(s.Shards, (*pb.Shard).GetMirrored): // the source's stream has the same time
+			err = errors.New("it does not report its cluster, and may be the source of the mirror " + s.Name)
+		default:
 			return true, nil
 		}
 	}
-	return false, nil
+	return false, err
 }
 
 // IsRestricted reports whether the gateway is known to limit the client's key.

@@ -24,15 +24,15 @@ func (f functionFlag) checkFunctions() error {
 	return nil
 }
 
-// deliveryFlags name the destinations of channels and mappings.
+// deliveryFlags name the destinations of channels and mappings, and the sources of mirrors.
 type deliveryFlags struct {
 	functionFlag
 	DeliveryEndpoint string `placeholder:"URL" help:"Let channels of any role write to any bucket at AWS ('aws') or at this S3-compatible server, with the usual AWS credentials. file:///DIR makes each bucket a directory (default: no channels, but DIR/buckets in dev)."`
 	IcebergCatalog   string `placeholder:"URL" help:"Iceberg REST catalog for channels to tables. Needs --delivery-endpoint."`
 	IcebergWarehouse string `placeholder:"NAME" help:"Warehouse of --iceberg-catalog (default: the name of a channel's table bucket)."`
-	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels may name, each with its server, keys, buckets and catalog, and with the functions of mappings. Changes take effect within seconds."`
+	DeliveryRoles    string `placeholder:"FILE" help:"YAML file with the roles that channels and mirrors may name, each with its keys and its buckets, catalog or source streams, and with the functions of mappings. Changes take effect within seconds."`
 	Schemas          string `placeholder:"DIR" help:"JSON Schemas for channels to tables, as DIR/REGISTRY/NAME.json."`
-	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels and mappings. With --no-deliver, other gateways must do it."`
+	Deliver          bool   `default:"true" negatable:"" help:"Deliver the records of channels and mappings, and copy those of mirrors. With --no-deliver, other gateways must do it."`
 	DeliverJobs      int    `default:"4" placeholder:"N" help:"How many objects this gateway writes for channels at a time. Each needs about 20 MiB of memory, and more for tables (${default})."`
 
 	DeliveryVirtualHosts    bool   `help:"Put the bucket's name into the host name of --delivery-endpoint, as Alibaba OSS and Tencent COS need it."`

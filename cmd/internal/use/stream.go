@@ -1,4 +1,4 @@
-// Package use has the commands that work with streams and their records, consumers, queues, channels and mappings.
+// Package use has the commands that work with streams and their records, consumers, queues, channels, mappings and mirrors.
 //
 // They check flags and print results. Package sdk makes their calls to a gateway.
 package use
@@ -78,6 +78,7 @@ type streamRow struct {
 
 	Compression      string `json:"compression,omitempty"`
 	compressionInUse string // empty if unknown
+	MirrorOf         string `json:"mirrorOf,omitempty"` // the source of a mirror; set only by 'stream describe'
 }
 
 func rowOf(s *metadata.Stream) streamRow {
@@ -237,6 +238,7 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	rows, queues := shardRows(v, s), streamQueueRows(e.Ctx, v, s)
 	keys := dataKeyRows(v.Meta.Cluster, s.Stream, time.Now())
 	row, limits := rowsWithSizes(e.Ctx, v, s)[0], streamLimits{s.FindDataKey(s.DataKey).GetKeyId(), int64(s.MaxRecordKib) << 10}
+	row.MirrorOf = s.Mirror.GetSource()
 	return cli.JSONFlag{JSON: c.JSON}.Print(e, struct {
 		streamRow
 		streamLimits
@@ -323,6 +325,9 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	fmt.Fprintln(w)
 	if s.Protected != nil && *s.Protected {
 		fmt.Fprintf(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
+	}
+	if s.MirrorOf != "" {
+		fmt.Fprintf(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)
 	}
 	if s.Auto {
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")

@@ -119,6 +119,9 @@ func (c *streamDescribeCmd) askGateway(e *cli.Env, client *kinesis.Client) error
 	} else {
 		row = rowOfOverview(o)
 		addNodes(shardList, o)
+		if m, err := (sdk.Mirror{Client: client, Name: o.Name}).Status(e.Ctx); err == nil {
+			row.MirrorOf = m.Source
+		}
 		if sizes, err := sdk.StreamSizes(e.Ctx, client, o.Name); err != nil {
 			noteMissing(e, "sizes", err)
 		} else {

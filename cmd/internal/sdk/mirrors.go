@@ -1,0 +1,189 @@
+package sdk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin/lag"
+	"shardstream/internal/text"
+	"shardstream/internal/wait"
+)
+
+const (
+	// mirrorTimeout allows for the gateway's calls to the source, which precede some answers.
+	mirrorTimeout = 2 * time.Minute
+	mirrorPoll    = 500 * time.Millisecond
+	mirrorOutage  = time.Minute // how long a wait outlasts failures
+)
+
+// NotAMirror is the code of the error for a stream that is not a mirror.
+const NotAMirror = "NotAMirror"
+
+// MirrorSettings is the request for a new mirror.
+type MirrorSettings struct {
+	Role   string   `json:"role"`
+	Source string   `json:"source,omitempty"`
+	Latest bool     `json:"latest,omitempty"`
+	FromMs int64    `json:"fromMs,omitempty"`
+	PollMs int64    `json:"pollMs"`
+	Leases []string `json:"leases,omitempty"`
+	KMSKey string   `json:"kmsKey,omitempty"`
+}
+
+// Promotion is the result of Mirror.Promote.
+type Promotion struct {
+	Shards []struct {
+		Shard              string `json:"shard"`
+		LastSequenceNumber string `json:"lastSequenceNumber"` // empty if the shard has no record
+	} `json:"shards"`
+	// Only the answer that begins a promotion has these members. They are nil if the caller may have missed it.
+	Released []string `json:"released"`
+	Gaps     *uint64  `json:"gaps"`
+}
+
+// Mirror calls the console's routes for one mirror. Its methods that wait need WaitsFor and Warn.
+type Mirror struct {
+	Client   *kinesis.Client
+	Name     string
+	WaitsFor func(reason string) // gets the reason each time a wait continues
+	Warn     func(warning string)
+}
+
+// ListMirrors returns the mirrors that the key may describe.
+func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*lag.Mirror, error) {
+	var answer struct{ Mirrors []*lag.Mirror }
+	err := CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &answer)
+	return answer.Mirrors, err
+}
+
+// Status returns the mirror's state.
+func (m Mirror) Status(ctx context.Context) (status *lag.Mirror, err error) {
+	status = new(lag.Mirror)
+	return status, CallConsole(ctx, m.Client, http.MethodGet, m.route(""), nil, status)
+}
+
+// Create creates the mirror, and waits until clients can read it. It never repeats the request, because the
+// gateway would refuse the second one.
+func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (*lag.Mirror, error) {
+	made := new(lag.Mirror)
+	if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, made); err != nil {
+		return nil, err
+	}
+	err := m.repeat(ctx, func() (bool, error) {
+		if made.State != lag.MirrorCreating {
+			return true, nil
+		}
+		m.WaitsFor("its shards are being created")
+		status, err := m.Status(ctx)
+		if err == nil {
+			made = status
+		}
+		return made.State != lag.MirrorCreating, err
+	})
+	if CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
+		err = nil
+	}
+	return made, err
+}
+
+// AwaitCaughtUp waits until the mirror has all records that its source had at the start of the wait.
+func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err error) {
+	var targetMs int64
+	err = m.repeat(ctx, func() (done bool, err error) {
+		if status, err = m.Status(ctx); err != nil {
+			return false, err
+		}
+		if status.State == lag.MirrorBroken {
+			return true, nil
+		}
+		if targetMs == 0 {
+			targetMs = status.NowMs
+		}
+		if len(status.Troubles) > 0 {
+			m.WaitsFor("it " + status.Troubles[0].What)
+		} else {
+			m.WaitsFor(fmt.Sprintf("its lag is %.0f s", status.LagSeconds))
+		}
+		return status.CaughtUpMs >= max(1, targetMs), nil
+	})
+	if err == nil && status.State == lag.MirrorBroken {
+		err = fmt.Errorf("mirror %s is broken, and will never catch up: %s", m.Name, text.Printable([]byte(status.Broken)))
+	}
+	return status, err
+}
+
+// Release copies a lease table a last time, and opens it for clients.
+func (m Mirror) Release(ctx context.Context, table string) error {
+	_, err := m.steps(ctx, "/release", map[string]any{"table": table})
+	return err
+}
+
+// Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source.
+func (m Mirror) Promote(ctx context.Context, force bool) (Promotion, error) {
+	return m.steps(ctx, "/promote", map[string]any{"force": force})
+}
+
+// steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.
+func (m Mirror) steps(ctx context.Context, action string, in map[string]any) (result Promotion, err error) {
+	in["sinceMs"] = 0
+	waited, failed := false, false
+	err = m.repeat(ctx, func() (bool, error) {
+		step := struct {
+			Promotion
+			Done     bool
+			SinceMs  int64
+			WaitsFor string
+		}{Promotion: result}
+		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
+			failed = true
+			return false, err
+		}
+		if in["sinceMs"], result = step.SinceMs, step.Promotion; !step.Done {
+			waited = true
+			m.WaitsFor("it waits for " + step.WaitsFor)
+		}
+		return step.Done, nil
+	})
+	if waited && !failed || result.Released != nil || result.Gaps != nil { // the gateway omits empty members
+		result.Released, result.Gaps = append([]string{}, result.Released...), cmp.Or(result.Gaps, new(uint64))
+	}
+	return result, err
+}
+
+func (m Mirror) route(action string) string {
+	return "streams/" + url.PathEscape(m.Name) + "/mirror" + action
+}
+
+// repeat calls try until it is done or refused. It outlasts an outage of a gateway that has answered before.
+func (m Mirror) repeat(ctx context.Context, try func() (done bool, err error)) error {
+	var warned time.Time
+	heard, reached := time.Now(), false
+	for attempt := 1; ; attempt++ {
+		done, err := try()
+		refusal, answered := errors.AsType[*CallError](err)
+		switch {
+		case err == nil && done:
+			return nil
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			heard, reached = time.Now(), true
+		case answered && refusal.Status < http.StatusInternalServerError && refusal.Status != http.StatusTooManyRequests,
+			!answered && !reached && attempt >= firstAttempts, time.Since(heard) > mirrorOutage:
+			return err
+		case (answered || reached) && time.Since(warned) > warnEvery:
+			warned = time.Now()
+			m.Warn(retrying(err))
+		}
+		if err := wait.For(ctx, mirrorPoll); err != nil {
+			return err
+		}
+	}
+}

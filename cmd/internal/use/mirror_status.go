@@ -1,0 +1,145 @@
+package use
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+)
+
+// mirrorRow prints a mirror. --json prints it as the console's API sends it.
+type mirrorRow struct{ *lag.Mirror }
+
+type mirrorListCmd struct {
+	connect.ClusterFlags
+	cli.JSONFlag
+}
+
+func (mirrorListCmd) Help() string {
+	return `LAG is the time for which a mirror may lack records, so it grows while the source is down. GAPS counts the places
+at which records may have expired before their copy. A problem does not change the exit status.
+
+Examples:
+  shardstream mirror list
+  shardstream mirror list --json | jq -r '.mirrors[] | select(.troubles) | .stream'`
+}
+
+func (c *mirrorListCmd) Run(e *cli.Env) error {
+	client, err := c.Gateway(e, cli.ByDefault)
+	if err != nil {
+		return err
+	}
+	all, err := sdk.ListMirrors(e.Ctx, client)
+	if err != nil {
+		return err
+	}
+	rows := []mirrorRow{}
+	for _, m := range all {
+		rows = append(rows, mirrorRow{m})
+	}
+	return cli.PrintList(e, c.JSON, "mirrors", rows, "NAME\tSTATE\tSOURCE\tLAG\tGAPS\tPROBLEM", func(w io.Writer, r mirrorRow) {
+		var problems []string
+		for _, t := range r.Troubles {
+			problems = append(problems, "it "+t.What)
+		}
+		gaps := text.Count(r.Gaps)
+		if r.Problem != "" {
+			gaps = "unknown"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
+			r.Stream, r.State, cell(r.Source), r.lagText(), gaps, cell(cmp.Or(strings.Join(problems, "; "), r.Problem, "none")))
+	})
+}
+
+type mirrorStatusCmd struct {
+	mirrorFlags
+	Wait bool `env:"-" help:"First wait until the mirror has all records that the source took before this command."`
+}
+
+func (mirrorStatusCmd) Help() string {
+	return `--wait fails at once if the mirror is broken. Other problems and gaps do not change the exit status; the last
+example fails if there are any.
+
+Examples:
+  shardstream mirror status orders
+  shardstream mirror status orders --wait --timeout 6h
+  shardstream mirror status orders --json | jq -e '.troubles == null and .gaps == 0'`
+}
+
+func (c *mirrorStatusCmd) Run(e *cli.Env) error {
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	var r mirrorRow
+	if c.Wait {
+		err = c.await(e, m, "has not caught up", func(ctx context.Context, m sdk.Mirror) (err error) {
+			r.Mirror, err = m.AwaitCaughtUp(ctx)
+			return err
+		})
+	} else {
+		r.Mirror, err = m.Status(e.Ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Print(e, r, r.print)
+}
+
+func (r mirrorRow) print(w io.Writer) {
+	line, from := detailLines(w), cmp.Or(text.Time(r.FromMs), "trim-horizon")
+	fmt.Fprintf(w, "mirror %s: %s, created %s\n", r.Stream, r.State, text.Time(r.CreatedMs))
+	r.printTroubles(line)
+	line("source", fmt.Sprintf("%s, from %s, polled every %v", r.Source, from, time.Duration(r.PollMs)*time.Millisecond))
+	line("role", r.Role)
+	line("lag", r.lagText())
+	if r.Problem != "" {
+		line("", r.Problem)
+		return
+	}
+	line("caught up", cmp.Or(text.Time(r.CaughtUpMs), "not yet"))
+	line("gateway", r.Gateway)
+	line("fails since", text.Time(r.ErrorSinceMs))
+	line("gaps", gapsText(r.Gaps))
+	for _, g := range r.LastGaps {
+		line("", fmt.Sprintf("%s %s: after %s, before %s", text.Time(g.AtMs), g.Shard, cmp.Or(g.After, "its start"), cmp.Or(g.Before, "its next record")))
+	}
+	for _, t := range r.Tables {
+		state := fmt.Sprintf("%s, copied %v ago", text.Plural(int(t.Items), "item"), ageOf(t.AgeSeconds))
+		if t.Released {
+			state = "released"
+		} else if t.ScannedMs == 0 {
+			state = "not copied yet"
+		}
+		line("table", strings.TrimSuffix(t.Name+": "+state+": "+t.Error, ": "))
+	}
+}
+
+func (r mirrorRow) printTroubles(line func(name, value string)) {
+	for _, t := range r.Troubles {
+		line("PROBLEM", "it "+t.What)
+		line("do", t.Do)
+	}
+}
+
+func (r mirrorRow) lagText() string {
+	if r.Problem != "" {
+		return "unknown"
+	}
+	return time.Duration(r.LagSeconds * float64(time.Second)).Round(100 * time.Millisecond).String()
+}
+
+func gapsText(gaps uint64) string {
+	if gaps == 0 {
+		return "none"
+	}
+	return text.Plural(gaps, "place") + " at which records may have expired before their copy"
+}

@@ -3,12 +3,11 @@ package function
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"regexp"
-	"strings"
 
+	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
 )
 
@@ -50,16 +49,7 @@ func (a answer) refusal(server string) Result {
 	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " answered with status ", a.status), Quote: a.cause(), Status: a.status}
 }
 
-// apiError returns the error in an answer of a function or of one of AWS's APIs.
-func (a answer) apiError() (code, message string) {
-	var e struct {
-		ErrorType, ErrorMessage, Message string
-		Code                             string `json:"__type"`
-	}
-	_ = json.Unmarshal(a.body, &e) // the body may be plain text
-	code, _, _ = strings.Cut(a.header.Get("X-Amzn-Errortype"), ":")
-	return cmp.Or(e.ErrorType, code, e.Code[strings.LastIndex(e.Code, "#")+1:]), cmp.Or(e.ErrorMessage, e.Message)
-}
+func (a answer) apiError() (code, message string) { return outcall.APIError(a.header, a.body) }
 
 // cause returns what the answer says about an error.
 func (a answer) cause() foreign.Text {
@@ -69,7 +59,7 @@ func (a answer) cause() foreign.Text {
 	case code == "InvalidSignatureException": // AWS's text quotes the session token
 		return foreign.Own(code + ": check the role's keys and region, and the gateway's clock")
 	case code+message != "" || bytes.HasPrefix(a.body, []byte("<")): // a page of HTML explains nothing
-		return quote(code, message)
+		return outcall.Quote(code, message)
 	}
-	return quote(string(a.body))
+	return outcall.Quote(string(a.body))
 }

@@ -90,14 +90,3 @@ func validPort(port string) bool {
 	n, err := strconv.ParseUint(port, 10, 16)
 	return port == "" || err == nil && n > 0
 }
-
-// server returns the function's URL without a final slash. service is for the URL aws.
-func (c Config) server(service string) string {
-	switch {
-	case c.URL != "aws":
-		return strings.TrimRight(c.URL, "/")
-	case strings.HasPrefix(c.Region, "cn-"):
-		return "https://" + service + "." + c.Region + ".amazonaws.com.cn"
-	}
-	return "https://" + service + "." + c.Region + ".amazonaws.com"
-}

@@ -9,13 +9,13 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/google/uuid"
 
+	"shardstream/gateway/outcall"
 	"shardstream/internal/payload"
 	"shardstream/internal/wait"
 	"shardstream/stream"
@@ -40,7 +40,7 @@ const (
 )
 
 // distant has patient connections, because a link between two sites can stall for seconds.
-var distant = newTransport((&net.Dialer{Timeout: 10 * time.Second}).DialContext, true)
+var distant = outcall.NewTransport((&net.Dialer{Timeout: 10 * time.Second}).DialContext, true)
 
 type forwarder struct {
 	endpoint
@@ -50,7 +50,7 @@ type forwarder struct {
 
 func (c Config) kinesis() *forwarder {
 	return &forwarder{
-		endpoint{url: c.server("kinesis") + "/", timeout: cmp.Or(c.Timeout, otherTimeout), service: "kinesis", region: c.Region, keys: c.Keys},
+		endpoint{url: outcall.Server(c.URL, "kinesis", c.Region) + "/", timeout: cmp.Or(c.Timeout, otherTimeout), service: "kinesis", region: c.Region, keys: c.Keys},
 		c.Stream, !c.Unordered,
 	}
 }
@@ -155,7 +155,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	defer cancel()
 	a, err := f.send(ctx, parts)
 	if err != nil {
-		return Result{Problem: "cannot reach the destination", Quote: explain(err)}, false
+		return Result{Problem: "cannot reach the destination", Quote: outcall.Explain(err)}, false
 	}
 	if code, _ := a.apiError(); a.status != http.StatusOK {
 		isRefused := code == "ValidationException" || code == "InvalidArgumentException" || a.status == http.StatusRequestEntityTooLarge
@@ -164,8 +164,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 			r.Problem = fmt.Sprintf("the destination refuses a record of %d bytes", len(parts[0].Data))
 			return r, false
 		}
-		isThrottle := strings.Contains(code, "Throttl") || strings.HasSuffix(code, "ExceededException") || a.status == http.StatusTooManyRequests
-		return a.refusal("the destination"), isThrottle
+		return a.refusal("the destination"), outcall.IsThrottle(a.status, code)
 	}
 	var out struct {
 		Records []struct{ SequenceNumber, ErrorCode, ErrorMessage string }
@@ -176,7 +175,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	r.Outcome = Answered
 	for i, o := range out.Records {
 		if parts[i].stored = o.SequenceNumber != "" && o.ErrorCode == ""; !parts[i].stored && r.Outcome == Answered {
-			r = Result{Problem: "the destination has not taken a record", Quote: quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
+			r = Result{Problem: "the destination has not taken a record", Quote: outcall.Quote(o.ErrorCode, o.ErrorMessage), Status: a.status}
 		}
 	}
 	return r, true

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
+	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
 )
 
@@ -65,5 +66,5 @@ func (c Config) rie() *endpoint {
 }
 
 func (c Config) invocations(name string) string {
-	return c.server("lambda") + "/2015-03-31/functions/" + name + "/invocations"
+	return outcall.Server(c.URL, "lambda", c.Region) + "/2015-03-31/functions/" + name + "/invocations"
 }

@@ -12,6 +12,7 @@ import (
 	"shardstream/gateway/console"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings"
+	"shardstream/gateway/mirrors"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/sts"
 )
@@ -41,6 +42,7 @@ func (g *Gateway) startCore() *core {
 	c := &core{service: operation.New(cfg, g.metrics, draining, served, mappings.API(g.destinations), leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
 	if !cfg.NoConsole {
 		c.console = console.New(c.service)
+		c.console.Roles = g.destinations
 		if cfg.Reset != nil {
 			c.console.Reset = g.reset
 		}
@@ -57,6 +59,7 @@ func (g *Gateway) startCore() *core {
 	if cfg.DeliverJobs > 0 {
 		c.tasks.Go(func() { rounds.Run(draining, c.service, g.destinations) })
 		c.tasks.Go(func() { mappings.Run(draining, c.service, g.destinations) })
+		c.tasks.Go(func() { mirrors.Run(draining, c.service, g.destinations) })
 	}
 	if cfg.Faults != nil {
 		c.tasks.Go(func() { cfg.Faults.Run(draining) })

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strings"
 
+	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/console/search"
 	"shardstream/gateway/console/tail"
@@ -31,6 +32,8 @@ type Console struct {
 	// Reset empties the node. It returns the service that serves from then on, also after an error. If
 	// Reset is nil, the console refuses resets.
 	Reset func() (*operation.Service, error)
+	// Roles returns the operator's roles, which name the sources of mirrors.
+	Roles func() *destination.Set
 
 	service *operation.Service
 	survey  *overview.Survey

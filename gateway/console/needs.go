@@ -32,6 +32,11 @@ var (
 	toSeeShards  = needs(theStream, kinesis.DescribeStreamSummary, kinesis.ListShards)
 	toSeeTraffic = needs(theStream, trafficRight)
 
+	// A change of a mirror also needs rights to its role and its tables, which only the handler knows.
+	toSeeMirror    = needs(theStream, kinesis.DescribeStreamSummary)
+	toCreateMirror = needs(theStream, kinesis.CreateStream)
+	toPromote      = needs(theStream, kinesis.UpdateShardCount, kinesis.ListShards)
+
 	toSeeStreams   = needs(eachItem, kinesis.DescribeStreamSummary)
 	toSeePolicies  = needs(eachItem, kinesis.GetResourcePolicy, kinesis.DeleteResourcePolicy)
 	toSeeConsumers = needs(eachItem, kinesis.ListStreamConsumers, kinesis.DescribeQueue, kinesis.ListShards,

@@ -1,5 +1,7 @@
 package console
 
+import "shardstream/gateway/mirrors"
+
 // routes returns the API, except for kinesis/OPERATION and mappings/ID. docs/console-api.md describes each route.
 func (s *Console) routes() []route {
 	return []route{
@@ -33,6 +35,13 @@ func (s *Console) routes() []route {
 		{pattern: "GET consumers", name: "ListConsumers", serve: s.listConsumers, needs: toSeeConsumers},
 		{pattern: "GET consumers/shards", name: "ListConsumerShards", serve: s.listConsumerShards, needs: toSeeConsumers},
 		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer, needs: toRewind},
+
+		// Mirrors
+		{pattern: "GET mirrors", name: "ListMirrors", serve: listMirrors, needs: toSeeStreams},
+		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
+		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
+		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
+		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(mirrors.Promote), needs: toPromote},
 
 		// Cluster
 		{pattern: "GET cluster", name: "GetCluster", serve: s.getCluster, needs: operator},

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs
-// and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
+// follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs,
+// sources and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
 func (s *Set) follow(old *Set) {
 	gains := s.gainsOver(old)
 	if len(s.Missing) == 0 {
@@ -26,9 +26,7 @@ func (s *Set) follow(old *Set) {
 			continue
 		}
 		kept := *old.roles[arn]
-		both := slices.Concat(kept.buckets, r.buckets)
-		slices.Sort(both)
-		kept.buckets = slices.DeleteFunc(slices.Compact(both), func(p string) bool { return !r.covers(p) || !kept.covers(p) })
+		kept.buckets, kept.sources.streams = common(kept.buckets, r.buckets), common(kept.sources.streams, r.sources.streams)
 		if r.catalog.URL == "" {
 			kept.catalog = Catalog{}
 		}
@@ -43,9 +41,16 @@ func (s *Set) follow(old *Set) {
 	}
 }
 
-// covers reports whether the role may use a bucket, or all buckets of a pattern.
-func (r *Role) covers(name string) bool {
-	return slices.ContainsFunc(r.buckets, func(pattern string) bool {
+// common returns the patterns that both lists cover.
+func common(a, b []string) []string {
+	both := slices.Concat(a, b)
+	slices.Sort(both)
+	return slices.DeleteFunc(slices.Compact(both), func(p string) bool { return !covers(a, p) || !covers(b, p) })
+}
+
+// covers reports whether patterns match a name, or all names of another pattern.
+func covers(patterns []string, name string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name)
 		return ok
 	})
@@ -56,8 +61,13 @@ func (s *Set) gainsOver(old *Set) map[string][]string {
 	for arn, r := range s.roles {
 		was := cmp.Or(old.roles[arn], &Role{})
 		for _, pattern := range r.buckets {
-			if !was.covers(pattern) {
+			if !covers(was.buckets, pattern) {
 				gains[arn] = append(gains[arn], "the bucket "+pattern)
+			}
+		}
+		for _, pattern := range r.sources.streams {
+			if !covers(was.sources.streams, pattern) || r.sources.place != was.sources.place {
+				gains[arn] = append(gains[arn], "the stream "+pattern+" of "+r.sources.place)
 			}
 		}
 		if was.checkOwner && !r.checkOwner {

@@ -1,4 +1,4 @@
-// Package destination holds the servers and credentials that the operator allows channels and mappings to use.
+// Package destination holds the servers and credentials that the operator allows channels, mappings and mirrors to use.
 // A request only chooses among them, and never names an address (D9).
 package destination
 
@@ -39,10 +39,11 @@ type Set struct {
 
 // Role is one server with its credentials, and optionally a catalog.
 type Role struct {
-	server     bucket.Server // nil if the role has only functions
+	server     bucket.Server // nil if the role has no buckets
 	buckets    []string      // patterns of the allowed names
 	checkOwner bool
 	catalog    Catalog
+	sources    sources
 }
 
 // Catalog is an Iceberg REST catalog.
@@ -97,7 +98,7 @@ func (s *Set) Role(c *pb.ChannelSettings) (*Role, error) {
 var plainName = lazy.Regexp(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,254}$`)
 
 func (r *Role) allows(name string) error {
-	if !plainName().MatchString(name) || !r.covers(name) {
+	if !plainName().MatchString(name) || !covers(r.buckets, name) {
 		return fmt.Errorf("the role may not use the bucket %q", name)
 	}
 	return nil

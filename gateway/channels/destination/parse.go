@@ -30,8 +30,9 @@ import (
 //	    check-owner: true                    # send ExpectedBucketOwner; default: only to aws
 //	    catalog: {url: "https://catalog.example.org", token: ..., warehouse: lake}  # default: none
 //	    functions: [{name: charge, url: "http://charge:9100"}]                      # default: none
+//	    kinesis: {endpoint: aws, streams: [orders, team-a-*]}                       # sources of mirrors; default: none
 //
-// A role with functions needs no endpoint, buckets or keys.
+// A role with functions or kinesis needs no endpoint or buckets, and functions need no keys.
 // For OAuth2, a catalog has credential, and optionally token-url and scope, in place of token. For SigV4
 // with the role's keys, it has sigv4, and optionally sigv4-region. default-warehouse: true replaces warehouse.
 type file struct {
@@ -50,6 +51,7 @@ type entry struct {
 	CheckOwner     yaml.Node       `yaml:"check-owner"`
 	Catalog        catalogEntry    `yaml:"catalog"`
 	Functions      []functionEntry `yaml:"functions"`
+	Kinesis        sourcesEntry    `yaml:"kinesis"`
 	Place          yamlfile.Place
 
 	flags string // see bucket.S3Config.Flags
@@ -146,7 +148,10 @@ func (e entry) parse(ctx context.Context) (*Role, error) {
 	case yamlfile.IsBlank(c.DefaultWarehouse):
 		return nil, missingValue("default-warehouse has no value: give true or false, or remove the member")
 	}
-	return r, e.connect(ctx, r)
+	if err := e.connect(ctx, r); err != nil {
+		return nil, err
+	}
+	return r, e.addSources(ctx, r)
 }
 
 // ForAllRoles returns a set in which every role may use every bucket at an endpoint, with the usual
@@ -163,13 +168,13 @@ func (e entry) connect(ctx context.Context, r *Role) (err error) {
 	const wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
 	dir, isDir := strings.CutPrefix(e.Endpoint, "file:///")
 	needsKeys := !isDir || r.catalog.SigningName != ""
-	onlyFunctions := e.Functions != nil && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
+	onlyCalls := (e.Functions != nil || e.Kinesis.isSet()) && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
 	switch hasKeys := e.AccessKey != ""; {
-	case onlyFunctions && hasKeys != (e.SecretKey != ""):
+	case onlyCalls && hasKeys != (e.SecretKey != ""):
 		return missingValue(wantKeys)
-	case onlyFunctions && hasKeys && e.AWSCredentials:
+	case onlyCalls && hasKeys && e.AWSCredentials:
 		return errors.New(wantKeys)
-	case onlyFunctions:
+	case onlyCalls:
 		return nil
 	case e.Endpoint == "":
 		return missingValue(wantEndpoint)

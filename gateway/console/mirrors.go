@@ -1,0 +1,35 @@
+package console
+
+import (
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/mirrors"
+	"shardstream/gateway/operation"
+)
+
+func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {
+	all, failure := mirrors.List(c)
+	return map[string]any{"mirrors": all}, failure
+}
+
+func getMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
+	return mirrors.Status(c, r.Path["stream"])
+}
+
+func (s *Console) createMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in mirrors.Request
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	return mirrors.Create(c, s.Roles(), r.Path["stream"], in)
+}
+
+// mirrorStep serves a call that its caller repeats until it is done.
+func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step, *kinesis.Error)) handler {
+	return func(c *operation.Call, r Request) (any, *kinesis.Error) {
+		var in mirrors.Wait
+		if failure := r.Decode(&in); failure != nil {
+			return nil, failure
+		}
+		return step(c, r.Path["stream"], in)
+	}
+}

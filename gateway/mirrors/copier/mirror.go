@@ -1,0 +1,192 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/gateway/mirrors/source"
+	"shardstream/internal/foreign"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	maxCalls = 128 // of one mirror to its source, at a time
+
+	firstPause, throttlePause, longestPause = 250 * time.Millisecond, time.Second, 10 * time.Second
+	// An error is shown once it has lasted this long. A throttle is usual while a backlog is copied.
+	errorGraceMs, throttleGraceMs = 1000, 30_000
+	// confirmMs is how long a contradiction must last, because AWS's listings can be old.
+	confirmMs = 5000
+)
+
+// mirror is the work on one mirror under one assignment.
+type mirror struct {
+	*copier
+	id     uint64     // of the stream
+	stored *pb.Mirror // as it was at the start
+	epoch  string
+	stop   context.CancelFunc
+	log    *slog.Logger
+
+	calls  chan struct{} // has a value for each shard that polls
+	urge   chan struct{} // asks for an early survey
+	saving sync.Mutex    // keeps an older status from overwriting a newer one
+
+	mu       sync.Mutex
+	status   *pb.MirrorStatus
+	shards   map[uint32]*shard // those that are not closed here
+	failures map[*attempts]failure
+	logged   string // the last error in the log, until no attempt fails
+	surveyed surveyed
+}
+
+func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStatus) *mirror {
+	m := &mirror{
+		copier: c, id: v.Id, stored: v.Mirror, epoch: epoch, log: c.Log.With("mirror", v.Name),
+		calls: make(chan struct{}, maxCalls), urge: make(chan struct{}, 1),
+		status: &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)}, shards: make(map[uint32]*shard), failures: make(map[*attempts]failure),
+	}
+	proto.Merge(m.status, saved)
+	return m
+}
+
+// run owns the mirror's goroutines: one for the survey, one for the status, and one for each table and shard.
+func (m *mirror) run(ctx context.Context) {
+	m.log.Info("this gateway copies a mirror", "source", m.stored.Source)
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	workers.Go(func() { m.keepSurveying(ctx) })
+	workers.Go(func() { m.keepSaving(ctx) })
+	for _, name := range m.stored.Tables {
+		workers.Go(func() { m.keepCopying(ctx, name) })
+	}
+	var seen *metadata.Stream
+	for {
+		view, err := m.Metadata.Await(ctx, func(view *metadata.View) bool { return view.Stream(m.id) != nil && view.Stream(m.id) != seen })
+		if err != nil {
+			return
+		}
+		seen = view.Stream(m.id)
+		m.mu.Lock()
+		for number, s := range m.shards {
+			if !isCopied(seen.Shard(number)) {
+				s.stop()
+				delete(m.shards, number)
+			}
+		}
+		for _, sh := range seen.Shards {
+			if isCopied(sh) && m.shards[sh.Number] == nil {
+				s := m.newShardLocked(seen, sh)
+				ctx, stop := context.WithCancel(ctx)
+				s.stop, m.shards[sh.Number] = stop, s
+				workers.Go(func() { s.run(ctx) })
+			}
+		}
+		m.mu.Unlock()
+	}
+}
+
+// isCopied includes a sealing shard, which stands for its children in the lag until those are open.
+func isCopied(sh *pb.Shard) bool {
+	return sh.GetMirrored() && (sh.State == pb.ShardState_SHARD_STATE_OPEN || sh.State == pb.ShardState_SHARD_STATE_SEALING)
+}
+
+// propose commits a command. A refusal is an error.
+func (m *mirror) propose(ctx context.Context, c *pb.Command) error {
+	r, err := m.Propose(ctx, c)
+	if err == nil && r.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		err = errors.New(r.Detail)
+	}
+	return err
+}
+
+// contradiction says how the source differs from what the mirror has copied (M7).
+type contradiction string
+
+func (c contradiction) Error() string { return string(c) }
+
+// failure is the error of a series of attempts.
+type failure struct {
+	text            string
+	sinceMs, showMs int64
+}
+
+// attempts is one goroutine's series of attempts. It makes their errors visible, and paces them.
+type attempts struct {
+	*mirror
+	pause          time.Duration // 0 after a success
+	sinceMs        int64
+	contradictedMs int64 // the first contradiction since the last success
+}
+
+func (a *attempts) succeed() {
+	if a.pause == 0 {
+		return
+	}
+	a.pause, a.contradictedMs = 0, 0
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if delete(a.failures, a); len(a.failures) == 0 {
+		a.logged = ""
+	}
+}
+
+// fail notes the error of an attempt that began at a time, and returns the pause before the next one.
+func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Duration {
+	if ctx.Err() != nil {
+		return 0
+	}
+	if a.pause == 0 {
+		a.sinceMs = beganMs
+	}
+	f := failure{err.Error(), a.sinceMs, a.sinceMs + errorGraceMs}
+	if a.pause = min(max(2*a.pause, firstPause), longestPause); source.IsThrottle(err) {
+		a.pause, f.showMs = max(a.pause, throttlePause), a.sinceMs+throttleGraceMs
+	}
+	a.mu.Lock()
+	a.failures[a] = f
+	isNew := a.shownLocked().GetText() == f.text && a.logged != f.text // one line stands for all shards
+	if isNew {
+		a.logged = f.text
+	}
+	describedMs := a.surveyed.describedMs
+	a.mu.Unlock()
+	if isNew {
+		a.log.Warn("a mirror fails, and will try again", "error", foreign.ForOperator(source.Detail(err)))
+	}
+	// The source's retention decides what contradicts the copy, so it must be newer than the first contradiction.
+	if why, ok := errors.AsType[contradiction](err); ok && a.contradictedMs == 0 {
+		a.contradictedMs = a.NowMs()
+	} else if ok && beganMs >= a.contradictedMs+confirmMs && describedMs > a.contradictedMs {
+		err := a.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: a.id, Broken: string(why)}}})
+		if err == nil {
+			a.log.Error("a mirror has stopped for good", "reason", string(why))
+		}
+	}
+	return a.pause + rand.N(a.pause/8)
+}
+
+// await waits until ok returns true under the mirror's lock.
+func (m *mirror) await(ctx context.Context, ok func() bool) error {
+	for {
+		m.mu.Lock()
+		done := ok()
+		m.mu.Unlock()
+		if done || wait.For(ctx, firstPause) != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+func (m *mirror) shardID(number uint32) stream.ShardID {
+	return stream.ShardID{Stream: stream.StreamID(m.id), Number: number}
+}

@@ -1,0 +1,95 @@
+package copier
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/internal/wait"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	saveEvery = 2 * time.Second
+	shownGaps = 10
+)
+
+// keepSaving saves the status. If that fails, the status gets old, and its readers report that.
+func (m *mirror) keepSaving(ctx context.Context) {
+	for pause := firstPause; wait.For(ctx, pause) == nil; pause = saveEvery {
+		_ = m.save(ctx)
+	}
+}
+
+func (m *mirror) save(ctx context.Context) error {
+	m.saving.Lock()
+	defer m.saving.Unlock()
+	m.mu.Lock()
+	m.sumLocked()
+	// After a handover, the previous owner's error stays until this gateway has reached the source.
+	if shown := m.shownLocked(); shown != nil || m.hasPolledLocked() {
+		m.status.Error = shown
+	}
+	m.status.Gateway, m.status.AtMs = m.Name, m.NowMs()
+	status := proto.CloneOf(m.status)
+	m.mu.Unlock()
+	return m.Store.SaveMirror(ctx, m.stored.Id, m.epoch, status)
+}
+
+func (m *mirror) hasPolledLocked() bool {
+	for _, s := range m.shards {
+		if !s.hasPolled {
+			return false
+		}
+	}
+	return len(m.shards) > 0
+}
+
+// shownLocked returns the oldest error that has outlasted its grace, or nil.
+func (m *mirror) shownLocked() (shown *pb.MirrorError) {
+	nowMs := m.NowMs()
+	for _, f := range m.failures {
+		if f.showMs <= nowMs && (shown == nil || cmp.Or(cmp.Compare(f.sinceMs, shown.SinceMs), cmp.Compare(f.text, shown.Text)) < 0) {
+			shown = &pb.MirrorError{Text: f.text, SinceMs: f.sinceMs}
+		}
+	}
+	return shown
+}
+
+// sumLocked advances the times that hold for all shards.
+func (m *mirror) sumLocked() {
+	if len(m.shards) == 0 {
+		return
+	}
+	throughMs, completeMs := int64(math.MaxInt64), m.surveyed.matchedMs
+	for _, s := range m.shards {
+		throughMs = min(throughMs, s.throughMs)
+	}
+	for _, number := range m.surveyed.open {
+		if s := m.shards[number]; s != nil {
+			completeMs = min(completeMs, s.caughtUpMs)
+		} else {
+			completeMs = 0
+		}
+	}
+	m.status.ThroughMs, m.status.CompleteMs = max(m.status.ThroughMs, throughMs), max(m.status.CompleteMs, completeMs)
+}
+
+// countGap saves a gap before the records after it are stored, because afterwards nothing could find it again (M1).
+func (m *mirror) countGap(ctx context.Context, gap *pb.MirrorGap) error {
+	m.mu.Lock()
+	gaps := m.status.LastGaps
+	if i := slices.IndexFunc(gaps, func(g *pb.MirrorGap) bool { return g.Shard == gap.Shard && g.Offset == gap.Offset }); i >= 0 {
+		gaps[i].Before = gap.Before
+	} else {
+		m.status.Gaps, m.status.LastGaps = m.status.Gaps+1, append(gaps[max(0, len(gaps)-shownGaps+1):], gap)
+		m.log.Warn("records may have expired at a mirror's source before their copy", "shard", stream.ShardName(gap.Shard), "after", gap.After, "before", gap.Before)
+	}
+	m.mu.Unlock()
+	return m.save(ctx)
+}

@@ -1,0 +1,175 @@
+package copier
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/gateway/mirrors/source"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A survey compares the source's description and shards with the mirror's, and repeats the source's changes.
+
+// An early survey waits for surveyPause, because an account at AWS has only 20 descriptions a second.
+const surveyEvery, surveyPause = 5 * time.Second, time.Second
+
+// surveyed is what the last surveys have found.
+type surveyed struct {
+	describedMs, retentionMs int64
+	verified                 bool // the source has been the mirror's, so the shards may begin
+	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
+	matchedMs int64
+	open      []uint32
+}
+
+func (m *mirror) keepSurveying(ctx context.Context) {
+	for a := (&attempts{mirror: m}); ctx.Err() == nil; {
+		beganMs := m.NowMs()
+		if err := m.survey(ctx, beganMs); err != nil {
+			_ = wait.For(ctx, a.fail(ctx, err, beganMs))
+			continue
+		}
+		a.succeed()
+		_ = wait.For(ctx, surveyPause)
+		select {
+		case <-m.urge:
+		case <-time.After(surveyEvery - surveyPause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (m *mirror) survey(ctx context.Context, beganMs int64) error {
+	v := m.Metadata.Load().Stream(m.id) // before the listing, which must not be older
+	from, err := m.Source(m.stored)
+	if err != nil || v == nil {
+		return err
+	}
+	described, err := from.Describe(ctx)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	m.surveyed.describedMs, m.surveyed.retentionMs = beganMs, int64(described.Settings.RetentionHours)*time.Hour.Milliseconds()
+	m.mu.Unlock()
+	if described.CreatedMs/1000 != v.CreatedMs/1000 {
+		return contradiction("the source is a new stream with the same name")
+	}
+	listed, err := from.Shards(ctx)
+	if err != nil {
+		return err
+	}
+	ended := m.endedShards()
+	open, matches, err := compare(v, listed, ended)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	if m.surveyed.verified = true; matches {
+		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
+	}
+	m.mu.Unlock()
+	if len(ended) > 0 {
+		wait.Wake(m.urge)
+	}
+	if r := nextReshard(v, listed, ended); r != nil {
+		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
+			return fmt.Errorf("cannot repeat the source's reshard: %w", err)
+		}
+	}
+	if s := described.Settings; s.Mode != v.Mode || s.MaxRecordKib != v.MaxRecordKib || s.AutoDistribution != v.AutoDistribution || s.RetentionHours > v.RetentionHours {
+		s.StreamId = m.id
+		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: s}}); err != nil {
+			return fmt.Errorf("cannot take the source's settings: %w", err)
+		}
+	}
+	return nil
+}
+
+// endedShards returns the shards whose end is copied.
+func (m *mirror) endedShards() map[uint32]bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ended := make(map[uint32]bool)
+	for number, s := range m.shards {
+		if s.ended {
+			ended[number] = true
+		}
+	}
+	return ended
+}
+
+// compare checks the mirror's shards against a listing. matches means that both have the same open shards.
+func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) (open []uint32, matches bool, _ error) {
+	next := metadata.NextNumber(v.Shards)
+	matches = listed[len(listed)-1].Number < next && v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
+	for _, sh := range v.Shards {
+		there, name := source.Find(listed, sh.Number), stream.ShardName(sh.Number)
+		switch isOpen := sh.State == pb.ShardState_SHARD_STATE_OPEN; {
+		case !sh.Mirrored:
+		case there.SourceShard == nil && isOpen && !ended[sh.Number]:
+			return nil, false, contradiction("the source no longer has " + name + ", whose end is not copied: it has expired, or the source was restored")
+		case there.SourceShard == nil:
+		case there.CreatedS != metadata.CreatedSecond(sh):
+			return nil, false, contradiction("the source has another " + name + " now: it was replaced or restored")
+		case sh.SourceEnd != "" && there.End == "":
+			return nil, false, contradiction("the source has opened " + name + " again: it was restored")
+		case isOpen:
+			open, matches = append(open, sh.Number), matches && there.End == ""
+		}
+	}
+	for _, sh := range listed {
+		if sh.Number >= next && slices.ContainsFunc(sh.Parents, func(p uint32) bool { return p >= next && p < listed[0].Number }) {
+			return nil, false, contradiction("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
+		}
+	}
+	return open, matches, nil
+}
+
+// nextReshard returns the next children whose parents' ends are copied, or nil (M4). A stream's shards are created
+// in the order of their numbers, so a child also waits for the parents of all earlier ones.
+func nextReshard(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) *pb.Reshard {
+	r := &pb.Reshard{StreamId: v.Id, Kind: pb.ReshardKind_RESHARD_KIND_MIRROR, SourceEnds: make(map[uint32]string)}
+	next := metadata.NextNumber(v.Shards)
+	for _, child := range listed {
+		if child.Number < next {
+			continue
+		}
+		if slices.ContainsFunc(child.Parents, func(p uint32) bool { return !ended[p] || v.Shard(p).GetState() != pb.ShardState_SHARD_STATE_OPEN }) {
+			break
+		}
+		r.Children = append(r.Children, child.SourceShard)
+		for _, p := range child.Parents {
+			if there := source.Find(listed, p); there.SourceShard != nil {
+				r.SourceEnds[p] = there.End
+			} else {
+				r.SourceEnds[p] = stream.EndSequence(p, metadata.CreatedSecond(v.Shard(p)), child.CreatedS).String()
+			}
+		}
+	}
+	if len(r.Children) == 0 || v.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
+		return nil
+	}
+	return r
+}
+
+// FirstShards returns the shards with which a mirror begins: those that were open at a time, Unix ms, or the oldest ones.
+func FirstShards(listed []source.Shard, fromMs int64) (first []*pb.SourceShard) {
+	isListed := func(number uint32) bool { return source.Find(listed, number).SourceShard != nil }
+	closed := make(map[uint32]bool)
+	for _, sh := range listed {
+		if slices.ContainsFunc(sh.Parents, isListed) && metadata.SourceCreatedMs(sh.CreatedS) > fromMs {
+			break
+		}
+		for _, p := range sh.Parents {
+			closed[p] = true
+		}
+		first = append(first, sh.SourceShard)
+	}
+	return slices.DeleteFunc(first, func(sh *pb.SourceShard) bool { return closed[sh.Number] })
+}

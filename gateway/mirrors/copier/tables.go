@@ -1,0 +1,82 @@
+package copier
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/internal/foreign"
+	"shardstream/internal/mappingstate"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const scanEvery = 10 * time.Second
+
+// keepCopying copies a lease table until it is released.
+func (m *mirror) keepCopying(ctx context.Context, name string) {
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
+		v := m.Metadata.Load().Stream(m.id)
+		if v == nil || !slices.Contains(v.Mirror.GetTables(), name) {
+			return
+		}
+		began, beganMs := time.Now(), m.NowMs()
+		items, err := m.copyTable(ctx, name)
+		pause = max(firstPause, scanEvery-time.Since(began))
+		m.mu.Lock()
+		was := m.status.Tables[name]
+		t := &pb.MirrorTable{ScannedMs: beganMs, Items: uint32(items)}
+		if err != nil {
+			t = &pb.MirrorTable{ScannedMs: was.GetScannedMs(), Items: was.GetItems(), Error: &pb.MirrorError{Text: err.Error(), SinceMs: beganMs}}
+			if was.GetError() != nil {
+				t.Error.SinceMs = was.Error.SinceMs
+			}
+		}
+		m.status.Tables[name] = t
+		m.mu.Unlock()
+		if err != nil && ctx.Err() == nil && was.GetError().GetText() != err.Error() {
+			m.log.Warn("cannot copy a mirror's table", "table", name, "error", foreign.ForOperator(source.Detail(err)))
+		}
+	}
+}
+
+// copyTable writes a scan only when the mirror has all that the source had at the scan's end (M5).
+func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
+	from, err := m.Source(m.stored)
+	if err != nil {
+		return 0, err
+	}
+	items, err := from.Items(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	scannedMs := m.NowMs()
+	wait.Wake(m.urge)
+	if err := m.await(ctx, func() bool {
+		m.sumLocked()
+		return m.status.CompleteMs > scannedMs
+	}); err != nil {
+		return 0, err
+	}
+	local := m.Store.Copy(m.stored.Id, name)
+	t, err := local.Describe(ctx)
+	v := m.Metadata.Load().Stream(m.id)
+	switch {
+	case err != nil:
+		return 0, err
+	case t == nil || v == nil:
+		return 0, mappingstate.ErrNotCopy
+	}
+	if err := lag.PrepareLeases(t, items, func(shard uint32) int64 {
+		if sh := v.Shard(shard); sh.GetMirrored() {
+			return metadata.CreatedSecond(sh)
+		}
+		return 0
+	}); err != nil {
+		return 0, err
+	}
+	return len(items), local.Replace(ctx, m.epoch, items)
+}

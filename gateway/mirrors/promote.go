@@ -1,0 +1,202 @@
+package mirrors
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leases"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A release and a promotion wait for the copier, which may run in another gateway. The gateway keeps nothing, so
+// the caller repeats its call with the time at which it began.
+
+const (
+	// quietMs is how long the source must take no record before a promotion.
+	quietMs = 10_000
+	// patienceMs is how long the copy may fail before a waiting caller gets the error.
+	patienceMs = 10_000
+)
+
+// Wait is a caller's request to release or to promote.
+type Wait struct {
+	SinceMs int64  `json:"sinceMs"` // 0 in the first call
+	Table   string `json:"table"`   // to release
+	Force   bool   `json:"force"`   // promote without the source
+}
+
+// Step is the answer to a Wait.
+type Step struct {
+	Done     bool   `json:"done"`
+	SinceMs  int64  `json:"sinceMs"`
+	WaitsFor string `json:"waitsFor,omitempty"`
+	// The members below belong to a promotion. Released and Gaps are only in the step that has begun it.
+	Shards   []LastRecord `json:"shards,omitempty"`
+	Released []string     `json:"released,omitempty"`
+	Gaps     uint64       `json:"gaps,omitempty"`
+}
+
+// LastRecord is the end of a shard that a promotion has closed.
+type LastRecord struct {
+	Shard  string `json:"shard"`
+	Number string `json:"lastSequenceNumber"` // empty if the shard has no record
+}
+
+// Release stops the copy of a table after a scan that began after the first call, and lets clients write to the table.
+func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, step := t.Stream.Mirror, &Step{SinceMs: cmp.Or(in.SinceMs, c.Clock.NowMs())}
+	if mirror == nil {
+		return nil, notAMirror(name)
+	}
+	if failure := mayUse(c, mirror, t.Account, operation.WriteLeases, in.Table); failure != nil {
+		return nil, failure
+	}
+	if !slices.Contains(mirror.Released, in.Table) {
+		if !slices.Contains(mirror.Tables, in.Table) {
+			return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
+		}
+		shown, _ := describe(c, t.Stream)
+		if step.WaitsFor, failure = awaitTables(shown[0], step.SinceMs, in.Table); failure != nil || step.WaitsFor != "" {
+			return step, failure
+		}
+		follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
+		if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
+			return nil, failure
+		}
+	}
+	c.AuditResources("stream", []string{name + "/released/" + in.Table})
+	step.Done = true
+	return step, unlock(c, t, in.Table)
+}
+
+func subjectOf(t operation.Target) operation.Subject {
+	return operation.Subject{Name: t.Stream.Name, Account: t.Account}
+}
+
+func unlock(c *operation.Call, t operation.Target, table string) *kinesis.Error {
+	if err := leases.Checkpoints(c.Service).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
+		return c.Fail(err, subjectOf(t))
+	}
+	return nil
+}
+
+// awaitTables returns what a caller must wait for until tables show a scan since a time. It fails if that can't come.
+func awaitTables(m *lag.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
+	refuse := func(problem string) (string, *kinesis.Error) {
+		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)
+	}
+	isOverdue := m.NowMs-sinceMs >= patienceMs
+	for _, trouble := range m.Troubles {
+		if trouble.Reason == lag.Broken || trouble.Reason == lag.Unattended && (isOverdue || m.Problem == "") {
+			return refuse(trouble.What)
+		}
+	}
+	if m.Error != "" && m.NowMs-m.ErrorSinceMs >= patienceMs {
+		return refuse("fails: " + m.Error)
+	}
+	for _, t := range m.Tables {
+		switch {
+		case !slices.Contains(tables, t.Name) || t.ScannedMs >= sinceMs:
+		case t.Error != "" && m.NowMs-sinceMs >= 2*patienceMs: // the error may be older than the last scan
+			return refuse("can't copy the table " + t.Name + ": " + t.Error)
+		default:
+			return fmt.Sprintf("a last copy of the table %s; the mirror is %.0f s behind", t.Name, m.LagSeconds), nil
+		}
+	}
+	return "", nil
+}
+
+// Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
+// For a promoted stream, it answers as it did at the end. The caller has checked the rights on the stream.
+func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, step := t.Stream.Mirror, &Step{SinceMs: cmp.Or(in.SinceMs, c.Clock.NowMs())}
+	if mirror == nil {
+		return step, finish(c, t, step)
+	}
+	if failure := mayUse(c, mirror, t.Account, operation.WriteLeases, mirror.Tables...); failure != nil {
+		return nil, failure
+	}
+	if mirror.Promoting || t.Stream.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
+		step.WaitsFor = "the new shards"
+		return step, nil
+	}
+	shown, saved := describe(c, t.Stream)
+	if !in.Force {
+		if step.WaitsFor, failure = awaitQuiet(shown[0], saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables); failure != nil || step.WaitsFor != "" {
+			return step, failure
+		}
+	}
+	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
+	r, failure := propose(c, &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}, subjectOf(t))
+	if step.WaitsFor = "the new shards"; stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
+		return step, nil
+	} else if failure != nil {
+		return nil, failure
+	}
+	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
+	step.Released, step.Gaps = mirror.Tables, shown[0].Gaps
+	for _, table := range mirror.Tables {
+		if unlock(c, t, table) != nil {
+			break // a client's first write does it too
+		}
+	}
+	return step, nil
+}
+
+// awaitQuiet returns what a promotion must wait for, or "".
+func awaitQuiet(m *lag.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
+	waitsFor, failure := awaitTables(m, sinceMs, tables...)
+	switch {
+	case failure != nil:
+		return "", failure
+	case saved.GetWrittenAfterMs() >= sinceMs:
+		return "", conflict("SourceIsWritten", "Nothing was changed, because %s of the source still gets records. Stop the producers, and try again.", stream.ShardName(saved.WrittenShard))
+	case saved.GetCompleteMs() == 0 || m.LagSeconds*1000 > float64(quietMs+m.PollMs):
+		return fmt.Sprintf("the copy, which is %.0f s behind", m.LagSeconds), nil
+	case saved.CompleteMs < max(sinceMs, saved.CopiedMs+quietMs):
+		return "10 s without a new record at the source", nil
+	}
+	return waitsFor, nil
+}
+
+// finish sets the last numbers of the shards that the promotion has closed (M6).
+func finish(c *operation.Call, t operation.Target, step *Step) *kinesis.Error {
+	for _, t.Shard = range t.Stream.Shards {
+		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
+			continue
+		}
+		if t.Shard.State != pb.ShardState_SHARD_STATE_CLOSED { // after a recovery
+			step.Shards, step.WaitsFor = nil, "the new shards"
+			return nil
+		}
+		text, failure := records.NumberBefore(c, t, stream.Offset(t.Shard.FinalOffset))
+		if failure != nil {
+			return failure
+		}
+		last := LastRecord{Shard: stream.ShardName(t.Shard.Number)}
+		if n, _ := stream.ParseSequence(text); n.Behind {
+			n.Behind = false
+			last.Number = n.String()
+		}
+		step.Shards = append(step.Shards, last)
+	}
+	if step.Done = len(step.Shards) > 0; !step.Done {
+		return notAMirror(t.Stream.Name)
+	}
+	return nil
+}

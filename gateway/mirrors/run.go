@@ -1,0 +1,105 @@
+package mirrors
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+
+	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/leases"
+	"shardstream/gateway/mirrors/copier"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/transport"
+	"shardstream/internal/shardread"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Run copies mirrors with a gateway's service, until ctx ends.
+func Run(ctx context.Context, s *operation.Service, roles func() *destination.Set) {
+	copier.Run(ctx, copier.Config{
+		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.Checkpoints(s),
+		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
+			ctx, cancel := context.WithTimeout(ctx, s.Config.RequestTimeout)
+			defer cancel()
+			return s.Metacache.Propose(ctx, c)
+		},
+		Source: func(m *pb.Mirror) (copier.Source, error) { return roles().Source(m.RoleArn, m.Source) },
+		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
+			err = onShard(ctx, s, id, func(c *operation.Call, t operation.Target) (err error) {
+				end, last, err = readLast(c, t)
+				return err
+			})
+			return end, last, err
+		},
+		Append: func(ctx context.Context, b stream.Batch) error {
+			return onShard(ctx, s, b.Shard(), func(c *operation.Call, t operation.Target) error { return store(c, t, b) })
+		},
+	})
+}
+
+func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, operation.Target) error) error {
+	m := s.Metacache.Load()
+	v := m.Stream(uint64(id.Stream))
+	if v == nil || v.Shard(id.Number) == nil {
+		return stream.Errorf(stream.NotFound, "gateway.mirror", "no shard %s", id)
+	}
+	c := s.OwnCall(ctx, "shardstream:Mirror")
+	defer c.StopWaiting()
+	return f(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shard(id.Number)})
+}
+
+// readLast is copier.Config.Last.
+func readLast(c *operation.Call, t operation.Target) (end stream.Offset, last stream.Batch, _ error) {
+	var answer shardread.Answer
+	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+		r, err := data.Locate(ctx, &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: pb.Position_POSITION_LATEST})
+		if end = stream.Offset(r.GetOffset()); err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE || end == 0 {
+			return r.GetError(), r.GetDetail(), err
+		}
+		if answer, err = shardread.Read(ctx, data, shardread.Request{Shard: t.ID(), From: uint64(end - 1), Records: 1, Bytes: 1}); err == nil {
+			err = answer.Reaches(uint64(end - 1))
+		}
+		return 0, "", err
+	})
+	if err != nil || end == 0 {
+		return 0, nil, err
+	}
+	page, err := answer.Open(uint64(end-1), shardread.Limits{Records: 1}, func(b stream.Batch) (stream.Batch, error) {
+		return c.Decrypt(c.Context(), t.Metadata, t.Stream, b)
+	})
+	if len(page.Batches) > 0 {
+		last = page.Batches[0]
+		end = last.End() // another copier may have appended, if the record before has expired
+	}
+	return end, last, err
+}
+
+// store is copier.Config.Append. It compresses and encrypts as a put does.
+func store(c *operation.Call, t operation.Target, b stream.Batch) error {
+	v := t.Stream
+	if codec := metadata.CodecOf(v.Stream, t.Metadata.Brokers, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
+		space := transport.GetBuffer(b.CompressSpace())
+		defer transport.PutBuffer(space)
+		b = b.Compress(space, codec)
+	}
+	if v.DataKey != 0 {
+		key, err := c.OpenKey(c.Context, t.Metadata, v, v.FindDataKey(v.DataKey))
+		if err != nil {
+			return err
+		}
+		b = b.EncryptCopy(key, v.DataKey)
+	}
+	repeat := false
+	return c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+		// A broker in this process keeps the bytes, even those of a canceled attempt.
+		one := &pb.ShardBatch{Shard: &pb.ShardRef{StreamId: v.Id, Shard: t.Shard.Number}, Batch: bytes.Clone(b), Repeat: repeat}
+		repeat = true
+		r, err := data.Append(ctx, &pb.AppendRequest{Batches: []*pb.ShardBatch{one}})
+		if err != nil {
+			return 0, "", err
+		}
+		return r.Results[0].Error, r.Results[0].Detail, nil
+	})
+}

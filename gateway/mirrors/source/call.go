@@ -1,0 +1,179 @@
+// Package source reads the stream and the lease tables that a mirror follows, through the public APIs of Kinesis
+// and DynamoDB. It has no call that changes anything, follows no redirect, and takes no address from a request (M9).
+package source
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"shardstream/gateway/outcall"
+	"shardstream/internal/foreign"
+)
+
+const (
+	// MaxAnswer is the size of the largest answer: 10 MiB in base64, and 10,000 keys that consist of escapes.
+	MaxAnswer = 32 << 20
+	// headerTimeout ends a call to a silent source. callTimeout leaves a slow link the time for the largest answer.
+	headerTimeout, callTimeout = 10 * time.Second, 2 * time.Minute
+	// freeAnswer is the size up to which an answer needs no reservation.
+	freeAnswer = 16 << 10
+)
+
+// Config describes a server. A URL can be aws.
+type Config struct {
+	URL, LeasesURL string
+	Region         string
+	Keys           aws.CredentialsProvider
+	Authorities    *x509.CertPool // nil: those of the system
+}
+
+// Server is a service with streams and tables.
+type Server struct {
+	Config
+	transport *http.Transport
+}
+
+// NewServer makes no call. Its idle connections close by themselves.
+func NewServer(c Config) *Server {
+	t := outcall.NewTransport((&net.Dialer{Timeout: headerTimeout}).DialContext, true)
+	t.ResponseHeaderTimeout, t.TLSClientConfig = headerTimeout, &tls.Config{RootCAs: c.Authorities}
+	return &Server{c, t}
+}
+
+// Error is a source's refusal. Its text has only the product's own words, so it may be stored (I31).
+type Error struct {
+	Text      string
+	Quote     foreign.Text // what the source has said
+	Throttled bool
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// IsThrottle reports whether the source only asks the caller to slow down.
+func IsThrottle(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Throttled
+}
+
+// Detail adds what the source has said to an error.
+func Detail(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e.Quote != (foreign.Text{}) {
+		return fmt.Errorf("%w (the source says: %w)", err, e.Quote)
+	}
+	return err
+}
+
+// Reserve waits until a caller may hold an answer of n bytes.
+type Reserve func(ctx context.Context, n int64) error
+
+type api struct{ service, target, contentType string }
+
+var (
+	kinesisAPI = api{"kinesis", "Kinesis_20131202.", "application/x-amz-json-1.1"}
+	tablesAPI  = api{"dynamodb", "DynamoDB_20120810.", "application/x-amz-json-1.0"}
+)
+
+// request is one call. about names its resource, such as "stream orders".
+type request struct {
+	api
+	op, about string
+	in        map[string]any
+	reserve   Reserve // may be nil
+}
+
+func (s *Server) call(ctx context.Context, r request, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	response, body, err := s.exchange(ctx, r)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot reach the source: %w", outcall.Explain(err))
+	case response.StatusCode != http.StatusOK:
+		return s.refusal(r, response, body)
+	case json.Unmarshal(body, out) != nil:
+		return r.misfit()
+	}
+	return nil
+}
+
+func (r request) misfit() error {
+	return &Error{Text: "the source's answer is not that of " + r.op + ": check the role's endpoint"}
+}
+
+func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
+	url := s.URL
+	if r.api == tablesAPI {
+		url = s.LeasesURL
+	}
+	in, _ := json.Marshal(r.in) // strings and numbers always encode
+	sent, err := http.NewRequestWithContext(ctx, http.MethodPost, outcall.Server(url, r.service, s.Region)+"/", bytes.NewReader(in))
+	if err != nil {
+		return nil, nil, err
+	}
+	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
+	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
+		return nil, nil, err
+	}
+	sent.Header["Idempotency-Key"] = nil // the transport then repeats a call that meets a closed idle connection
+	response, err := s.transport.RoundTrip(sent)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer response.Body.Close()
+	size := min(response.ContentLength, MaxAnswer)
+	var body bytes.Buffer
+	if size < 0 { // only a large answer of unknown size needs a reservation
+		if n, err := body.ReadFrom(io.LimitReader(response.Body, freeAnswer)); n < freeAnswer {
+			return response, body.Bytes(), err
+		}
+		size = MaxAnswer
+	}
+	if size > freeAnswer && r.reserve != nil {
+		if err := r.reserve(ctx, size); err != nil {
+			return nil, nil, err
+		}
+	}
+	body.Grow(int(min(size, max(0, response.ContentLength))) + bytes.MinRead)
+	_, err = body.ReadFrom(io.LimitReader(response.Body, size))
+	return response, body.Bytes(), err
+}
+
+// refusal names the cause of an error, and its remedy.
+func (s *Server) refusal(r request, response *http.Response, body []byte) error {
+	code, message := outcall.APIError(response.Header, body)
+	e := &Error{Quote: outcall.Quote(code, message), Throttled: outcall.IsThrottle(response.StatusCode, code)}
+	switch {
+	case e.Throttled:
+		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"
+	case code == "ResourceNotFoundException" && r.in["ShardId"] == nil:
+		e.Text = fmt.Sprintf("the source has no %s in the region %s: check the name, and the role's region and endpoint", r.about, s.Region)
+	case strings.HasPrefix(code, "AccessDenied"):
+		e.Text = fmt.Sprintf("the role lacks the right %s:%s on the %s at the source", r.service, r.op, r.about)
+	case strings.HasPrefix(code, "KMS"):
+		e.Text = fmt.Sprintf("the source can't decrypt the %s for the role, which needs kms:Decrypt on an enabled key: %v", r.about, foreign.Code(code))
+	case strings.Contains(code, "Signature"): // AWS's text can quote the session token
+		e.Text, e.Quote = "the source refuses the signature: check the role's secret key, and the gateway's clock", foreign.Text{}
+		if strings.Contains(message, "region") {
+			e.Text = "the source is not in the region " + s.Region + ": correct the role's region"
+		}
+	case code == "UnrecognizedClientException" || code == "InvalidClientTokenId" || code == "ExpiredTokenException":
+		e.Text = "the source does not know the role's access key, or that key has expired"
+	case code == "":
+		e.Text = fmt.Sprintf("the source answers %s with status %d: check the role's endpoint", r.op, response.StatusCode)
+	default:
+		e.Text = fmt.Sprintf("the source refuses %s for the %s: %v", r.op, r.about, foreign.Code(code))
+	}
+	return e
+}

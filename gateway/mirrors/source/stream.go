@@ -1,0 +1,238 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"shardstream/internal/lazy"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Stream is a stream of a server.
+type Stream struct {
+	*Server
+	Name string
+	arn  string // empty if the mirror gives only the name
+}
+
+var streamAddress = lazy.Regexp(`^(?:arn:aws[-a-z]*:kinesis:([a-z0-9-]+):\d{12}:stream/)?([a-zA-Z0-9_.-]{1,128})$`)
+
+// Open returns a stream by its name or ARN. It makes no call.
+func (s *Server) Open(address string) (*Stream, error) {
+	switch m := streamAddress().FindStringSubmatch(address); {
+	case m == nil:
+		return nil, errors.New("the source must be a stream's name, or an ARN such as arn:aws:kinesis:eu-west-1:111122223333:stream/orders")
+	case m[1] == "":
+		return &Stream{s, address, ""}, nil
+	case m[1] != s.Region:
+		return nil, fmt.Errorf("the source's ARN has the region %s, but the role has the region %s", m[1], s.Region)
+	default:
+		return &Stream{s, m[2], address}, nil
+	}
+}
+
+func (s *Stream) request(op string, in map[string]any) request {
+	switch {
+	case in["NextToken"] != nil: // it excludes the name
+	case s.arn != "":
+		in["StreamARN"] = s.arn
+	case op != "GetRecords":
+		in["StreamName"] = s.Name
+	}
+	return request{api: kinesisAPI, op: op, about: "stream " + s.Name, in: in}
+}
+
+// Summary has the identity and the settings of a stream.
+type Summary struct {
+	CreatedMs int64
+	Settings  *pb.FollowSource // without a stream's id
+}
+
+func millis(seconds float64) int64 { return int64(math.Round(seconds * 1000)) }
+
+// Describe calls DescribeStreamSummary.
+func (s *Stream) Describe(ctx context.Context) (Summary, error) {
+	var out struct {
+		StreamDescriptionSummary struct {
+			StreamStatus, RecordDistributionStrategy string
+			StreamCreationTimestamp                  float64
+			RetentionPeriodHours, MaxRecordSizeInKiB uint32
+			StreamModeDetails                        struct{ StreamMode string }
+		}
+	}
+	r := s.request("DescribeStreamSummary", map[string]any{})
+	err := s.call(ctx, r, &out)
+	d := out.StreamDescriptionSummary
+	switch {
+	case err != nil:
+		return Summary{}, err
+	case d.StreamCreationTimestamp <= 0 || d.RetentionPeriodHours == 0:
+		return Summary{}, r.misfit()
+	case d.StreamStatus == "CREATING" || d.StreamStatus == "DELETING":
+		return Summary{}, fmt.Errorf("the source's stream %s is %s", s.Name, d.StreamStatus)
+	}
+	settings := &pb.FollowSource{
+		Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, AutoDistribution: d.RecordDistributionStrategy == "AUTO",
+		MaxRecordKib: cmp.Or(d.MaxRecordSizeInKiB, 1024), RetentionHours: d.RetentionPeriodHours,
+	}
+	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
+		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
+	}
+	return Summary{millis(d.StreamCreationTimestamp), settings}, nil
+}
+
+// Shard is a shard that has not expired.
+type Shard struct {
+	*pb.SourceShard
+	End string // the EndingSequenceNumber; empty while the shard is open
+}
+
+// Find returns the shard with a number in a sorted list. It has no SourceShard if there is none.
+func Find(shards []Shard, number uint32) Shard {
+	if i, ok := slices.BinarySearchFunc(shards, number, func(s Shard, n uint32) int { return cmp.Compare(s.Number, n) }); ok {
+		return shards[i]
+	}
+	return Shard{}
+}
+
+// maxShards ends a listing that never does.
+const maxShards = 1 << 20
+
+var errLayout = errors.New("the source's sequence numbers or shard ids have another layout than those of AWS, so a mirror can't keep them")
+
+// parseNumber accepts only numbers that a mirror can write again (M2).
+func parseNumber(text string) (stream.SequenceNumber, error) {
+	var written [56]byte
+	n, err := stream.ParseSequence(text)
+	if err != nil || n.Behind || string(n.Append(written[:0])) != text {
+		return n.SequenceNumber, errLayout
+	}
+	return n.SequenceNumber, nil
+}
+
+type listedShard struct {
+	ShardID, ParentShardID, AdjacentParentShardID string
+	HashKeyRange                                  struct{ StartingHashKey, EndingHashKey string }
+	SequenceNumberRange                           struct{ StartingSequenceNumber, EndingSequenceNumber string }
+}
+
+func (l listedShard) parse() (Shard, error) {
+	start, err := parseNumber(l.SequenceNumberRange.StartingSequenceNumber)
+	low, hasLow := stream.ParseHashKey(l.HashKeyRange.StartingHashKey)
+	high, hasHigh := stream.ParseHashKey(l.HashKeyRange.EndingHashKey)
+	end := l.SequenceNumberRange.EndingSequenceNumber
+	if _, errEnd := stream.ParseSequence(end); err != nil || !hasLow || !hasHigh || l.ShardID != stream.ShardName(start.Shard) || end != "" && errEnd != nil {
+		return Shard{}, errLayout
+	}
+	sh := &pb.SourceShard{Number: start.Shard, Range: metadata.NewHashRange(stream.HashRange{Start: low, End: high}), CreatedS: start.Created}
+	for _, name := range strings.Fields(l.ParentShardID + " " + l.AdjacentParentShardID) {
+		parent, ok := stream.ParseShardName(name)
+		if !ok {
+			return Shard{}, errLayout
+		}
+		sh.Parents = append(sh.Parents, parent)
+	}
+	return Shard{sh, end}, nil
+}
+
+// Shards lists all shards, by number. It uses no filter, because older servers ignore those.
+func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
+	for in := (map[string]any{}); ; {
+		var out struct {
+			Shards    []listedShard
+			NextToken string
+		}
+		r := s.request("ListShards", in)
+		if err := s.call(ctx, r, &out); err != nil {
+			return nil, err
+		}
+		for _, l := range out.Shards {
+			sh, err := l.parse()
+			if err != nil {
+				return nil, err
+			}
+			shards = append(shards, sh)
+		}
+		switch in = (map[string]any{"NextToken": out.NextToken}); {
+		case len(shards) == 0 || len(shards) > maxShards || len(out.Shards) == 0 && out.NextToken != "":
+			return nil, r.misfit()
+		case out.NextToken == "":
+			slices.SortFunc(shards, func(a, b Shard) int { return cmp.Compare(a.Number, b.Number) })
+			return shards, nil
+		}
+	}
+}
+
+// Position is the record with a number, or else the first one from a time on, or else the oldest one.
+type Position struct {
+	Number string
+	FromMs int64
+}
+
+// Iterator calls GetShardIterator.
+func (s *Stream) Iterator(ctx context.Context, shard uint32, p Position) (string, error) {
+	in := map[string]any{"ShardId": stream.ShardName(shard), "ShardIteratorType": "TRIM_HORIZON"}
+	if p.Number != "" {
+		in["ShardIteratorType"], in["StartingSequenceNumber"] = "AT_SEQUENCE_NUMBER", p.Number
+	} else if p.FromMs != 0 {
+		in["ShardIteratorType"], in["Timestamp"] = "AT_TIMESTAMP", float64(p.FromMs)/1000
+	}
+	var out struct{ ShardIterator string }
+	r := s.request("GetShardIterator", in)
+	if err := s.call(ctx, r, &out); err != nil || out.ShardIterator == "" {
+		return "", cmp.Or(err, r.misfit())
+	}
+	return out.ShardIterator, nil
+}
+
+// Record is a record of the source.
+type Record struct {
+	Number    stream.SequenceNumber
+	ArrivalMs int64
+	Key, Data []byte
+}
+
+// Page is an answer of GetRecords.
+type Page struct {
+	Records  []Record
+	Next     string // empty at the end of a closed shard
+	BehindMs int64
+}
+
+// Records calls GetRecords. It calls reserve before it reads a large answer.
+func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
+	var out struct {
+		Records []struct {
+			SequenceNumber, PartitionKey string
+			ApproximateArrivalTimestamp  float64
+			Data                         []byte
+		}
+		NextShardIterator  string
+		MillisBehindLatest float64
+	}
+	r := s.request("GetRecords", map[string]any{"ShardIterator": iterator, "Limit": limit})
+	r.reserve = reserve
+	// An answer without records or an iterator, such as {} from a proxy, must not pass for the shard's end (M4).
+	if err := s.call(ctx, r, &out); err != nil || out.Records == nil {
+		return Page{}, cmp.Or(err, r.misfit())
+	}
+	p := Page{make([]Record, len(out.Records)), out.NextShardIterator, int64(math.Ceil(out.MillisBehindLatest))}
+	for i, record := range out.Records {
+		n, err := parseNumber(record.SequenceNumber)
+		if err != nil {
+			return Page{}, err
+		}
+		if len(record.PartitionKey) > math.MaxUint16 || record.ApproximateArrivalTimestamp <= 0 {
+			return Page{}, r.misfit()
+		}
+		p.Records[i] = Record{n, millis(record.ApproximateArrivalTimestamp), []byte(record.PartitionKey), record.Data}
+	}
+	return p, nil
+}

@@ -23,6 +23,13 @@ const limitedRole = `roles:
       - name: charge
         url: http://127.0.0.1:1
         concurrency: 2
+    access-key: a
+    secret-key: hush
+    kinesis:
+      endpoint: http://127.0.0.1:1
+      streams:
+        - orders-test
+        - clicks
 `
 
 // probe returns what the role lake can do.
@@ -32,7 +39,12 @@ func probe(s *Set) (can []string) {
 		return nil
 	}
 	catalog, f := r.Catalog(&pb.ChannelTable{BucketArn: "arn:aws:s3tables:us-east-1:000000000000:bucket/other"}), s.Function("charge")
+	mayMirror := func(name string) bool {
+		_, err := s.Source(lake, name)
+		return err == nil
+	}
 	for right, has := range map[string]bool{
+		"orders": mayMirror("orders"), "orders-test": mayMirror("orders-test"), "clicks": mayMirror("clicks"),
 		"lake": r.allows("lake") == nil, "lake-test": r.allows("lake-test") == nil, "logs": r.allows("logs") == nil,
 		"owner": !r.checkOwner, "warehouse": catalog.URL != "" && catalog.Warehouse != "lake",
 		"charge": f != nil, "calls": f != nil && f.Slots() > 2,
@@ -65,7 +77,11 @@ func TestSlipsInTheRolesFile(t *testing.T) {
 			}
 		}
 	}
-	next, err := old.Next(t.Context(), []byte(strings.NewReplacer("- logs", "- lake", "  functions", "- functions").Replace(limitedRole)))
+	next, err := old.Next(t.Context(), []byte(strings.NewReplacer("- logs", "- lake", "- clicks", "- orders").Replace(limitedRole)+"  - endpoint: aws\n"))
+	if err != nil || !slices.Equal(slices.Sorted(slices.Values(probe(next))), []string{"charge", "lake-test", "orders-test"}) {
+		t.Errorf("a faulty file must remove rights, and add none: %+v, %v", next, err)
+	}
+	next, err = old.Next(t.Context(), []byte(strings.NewReplacer("- logs", "- lake", "  functions", "- functions").Replace(limitedRole)))
 	if err != nil || !slices.Equal(probe(next), []string{"lake-test"}) {
 		t.Errorf("a faulty file must remove rights, and add none: %+v, %v", next, err)
 	}

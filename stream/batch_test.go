@@ -166,6 +166,9 @@ func FuzzBatch(f *testing.F) {
 	encrypted := buildEncrypted(aead, ShardID{1, 2}, 3, []Record{{PartitionKey: []byte("key"), Data: []byte("data")}, {Data: []byte("x"), ExplicitHash: true}})
 	encrypted.Stamp(1, 2, 3)
 	f.Add([]byte(encrypted))
+	mirrored, _ := buildMirrored(2, []Record{{PartitionKey: []byte("key"), Data: []byte("data")}, {Data: []byte("x")}})
+	f.Add([]byte(mirrored))
+	f.Add([]byte(mirrored.EncryptCopy(aead, 3)))
 	f.Add([]byte{})
 	f.Add(bytes.Repeat([]byte{0xff}, BatchHeaderSize))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -187,7 +190,7 @@ func FuzzBatch(f *testing.F) {
 				end++
 				n += RecordHeaderSize + len(r.PartitionKey) + len(r.Data)
 			}
-			if end != b.End() || n != len(b)-BatchHeaderSize {
+			if end != b.End() || n != len(b)-b.headerLen() {
 				t.Fatalf("the records end at %d and have %d bytes", end, n)
 			}
 		}

@@ -16,6 +16,10 @@ func TestEachFormHasTheSameRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		records := append(rapid.SliceOfN(anyRecord(), 0, 6).Draw(t, "records"), Record{Data: make([]byte, rapid.IntRange(50_000, 300_000).Draw(t, "zeros"))})
 		plain, codec := build(ShardID{1, 2}, records), rapid.SampledFrom([]Codec{NoCodec, S2, Zstd}).Draw(t, "codec")
+		var origins []Origin
+		if rapid.Bool().Draw(t, "mirrored") {
+			plain, origins = buildMirrored(5, records)
+		}
 		b := slices.Clone(plain)
 		if codec != NoCodec {
 			b = b.Compress(nil, codec)
@@ -26,11 +30,17 @@ func TestEachFormHasTheSameRecords(t *testing.T) {
 		if rapid.Bool().Draw(t, "encrypted") {
 			b = b.EncryptCopy(aead, 3)
 		}
+		if origins != nil && b.Base() != 5 {
+			t.Fatalf("the batch expects the offset %d", b.Base())
+		}
 		plain.Stamp(4, 5, 6)
 		b.Stamp(4, 5, 6)
 		b, err := CheckBatch(b)
 		if err != nil || b.RecordBytes() != plain.RecordBytes() || !slices.Equal(slices.Collect(b.Ordinals()), slices.Collect(plain.Ordinals())) {
 			t.Fatalf("the outline differs: %v", err)
+		}
+		if origins != nil && !slices.Equal(originsOf(b), origins) {
+			t.Fatalf("the origins are %v, want %v", originsOf(b), origins)
 		}
 		from := 0
 		if b.Encrypted() {
@@ -74,11 +84,14 @@ func TestStatedSizeBoundsTheMemory(t *testing.T) {
 }
 
 func FuzzUnpack(f *testing.F) {
-	plain := build(ShardID{}, []Record{{PartitionKey: []byte("k"), Data: bytes.Repeat([]byte("abc"), 200)}, {Data: []byte("d"), Ordinal: 1}})
+	records := []Record{{PartitionKey: []byte("k"), Data: bytes.Repeat([]byte("abc"), 200)}, {Data: []byte("d"), Ordinal: 1}}
+	mirrored, _ := buildMirrored(0, records)
 	aead := wideGCM(f, 7)
 	for _, codec := range []Codec{S2, Zstd} {
-		f.Add([]byte(plain.Compress(nil, codec)))
-		f.Add([]byte(plain.Compress(nil, codec).EncryptCopy(aead, 1)))
+		for _, plain := range []Batch{build(ShardID{}, records), mirrored} {
+			f.Add([]byte(plain.Compress(nil, codec)))
+			f.Add([]byte(plain.Compress(nil, codec).EncryptCopy(aead, 1)))
+		}
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if raw = slices.Clone(raw); len(raw) >= BatchHeaderSize {
@@ -88,7 +101,7 @@ func FuzzUnpack(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if len(slices.Collect(b.Sizes())) != b.Count() || len(slices.Collect(b.Ordinals())) != b.Count() {
+		if len(slices.Collect(b.Sizes())) != b.Count() || len(slices.Collect(b.Ordinals())) != b.Count() || len(originsOf(b)) != b.Count() {
 			t.Fatal("the outline has another number of records")
 		}
 		if b.Encrypted() {

@@ -115,6 +115,8 @@ type drop string
 func request(x any) *pb.LeaseRequest {
 	r := new(pb.LeaseRequest)
 	switch x := x.(type) {
+	case *pb.LeaseRequest:
+		return x
 	case *pb.Table:
 		r.Call = &pb.LeaseRequest_CreateTable{CreateTable: x}
 	case *pb.UpdateTable:

@@ -144,6 +144,32 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	}
 }
 
+func TestOnlyItsMirrorChangesACopy_M5(t *testing.T) {
+	by := func(mirror string, x any) *pb.LeaseRequest {
+		r := request(x)
+		r.Mirror = mirror
+		return r
+	}
+	s, copied, release := sampleStore(t, DefaultLimits), definition("copy"), &pb.UpdateTable{Name: "copy", Release: true}
+	copied.Mirror = "m"
+	must(t, s, by("m", copied), definition(OwnPrefix+"x"), by("m", transact("", put(OwnPrefix+"x", sample()), put("copy", sample()))))
+	changes := []any{del("copy", "a"), transact("", put(OwnPrefix+"x", sample()), put("copy", sample())), release, drop("copy")}
+	for _, change := range changes {
+		if f := refused(t, s, change, "is a mirror's copy"); f.Copied.GetName() != "copy" || f.Copied.GetMirror() != "m" {
+			t.Errorf("the refusal names %v", f.Copied)
+		}
+		refused(t, s, by("other", change), "no longer a copy")
+	}
+	if out := must(t, s, &pb.SearchItems{Table: "copy"}); len(out.Items) != 1 {
+		t.Errorf("a client reads %d items", len(out.Items))
+	}
+	must(t, s, by("m", release))
+	for _, change := range changes {
+		refused(t, s, by("m", change), "no longer a copy")
+		must(t, s, change)
+	}
+}
+
 func TestTokenLastsTenMinutes(t *testing.T) {
 	s := sampleStore(t, DefaultLimits)
 	s.limits.Tokens = 1

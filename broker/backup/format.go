@@ -41,7 +41,7 @@ const (
 	formatVersion = 1
 	// formatWithOmissions marks an incomplete backup, which earlier releases would restore without a warning.
 	formatWithOmissions = 2
-	// formatCompressed marks a backup with compressed chunks, which earlier releases would report as missing.
+	// formatCompressed marks a backup with compressed or mirrored chunks, which earlier releases would report as missing.
 	formatCompressed = 3
 	seriesDir        = "series/"
 	manifestsDir     = "backups/"

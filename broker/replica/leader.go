@@ -348,9 +348,6 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if r.view.Stranded && !o.Rewrite {
 		return 0, 0, errStranded(op, r.key.Shard)
 	}
-	if b.HasOrigins() != r.view.Mirrored {
-		return 0, 0, stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
-	}
 	l := r.lead
 	now := r.env.Elapsed()
 	switch first, records := r.repeats.find(b, o.Part); records {
@@ -364,6 +361,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	}
 	if !r.view.Open && !o.Rewrite {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s accepts no records now", r.key.Shard)
+	}
+	if b.HasOrigins() != r.view.Mirrored {
+		return 0, 0, stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
 	}
 	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)

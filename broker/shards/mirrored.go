@@ -39,8 +39,7 @@ func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after b
 	})
 }
 
-// findOrigin returns the first visible offset whose origin has reached a position, or the high watermark. Its steps
-// double from near on, because most readers are close to the end, and older batches cost a read of the disk or the archive.
+// findOrigin returns the offset of the first visible record whose origin has reached a position, or the high watermark.
 func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, reached func(stream.Origin) bool) (stream.Offset, error) {
 	hi, err := s.Latest()
 	if err != nil {
@@ -50,9 +49,16 @@ func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, re
 	if err != nil {
 		return 0, err
 	}
+	return searchOrigins(lo, hi, near, reached, func(o stream.Offset) (stream.Batch, error) { return h.batchFrom(ctx, s, o) })
+}
+
+// searchOrigins returns the offset of the first record in [lo, hi) whose origin has reached a position, or hi. Its steps
+// double from near on, because most readers are close to the end, and older batches cost a read of the disk or the archive.
+func searchOrigins(lo, hi, near stream.Offset, reached func(stream.Origin) bool, batchFrom func(stream.Offset) (stream.Batch, error)) (stream.Offset, error) {
+	found := hi // no record lies in [hi, found)
 	for step := stream.Offset(1); lo < hi; {
 		probe := min(max(near, lo), hi-1)
-		b, err := h.batchFrom(ctx, s, probe)
+		b, err := batchFrom(probe)
 		if err != nil {
 			return 0, err
 		}
@@ -64,7 +70,7 @@ func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, re
 		from, to := max(b.Base(), lo), min(b.End(), hi)
 		switch first := from + stream.Offset(sort.Search(int(to-from), func(i int) bool { return reached(b.Origin(from + stream.Offset(i))) })); first {
 		case from:
-			hi = min(from, probe)
+			found, hi = from, min(from, probe)
 			near = hi - min(step, (hi-lo+1)/2)
 		case to:
 			lo = to
@@ -73,7 +79,7 @@ func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, re
 			return first, nil
 		}
 	}
-	return hi, nil
+	return found, nil
 }
 
 // batchFrom returns the first visible batch that ends after an offset, or nil.

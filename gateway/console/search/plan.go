@@ -131,6 +131,14 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	if sh.next >= end {
 		return notFound("Shard %d has no record at or after this sequence number.", n.Shard)
 	}
+	if listed.Mirrored && n.Counter != 0 && !n.Behind { // the leader leads a number without a record to the next record
+		after, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAfterSequenceNumber, &text, nil)
+		if failure != nil {
+			return failure
+		} else if after == offset {
+			return notFound("Shard %d has no record with this sequence number. The record has expired, or the mirror has not copied it.", n.Shard)
+		}
+	}
 	sh.stage, sh.end, s.answer.Shards = placed, sh.next+1, 1
 	if q.FromMs > 0 || q.ToMs != nil {
 		if start, end, err = s.locateRange(s.call.Context(), sh, q.FromMs, q.ToMs); err != nil {

@@ -66,7 +66,7 @@ func (c cursor) place(v *metadata.Stream) []*shard {
 			s.placed = true // a live tail reads new shards from their start
 		case c.positions[s.Number].Value > 0:
 			s.placed, s.next = true, c.positions[s.Number].Value-1
-		case s.isClosed() && s.LastArrivalMs != 0 && s.LastArrivalMs < c.fromMs:
+		case s.isClosed() && !s.Mirrored && s.LastArrivalMs != 0 && s.LastArrivalMs < c.fromMs:
 			s.placed, s.next = true, s.FinalOffset
 		}
 		s.next = s.era.Follow(listed, s.next)

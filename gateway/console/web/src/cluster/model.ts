@@ -5,7 +5,7 @@ export interface Finding {
   severity: "critical" | "warning" | "note";
   what: string;
   do?: string;
-  consumer?: { reason: string };
+  consumer?: { kind?: string; reason: string };
 }
 
 export interface ClusterNode {
@@ -70,11 +70,12 @@ export function verdict(cluster: Cluster): Answer {
   const silent = silentNodes(cluster);
   if (silent.length === nodes.length)
     return { headline: "This gateway reaches no broker", rest: ", so its puts and reads fail." };
-  const inTrouble = cluster.findings.some(
+  const inTrouble = cluster.findings.filter(
     (f) => f.consumer && !["filters-all", "unknown"].includes(f.consumer.reason),
   );
-  if (cluster.healthy && inTrouble)
-    return { headline: "The cluster is healthy", rest: ", but consumers need attention." };
+  const who = new Set(inTrouble.map((f) => (f.consumer!.kind === "mirror" ? "mirrors" : "consumers")));
+  if (cluster.healthy && who.size > 0)
+    return { headline: "The cluster is healthy", rest: `, but ${[...who].join(" and ")} need attention.` };
   if (cluster.healthy)
     return {
       headline: "The cluster is healthy",

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { formatDuration, formatPercent } from "../lib/format";
 import { usePoll } from "../lib/hooks";
+import { useMirrors } from "../mirrors/model";
 import { Button, Card, ErrorNotice, Field } from "../ui";
 import { inject, prepareStream, testStream, undo, useFaults } from "./model";
 import type { FaultSpec, Streams } from "./model";
@@ -26,6 +27,7 @@ export function BreakIt() {
   const [stream, setStream] = useState(testStream);
   const [rate, setRate] = useState(0.5);
   const streams = usePoll<Streams>(status?.allowed ? "streams" : null, 5000).data?.streams ?? [];
+  const mirrors = useMirrors(stream !== testStream);
   if (!status?.allowed) return null;
   const names = [...new Set([testStream, ...streams.map(({ name }) => name), stream])];
   const common = { durationMs, change };
@@ -76,7 +78,11 @@ export function BreakIt() {
           )}
           <ErrorNotice error={error} />
         </div>
-        <TestPuts key={stream} stream={stream} />
+        {mirrors.has(stream) ? (
+          <p class="muted">This stream is a mirror, so it takes no test puts.</p>
+        ) : (
+          <TestPuts key={stream} stream={stream} />
+        )}
       </div>
     </Card>
   );

@@ -1,6 +1,7 @@
 import { useSession } from "../access/session";
 import { capitalize, formatBytes, formatNumber, plural } from "../lib/format";
 import type { Poll } from "../lib/hooks";
+import { useIsMirror } from "../mirrors/model";
 import { useSizes } from "../streams/sizes";
 import { printable } from "../tail/render";
 import { Badge, Card, Code, Loaded, Notice, type Parent, Stat, Table } from "../ui";
@@ -84,9 +85,14 @@ function Setting({ label, value, children }: Parent & { label: string; value: st
 const formatRecordSize = (kiB = 1024) => (kiB % 1024 ? `${formatNumber(kiB)} KiB` : formatBytes(kiB * 1024));
 
 function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => void }) {
-  const change = (form: forms.Form) => <FormButton small text="Change" form={form} onDone={onChange} />;
+  const isMirror = useIsMirror();
+  const change = (form: forms.Form) =>
+    !isMirror && <FormButton small text="Change" form={form} onDone={onChange} />;
   return (
     <Card title="Capacity">
+      {isMirror && (
+        <p class="muted">A mirror follows its source. You can change these settings after its promotion.</p>
+      )}
       <Setting label="Retention" value={plural(stream.retentionHours, "hour")}>
         {change(forms.changeRetention(stream))}
       </Setting>
@@ -94,7 +100,7 @@ function CapacityCard({ stream, onChange }: { stream: Stream; onChange: () => vo
         {change(forms.changeMode(stream))}
       </Setting>
       <Setting label="Open shards" value={formatNumber(stream.shards)}>
-        {stream.mode === "PROVISIONED" ? (
+        {stream.mode === "PROVISIONED" || isMirror ? (
           change(forms.changeShardCount(stream))
         ) : (
           <small class="muted">Automatic in on-demand mode</small>

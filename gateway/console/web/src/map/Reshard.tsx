@@ -3,6 +3,7 @@ import { kinesis } from "../lib/api";
 import { awsCommand } from "../lib/cli";
 import { formatPercent, shardId } from "../lib/format";
 import { useAction } from "../lib/hooks";
+import { useIsMirror } from "../mirrors/model";
 import { hotShare } from "../streams/heat";
 import { Button, Code, Dialog, ErrorNotice, Field, Notice } from "../ui";
 import { BusiestKey } from "./BusiestKeys";
@@ -27,7 +28,7 @@ export function ReshardButtons({ shard, ...context }: Context & { shard: Shard }
   // An open dialog keeps its shards, even if the selection moves.
   const [parents, setParents] = useState<Shard[]>([]);
   const { stream } = context;
-  const obstacle = obstacleOf(stream, shard);
+  const obstacle = obstacleOf(stream, shard, useIsMirror());
   const neighbours = stream.open.filter(
     (other) => other.end + 1n === shard.start || other.start === shard.end + 1n,
   );
@@ -58,9 +59,10 @@ export function ReshardButtons({ shard, ...context }: Context & { shard: Shard }
   );
 }
 
-function obstacleOf(stream: Stream, shard: Shard) {
+function obstacleOf(stream: Stream, shard: Shard, isMirror: boolean) {
   if (shard.closedMs)
     return "This shard takes no more records. Consumers can read its records until they expire.";
+  if (isMirror) return "A mirror has the shards of its source. Split or merge them there.";
   if (stream.onDemand)
     return "An on-demand stream chooses its own shards. To split or merge by hand, make the stream provisioned in Settings.";
   if (stream.status !== "ACTIVE")

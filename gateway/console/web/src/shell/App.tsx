@@ -6,6 +6,8 @@ import { formatBytes, plural } from "../lib/format";
 import { firstTab, streamHref, useRoute } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { putRecord } from "../manage/forms";
+import { MirrorCard } from "../mirrors/Mirror";
+import { IsMirror, useMirrors } from "../mirrors/model";
 import { layout } from "../records/view";
 import { pages, streamTabs } from "../routes";
 import { useSizes } from "../streams/sizes";
@@ -62,17 +64,19 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
   const unreachable = [".", ".."].includes(stream) && ["map", "tail", "search", "metrics"].includes(tab);
   const { sizes, refresh } = useSizes(stream);
   const size = sizes.get(stream);
+  const mirror = useMirrors().get(stream);
   return (
-    <>
+    <IsMirror.Provider value={!!mirror}>
       <div>
         <PageHeader title={stream}>
-          <FormButton form={putRecord(stream)} onDone={refresh} />
+          {!mirror && <FormButton form={putRecord(stream)} onDone={refresh} />}
         </PageHeader>
         <p class="stream-size muted">
           {size &&
             `${size.partial ? "At least " : ""}${plural(size.records, "record")}, ${formatBytes(size.bytes)}`}
           {(size?.compressionRatio ?? 1) > 1 && `, compressed about ${size?.compressionRatio} times`}
         </p>
+        {mirror && <MirrorCard mirror={mirror} />}
         <nav class="tabs" aria-label="Stream">
           {streamTabs.map(({ path, title }) => (
             <a
@@ -91,7 +95,7 @@ function StreamPage({ stream, tab }: { stream: string; tab: string }) {
       ) : (
         <View stream={stream} />
       )}
-    </>
+    </IsMirror.Provider>
   );
 }
 

@@ -17,6 +17,8 @@ import { streamHref } from "../lib/router";
 import { FormButton } from "../manage/FormDialog";
 import { createStream } from "../manage/forms";
 import { CredentialsWarnings, PolicyWarnings, usePolicyWarnings } from "../manage/PolicyWarnings";
+import { MirrorBadges } from "../mirrors/Mirror";
+import { useMirrors, type Mirror } from "../mirrors/model";
 import { Badge, Card, Code, Empty, FilterInput, Loaded, Meter, PageHeader, Table, type Column } from "../ui";
 import { heatTone, hotShare } from "./heat";
 import { useSizes, type Size } from "./sizes";
@@ -41,7 +43,7 @@ interface StreamLoad {
   partial?: boolean;
 }
 
-type Row = StreamSummary & { load?: StreamLoad; size?: Size; consumers: Consumer[] };
+type Row = StreamSummary & { load?: StreamLoad; size?: Size; mirror?: Mirror; consumers: Consumer[] };
 
 export function StreamList() {
   const list = usePoll<{ streams: StreamSummary[] }>("streams");
@@ -49,6 +51,7 @@ export function StreamList() {
   const lag = usePoll<{ consumers: Consumer[] }>("consumers", 15_000);
   const warnings = usePolicyWarnings();
   const { sizes } = useSizes();
+  const mirrors = useMirrors();
   const consumers = lag.data && !lag.error ? lag.data.consumers : [];
   const loads = new Map(load.data && !load.error ? Object.entries(load.data.streams) : []);
   return (
@@ -73,6 +76,7 @@ export function StreamList() {
                 ...stream,
                 load: loads.get(stream.name),
                 size: sizes.get(stream.name),
+                mirror: mirrors.get(stream.name),
                 consumers: consumers.filter((c) => c.stream === stream.name),
               }))}
             />
@@ -180,13 +184,14 @@ function Summary({ rows }: { rows: Row[] }) {
 
 const shardHref = (stream: string, shard: number) => streamHref(stream, "map", { shard: String(shard) });
 
-function Name({ name, status, load, size, consumers, protected: isProtected }: Row) {
+function Name({ name, status, load, size, mirror, consumers, protected: isProtected }: Row) {
   return (
     <div class="row">
       <a class="breakable" href={streamHref(name)}>
         <strong>{name}</strong>
       </a>
       {status !== "ACTIVE" && <Badge tone="info">{capitalize(status.toLowerCase())}</Badge>}
+      {mirror && <MirrorBadges mirror={mirror} />}
       {isProtected && <Badge>Protected</Badge>}
       {!!load?.throttled && <Badge tone="bad">Throttled</Badge>}
       {consumers.some(isStopped) && <Badge tone="warn">Consumer stopped</Badge>}

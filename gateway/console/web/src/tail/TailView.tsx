@@ -1,6 +1,7 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { formatDateTime, formatNumber, plural } from "../lib/format";
 import { currentQuery, replaceQuery, streamHref, useRoute } from "../lib/router";
+import { useIsMirror } from "../mirrors/model";
 import { both } from "../records/conditions";
 import { RecordList } from "../records/RecordList";
 import { layout } from "../records/view";
@@ -30,6 +31,7 @@ export function TailView({ stream }: { stream: string }) {
   const filter = useMemo(() => compileFilter(texts), [texts.key, texts.text, texts.path]);
   const { poll, fromMs, paused, pause, resume, restart } = useTail(stream, filter);
   const replay = fromMs !== undefined;
+  const isMirror = useIsMirror();
   const searchHref = streamHref(stream, "search", [
     ...Object.entries(toAddress({ key: texts.key, text: texts.text, json: texts.path })),
     ...layout(),
@@ -64,7 +66,10 @@ export function TailView({ stream }: { stream: string }) {
               )}
               {tail.received === 0 ? (
                 <Empty title={replay ? "No records since that time" : "Waiting for records"}>
-                  <p>New records of all shards appear here. Choose “Put a record” to send a test record.</p>
+                  <p>
+                    New records of all shards appear here.
+                    {!isMirror && " Choose “Put a record” to send a test record."}
+                  </p>
                 </Empty>
               ) : (
                 <RecordList

@@ -90,6 +90,11 @@ func TestValues(t *testing.T) {
 		// With --reuse-values, the values of an earlier release lack these.
 		{"{auth: {kubernetesAudience: null}, gateway: {serviceAccountAnnotations: null}}", gateway, `"automountServiceAccountToken":false`, "serviceAccountName"},
 		{"functions: {charge: 'http://charge:9100'}", gateway, `"--function=charge=http://charge:9100"`, ""},
+		// A mirror's ca-file is another key of the roles' Secret, and its source can be anywhere.
+		{"channels: {secret: roles}", gateway, `"--delivery-roles=/etc/shardstream/channels/roles.yaml"`, ""},
+		{"channels: {secret: roles}", gateway, `{"mountPath":"/etc/shardstream/channels","name":"channels","readOnly":true}`, ""},
+		{"channels: {secret: roles}", gateway, `"secretName":"roles"`, `"items"`},
+		{"channels: {secret: roles}", "NetworkPolicy/shardstream-broker", `"policyTypes":["Ingress"]`, "egress"},
 		{"secrets: {keys: mine}", gateway, `"secretName":"mine"`, "shardstream-keys"},
 		{"monitoring: {jobPrefix: shardstream-eu, serviceMonitor: {enabled: true}}", "ServiceMonitor/shardstream", `"shardstream-eu-$1"`, ""},
 		{"monitoring: {jobPrefix: shardstream-eu, prometheusRule: {enabled: true}}", "PrometheusRule/shardstream", `job=\"shardstream-eu-broker\"`, `"shardstream-.+`},

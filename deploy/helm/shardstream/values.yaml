@@ -94,9 +94,10 @@ auth:
   # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/kubernetes.md.
   kubernetesAudience: ""
 
-# Where channels may deliver. docs/channels.md has the steps.
+# Where channels may deliver, and which streams mirrors may copy. docs/channels.md and docs/kubernetes.md have the steps.
 channels:
-  # Your Secret with roles.yaml. Empty means that the gateways refuse to create channels.
+  # Your Secret with roles.yaml. Empty means that the gateways refuse to create channels and mirrors.
+  # All its keys are files in /etc/shardstream/channels, so it can also hold a source's ca-file.
   secret: ""
   # Your ConfigMap with the JSON Schemas of tables. Its key NAME.json is the schema default/NAME.
   schemas: ""

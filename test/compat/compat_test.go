@@ -60,7 +60,7 @@ func (p program) run(t *testing.T, env []string, args ...string) ([]byte, error)
 }
 
 // features names the parts that the first release lacks.
-type features struct{ certs, tenants, queues, leases, channels, archive, backups, undelete, mappings, compression bool }
+type features struct{ certs, tenants, queues, leases, channels, archive, backups, undelete, mappings, compression, mirrors bool }
 
 // features finds the program's features in its help. Tenants came with certificates.
 func (p program) features(t *testing.T) features {
@@ -75,7 +75,7 @@ func (p program) features(t *testing.T) features {
 	return features{
 		certs: has("certs"), tenants: has("certs"), queues: has("queue"), leases: has("consumers"), channels: has("channel"), backups: has("backup"),
 		archive: strings.Contains(dev, "--archive="), undelete: strings.Contains(dev, "--keep-deleted="), mappings: has("mapping"),
-		compression: strings.Contains(dev, "--compression="),
+		compression: strings.Contains(dev, "--compression="), mirrors: has("mirror"),
 	}
 }
 

@@ -29,6 +29,11 @@ const (
 tenants:
   - {name: shop, streams: [again*], quotas: {streams: 1, stored-bytes: 1000000000, requests-per-second: 10000}}
 `
+	// roles has the default role of channels, and a role whose source is the site itself.
+	roles = `roles:
+  - {arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: %q, buckets: [lake]}
+  - {arn: "arn:aws:iam::000000000000:role/self", access-key: ADMIN, secret-key: ` + secret + `, region: us-east-1, kinesis: {endpoint: %q, streams: [source]}}
+`
 )
 
 // site is an installation: `dev`, or brokers and a gateway. It keeps its directories, ports and
@@ -66,7 +71,6 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 	s.Env = append(p.command(t.Context(), nil).Env, "SHARDSTREAM_CONFIG="+s.path("config.yaml"), "SHARDSTREAM_KEEP_DELETED=24h")
 	if f.channels {
 		must(t, os.MkdirAll(s.path("buckets", "lake"), 0o700))
-		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ENDPOINT=file://"+s.path("buckets"))
 	}
 	if f.mappings {
 		function := httptest.NewServer(&s.handler)
@@ -86,6 +90,13 @@ func newSite(t *testing.T, p program, f features, nodes ...string) *site {
 		role = cluster.Dev
 	}
 	s.endpoint = s.Add(role, string(role)).Endpoint()
+	switch { // a gateway takes only one of these settings
+	case f.mirrors:
+		must(t, os.WriteFile(s.path("roles.yaml"), fmt.Appendf(nil, roles, "file://"+s.path("buckets"), s.endpoint), 0o600))
+		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ROLES="+s.path("roles.yaml"))
+	case f.channels:
+		s.Env = append(s.Env, "SHARDSTREAM_DELIVERY_ENDPOINT=file://"+s.path("buckets"))
+	}
 	s.operator = []string{
 		"SHARDSTREAM_ENDPOINT=" + s.endpoint, "SHARDSTREAM_BROKER=" + s.Addresses(),
 		"AWS_ACCESS_KEY_ID=" + admin, "AWS_SECRET_ACCESS_KEY=" + secret,

@@ -68,6 +68,11 @@ func (w *work) view(t *testing.T, s *site) m {
 	if s.mappings {
 		command("mapping", "describe", "charge")
 	}
+	if s.mirrors {
+		v["records of copy"] = s.records(t, "copy")
+		call(kinesis+"DescribeStream", "copy", m{"StreamName": "copy"})
+		command("mirror", "status", "copy")
+	}
 	return v
 }
 
@@ -101,10 +106,11 @@ func (w *work) checkRights(t *testing.T, s *site) {
 var (
 	// passing matches the paths of a view whose values change with time, with a restart or by the view itself.
 	passing = regexp.MustCompile(`\.(leader|epoch|inSync|replicas|archived|oldestSeconds|seconds|estimated|active|workers|renewedMs|unattended|receiptHandle|receiveCount|neededUntil)$` +
-		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio)$`)
+		`|shardList\[\d+\]\.start$|^stream .*\.(records|bytes|partial|compressionRatio)$` +
+		`|^mirror .*\.(gateway|nowMs|lagSeconds|caughtUpMs|error|errorSinceMs|troubles)$`)
 	// restoreChanges matches what a restore changes. It closes the open shards, places all shards anew, and
-	// leaves out the deleted streams. A channel then delivers the closed shards at once.
-	restoreChanges = regexp.MustCompile(`^stream list --deleted|^stream .*\.(shards|state|replicationFactor|minInSync)$|\.(recordId|progress)$`)
+	// leaves out the deleted streams. A channel then delivers the closed shards at once, and a mirror breaks.
+	restoreChanges = regexp.MustCompile(`^stream list --deleted|^stream .*\.(shards|state|replicationFactor|minInSync)$|\.(recordId|progress)$|^mirror .*\.state$`)
 	// restoreExtends matches the arrays to which a restore adds shards.
 	restoreExtends = regexp.MustCompile(`\.(Shards|shards|shardList)$`)
 )

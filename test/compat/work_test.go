@@ -125,6 +125,9 @@ func (w *work) fill(t *testing.T, s *site) {
 			return nil
 		})
 	}
+	if s.mirrors {
+		w.startMirrors(t, s)
+	}
 	if s.mappings {
 		w.startMapping(t, s)
 	}
@@ -272,6 +275,9 @@ func (w *work) goOn(t *testing.T, s *site) {
 	if s.mappings {
 		s.run(t, "mapping", "resume", w.mapping)
 		w.drainMapping(t, s)
+	}
+	if s.mirrors && text(s.json(t, "mirror", "status", "copy"), "state") != "BROKEN" { // as it is after a restore
+		s.awaitMirror(t, "copy")
 	}
 }
 

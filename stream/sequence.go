@@ -2,6 +2,7 @@ package stream
 
 import (
 	"math/big"
+	"math/bits"
 )
 
 // SequenceNumber is a parsed AWS sequence number of the current layout (version 2).
@@ -62,24 +63,52 @@ func ContinuationSequence(shard uint32, created int64, next Offset, second int64
 // String returns the 56-digit decimal form.
 func (s SequenceNumber) String() string { return string(s.Append(nil)) }
 
-// Append appends the 56-digit decimal form to dst. It allocates only if dst is too
-// small.
-func (s SequenceNumber) Append(dst []byte) []byte {
-	// The 188-bit value in three words, least significant first:
-	// bits 0-3 version, 4-35 shard, 36-71 arrival, 72-79 behind, 80-143 counter,
-	// 144-147 nibble, 148-183 created, 184-187 "2".
+// words returns the 188-bit value, least significant word first: bits 0-3 version, 4-35 shard, 36-71 arrival,
+// 72-79 behind, 80-143 counter, 144-147 nibble, 148-183 created, 184-187 "2".
+func (s SequenceNumber) words() [3]uint64 {
 	created, arrival := uint64(s.Created)&(1<<36-1), uint64(s.Arrival)&(1<<36-1)
 	w0 := uint64(2) | uint64(s.Shard)<<4 | arrival<<36
 	w1 := arrival>>28 | s.Counter<<16
 	if s.Behind {
 		w1 |= 1 << 8
 	}
-	w2 := s.Counter>>48 | uint64(s.Shard&0xf)<<16 | created<<20 | 2<<56
+	return [3]uint64{w0, w1, s.Counter>>48 | uint64(s.Shard&0xf)<<16 | created<<20 | 2<<56}
+}
 
+// ParseExactSequence is the inverse of Append. It accepts less than ParseSequence, and allocates nothing.
+func ParseExactSequence[T string | []byte](text T) (s SequenceNumber, ok bool) {
+	if len(text) != 56 {
+		return s, false
+	}
+	var w [3]uint64
+	for from := 0; from < len(text); from += 14 {
+		var carry uint64
+		for i := from; i < from+14; i++ {
+			if text[i]-'0' > 9 {
+				return s, false
+			}
+			carry = 10*carry + uint64(text[i]-'0')
+		}
+		for i := range w {
+			hi, lo := bits.Mul64(w[i], 1e14)
+			w[i], carry = bits.Add64(lo, carry, 0)
+			carry += hi
+		}
+	}
+	s = SequenceNumber{
+		Created: int64(w[2] >> 20 & (1<<36 - 1)), Shard: uint32(w[0] >> 4), Counter: (w[1]>>16 | w[2]<<48) & MaxCounter,
+		Arrival: int64(w[0]>>36 | w[1]&0xff<<28), Behind: w[1]>>8&1 != 0,
+	}
+	return s, s.words() == w && s.Created < maxCreated
+}
+
+// Append appends the 56-digit decimal form to dst. It allocates only if dst is too
+// small.
+func (s SequenceNumber) Append(dst []byte) []byte {
 	// Each division by 10^19 yields the next 19 digits.
 	var digits [57]byte
 	i := len(digits)
-	words := [3]uint64{w0, w1, w2}
+	words := s.words()
 	for range 3 {
 		var r uint64
 		hi, rh := HashKey{0, words[2]}.divmod64(1e19)

@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"shardstream/gateway/outcall"
+	"shardstream/gateway/transport"
 	"shardstream/internal/foreign"
 )
 
@@ -42,7 +43,7 @@ type Config struct {
 // Server is a service with streams and tables.
 type Server struct {
 	Config
-	transport *http.Transport
+	connections *http.Transport
 }
 
 // NewServer makes no call. Its idle connections close by themselves.
@@ -94,18 +95,27 @@ type request struct {
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {
+	return s.callWith(ctx, r, func(body []byte) error {
+		if json.Unmarshal(body, out) != nil {
+			return r.misfit()
+		}
+		return nil
+	})
+}
+
+// callWith lends the body of a successful answer to parse.
+func (s *Server) callWith(ctx context.Context, r request, parse func(body []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	response, body, err := s.exchange(ctx, r)
+	defer transport.PutBuffer(body)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot reach the source: %w", outcall.Explain(err))
 	case response.StatusCode != http.StatusOK:
 		return s.refusal(r, response, body)
-	case json.Unmarshal(body, out) != nil:
-		return r.misfit()
 	}
-	return nil
+	return parse(body)
 }
 
 func (r request) misfit() error {
@@ -127,16 +137,16 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 		return nil, nil, err
 	}
 	sent.Header["Idempotency-Key"] = nil // the transport then repeats a call that meets a closed idle connection
-	response, err := s.transport.RoundTrip(sent)
+	response, err := s.connections.RoundTrip(sent)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer response.Body.Close()
 	size := min(response.ContentLength, MaxAnswer)
-	var body bytes.Buffer
+	var head []byte
 	if size < 0 { // only a large answer of unknown size needs a reservation
-		if n, err := body.ReadFrom(io.LimitReader(response.Body, freeAnswer)); n < freeAnswer {
-			return response, body.Bytes(), err
+		if head, err = io.ReadAll(io.LimitReader(response.Body, freeAnswer)); len(head) < freeAnswer {
+			return response, head, err
 		}
 		size = MaxAnswer
 	}
@@ -145,7 +155,7 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 			return nil, nil, err
 		}
 	}
-	body.Grow(int(min(size, max(0, response.ContentLength))) + bytes.MinRead)
+	body := bytes.NewBuffer(append(transport.GetBuffer(int(min(size, max(0, response.ContentLength)))+bytes.MinRead), head...))
 	_, err = body.ReadFrom(io.LimitReader(response.Body, size))
 	return response, body.Bytes(), err
 }

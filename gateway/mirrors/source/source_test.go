@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
 
@@ -93,12 +95,34 @@ func TestOnlyNumbersThatCanBeKept_M2(t *testing.T) {
 		"1":                                                        false, // moto
 		stream.ContinuationSequence(0, 1e9, 1, 1e9).String():       false,
 	} {
-		body := fmt.Sprintf(`{"Records":[{"SequenceNumber":%q,"ApproximateArrivalTimestamp":1.545084650987E9,"Data":"aGk="}]}`, number)
+		body := fmt.Sprintf(`{"Records":[{"SequenceNumber":%q,"ApproximateArrivalTimestamp":1.545084650987E9,"Data":"aGk\/","PartitionKey":"\u00e9"}]}`, number)
 		p, err := always(t, 200, body).Records(t.Context(), "i", 1, nil)
-		if !ok && err != errLayout || ok && (err != nil || p.Records[0].Number.String() != number || p.Records[0].ArrivalMs != 1545084650987) {
+		if !ok && err != errLayout || ok && (err != nil || p.Records[0].Number.String() != number || p.Records[0].ArrivalMs != 1545084650987 ||
+			string(p.Records[0].Key)+string(p.Records[0].Data) != "éhi?") {
 			t.Errorf("%s: got %v, %v", number, p, err)
 		}
 	}
+}
+
+func FuzzPage(f *testing.F) {
+	const number = `"SequenceNumber":"49590338271490256608559692538361571095921575989136588898","ApproximateArrivalTimestamp":1.5e9`
+	f.Add(`{"Records":[{` + number + `,"Data":"aGk\/","PartitionKey":"\u00e9\n"},{` + number + `,"Data":"","PartitionKey":null}],"NextShardIterator":"a\/b"}`)
+	f.Add(` {"NextShardIterator":null, "Records" : [ {` + number + `,"Data":"aA==","PartitionKey":"k"} ], "MillisBehindLatest":7}`)
+	f.Fuzz(func(t *testing.T, body string) {
+		p, err := parsePage(request{}, []byte(strings.Trim(body, " ")))
+		var top map[string]json.RawMessage // a map, because names must match exactly
+		var want []map[string]any
+		if json.Unmarshal([]byte(body), &top) != nil || json.Unmarshal(top["Records"], &want) != nil || err != nil {
+			return
+		}
+		for i, r := range p.Records {
+			key, _ := want[i]["PartitionKey"].(string)
+			data, _ := base64.StdEncoding.DecodeString(want[i]["Data"].(string))
+			if len(want) != len(p.Records) || utf8.Valid(r.Key) && string(r.Key) != key || string(r.Data) != string(data) || r.Number.String() != want[i]["SequenceNumber"] {
+				t.Fatalf("got %+v, want %v", r, want[i])
+			}
+		}
+	})
 }
 
 func TestListingsAndScansFollowTheirPages(t *testing.T) {

@@ -107,16 +107,6 @@ const maxShards = 1 << 20
 
 var errLayout = errors.New("the source's sequence numbers or shard ids have another layout than those of AWS, so a mirror can't keep them")
 
-// parseNumber accepts only numbers that a mirror can write again (M2).
-func parseNumber(text string) (stream.SequenceNumber, error) {
-	var written [56]byte
-	n, err := stream.ParseSequence(text)
-	if err != nil || n.Behind || string(n.Append(written[:0])) != text {
-		return n.SequenceNumber, errLayout
-	}
-	return n.SequenceNumber, nil
-}
-
 type listedShard struct {
 	ShardID, ParentShardID, AdjacentParentShardID string
 	HashKeyRange                                  struct{ StartingHashKey, EndingHashKey string }
@@ -124,11 +114,11 @@ type listedShard struct {
 }
 
 func (l listedShard) parse() (Shard, error) {
-	start, err := parseNumber(l.SequenceNumberRange.StartingSequenceNumber)
+	start, isExact := stream.ParseExactSequence(l.SequenceNumberRange.StartingSequenceNumber)
 	low, hasLow := stream.ParseHashKey(l.HashKeyRange.StartingHashKey)
 	high, hasHigh := stream.ParseHashKey(l.HashKeyRange.EndingHashKey)
 	end := l.SequenceNumberRange.EndingSequenceNumber
-	if _, errEnd := stream.ParseSequence(end); err != nil || !hasLow || !hasHigh || l.ShardID != stream.ShardName(start.Shard) || end != "" && errEnd != nil {
+	if _, errEnd := stream.ParseSequence(end); !isExact || !hasLow || !hasHigh || l.ShardID != stream.ShardName(start.Shard) || end != "" && errEnd != nil {
 		return Shard{}, errLayout
 	}
 	sh := &pb.SourceShard{Number: start.Shard, Range: metadata.NewHashRange(stream.HashRange{Start: low, End: high}), CreatedS: start.Created}
@@ -190,49 +180,4 @@ func (s *Stream) Iterator(ctx context.Context, shard uint32, p Position) (string
 		return "", cmp.Or(err, r.misfit())
 	}
 	return out.ShardIterator, nil
-}
-
-// Record is a record of the source.
-type Record struct {
-	Number    stream.SequenceNumber
-	ArrivalMs int64
-	Key, Data []byte
-}
-
-// Page is an answer of GetRecords.
-type Page struct {
-	Records  []Record
-	Next     string // empty at the end of a closed shard
-	BehindMs int64
-}
-
-// Records calls GetRecords. It calls reserve before it reads a large answer.
-func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
-	var out struct {
-		Records []struct {
-			SequenceNumber, PartitionKey string
-			ApproximateArrivalTimestamp  float64
-			Data                         []byte
-		}
-		NextShardIterator  string
-		MillisBehindLatest float64
-	}
-	r := s.request("GetRecords", map[string]any{"ShardIterator": iterator, "Limit": limit})
-	r.reserve = reserve
-	// An answer without records or an iterator, such as {} from a proxy, must not pass for the shard's end (M4).
-	if err := s.call(ctx, r, &out); err != nil || out.Records == nil {
-		return Page{}, cmp.Or(err, r.misfit())
-	}
-	p := Page{make([]Record, len(out.Records)), out.NextShardIterator, int64(math.Ceil(out.MillisBehindLatest))}
-	for i, record := range out.Records {
-		n, err := parseNumber(record.SequenceNumber)
-		if err != nil {
-			return Page{}, err
-		}
-		if len(record.PartitionKey) > math.MaxUint16 || record.ApproximateArrivalTimestamp <= 0 {
-			return Page{}, r.misfit()
-		}
-		p.Records[i] = Record{n, millis(record.ApproximateArrivalTimestamp), []byte(record.PartitionKey), record.Data}
-	}
-	return p, nil
 }

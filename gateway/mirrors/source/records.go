@@ -1,0 +1,98 @@
+package source
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/segmentio/asm/base64"
+
+	"shardstream/internal/jsonscan"
+	"shardstream/stream"
+)
+
+// Record is a record of the source.
+type Record struct {
+	Number    stream.SequenceNumber
+	ArrivalMs int64
+	Key, Data []byte
+}
+
+// Page is an answer of GetRecords.
+type Page struct {
+	Records  []Record
+	Next     string // empty at the end of a closed shard
+	BehindMs int64
+}
+
+// Records calls GetRecords. It calls reserve before it reads a large answer.
+func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserve Reserve) (p Page, _ error) {
+	r := s.request("GetRecords", map[string]any{"ShardIterator": iterator, "Limit": limit})
+	r.reserve = reserve
+	err := s.callWith(ctx, r, func(body []byte) (err error) {
+		p, err = parsePage(r, jsonscan.Trim(body))
+		return err
+	})
+	return p, err
+}
+
+// parsePage walks the answer itself, because encoding/json would be the largest cost of a copy.
+func parsePage(r request, body []byte) (p Page, err error) {
+	var records []byte
+	for name, value := range jsonscan.Members(body) {
+		switch string(jsonscan.Text(name)) {
+		case "Records":
+			records = value
+		case "NextShardIterator":
+			p.Next = string(textOf(value))
+		case "MillisBehindLatest":
+			behind, _ := strconv.ParseFloat(string(value), 64)
+			p.BehindMs = int64(math.Ceil(behind))
+		}
+	}
+	// An answer without an iterator, such as {} from a proxy, must not pass for the shard's end (M4).
+	if !jsonscan.IsArray(records) || !jsonscan.Valid(body) {
+		return Page{}, r.misfit()
+	}
+	space := make([]byte, 0, len(records)/4*3)
+	for object := range jsonscan.Elements(records) {
+		var record Record
+		var data []byte
+		var isExact bool
+		for name, value := range jsonscan.Members(object) {
+			switch string(jsonscan.Text(name)) {
+			case "SequenceNumber":
+				record.Number, isExact = stream.ParseExactSequence(textOf(value))
+			case "ApproximateArrivalTimestamp":
+				seconds, _ := strconv.ParseFloat(string(value), 64)
+				record.ArrivalMs = millis(seconds)
+			case "PartitionKey":
+				record.Key = textOf(value)
+			case "Data":
+				data = textOf(value)
+			}
+		}
+		if !isExact || record.Number.Behind {
+			return Page{}, errLayout
+		}
+		from, to := len(space), len(space)+len(record.Key)
+		space = slices.Grow(append(space, record.Key...), len(data)/4*3+3)
+		n, err := base64.StdEncoding.Decode(space[to:cap(space)], data)
+		if err != nil || data == nil || len(record.Key) > math.MaxUint16 || record.ArrivalMs <= 0 {
+			return Page{}, r.misfit()
+		}
+		space = space[:to+n]
+		record.Key, record.Data = space[from:to], space[to:]
+		p.Records = append(p.Records, record)
+	}
+	return p, nil
+}
+
+// textOf returns nil for a value that is no string, such as null.
+func textOf(value []byte) []byte {
+	if !jsonscan.IsString(value) {
+		return nil
+	}
+	return jsonscan.Text(value)
+}

@@ -36,9 +36,9 @@ func locate(c *operation.Call, name string) (operation.Target, *kinesis.Error) {
 	return operation.Target{Metadata: m, Stream: v, Account: account}, nil
 }
 
-// List returns the mirrors that the caller may describe, by name.
+// List returns the mirrors that the caller may describe, by name. It works without a majority of the brokers.
 func List(c *operation.Call) ([]*lag.Mirror, *kinesis.Error) {
-	m, failure := c.Linearizable()
+	m, failure := c.Cached()
 	if failure != nil {
 		return nil, failure
 	}

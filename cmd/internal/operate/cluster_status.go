@@ -23,7 +23,7 @@ type clusterStatusCmd struct {
 	Watch    bool          `help:"Repeat until Ctrl-C."`
 	Interval time.Duration `default:"1s" want:"more than 0" help:"Time between two checks with --watch (${default})."`
 
-	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a mapping, queue or channel loses records or stands still."`
+	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a mapping, queue, channel or mirror loses records or stands still."`
 }
 
 func (clusterStatusCmd) Help() string {
@@ -88,6 +88,7 @@ func (c *clusterStatusCmd) view(e *cli.Env) (*health.View, error) {
 		// An error means that applications are missing. Each mapping and queue has its own Problem.
 		v.Consumers, _ = lag.Cluster{Meta: v.Meta, Data: data}.Measure(e.Ctx, lag.Filter{})
 		v.Channels = lag.Cluster{Meta: v.Meta, Data: data}.TroubledChannels(e.Ctx)
+		v.Mirrors = lag.Cluster{Meta: v.Meta, Data: data}.Mirrors(e.Ctx)
 	}
 	return v, err
 }

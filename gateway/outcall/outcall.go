@@ -46,10 +46,7 @@ func Server(url, service, region string) string {
 	return "https://" + service + "." + region + ".amazonaws.com"
 }
 
-var (
-	signer    = v4.NewSigner()
-	errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's variables, or give the role access-key and secret-key")
-)
+var errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's variables, or give the role access-key and secret-key")
 
 // Sign adds a signature to a request, unless keys is nil.
 func Sign(r *http.Request, body []byte, keys aws.CredentialsProvider, service, region string) error {
@@ -61,7 +58,8 @@ func Sign(r *http.Request, body []byte, keys aws.CredentialsProvider, service, r
 		return errNoKeys
 	}
 	sum := sha256.Sum256(body)
-	return signer.SignHTTP(r.Context(), current, r, hex.EncodeToString(sum[:]), service, region, time.Now())
+	// A signer remembers the secret of an access key for the day, so a shared one would ignore a corrected secret.
+	return v4.NewSigner().SignHTTP(r.Context(), current, r, hex.EncodeToString(sum[:]), service, region, time.Now())
 }
 
 // APIError returns the error in an answer of a function or of one of AWS's APIs.

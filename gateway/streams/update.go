@@ -245,7 +245,7 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
 	}
-	if stream.Kind(r.Error) == stream.Invalid { // a concurrent call changed the retention
+	if stream.Kind(r.Error) == stream.Invalid && r.Refusal != pb.Refusal_REFUSAL_MIRROR { // a concurrent call changed the retention
 		if failure := checkRetention(v.Name, hours, int32(r.Current), increase); failure != nil {
 			return failure
 		}

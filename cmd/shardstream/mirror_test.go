@@ -7,11 +7,16 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
 )
 
 // scriptedGateway gives its answers in order, and then repeats the last one. An answer is a status and a body, or "cut".
@@ -70,7 +75,8 @@ func TestMirrorCreateSendsItsFlags(t *testing.T) {
 	startScript(t, `200{"state":"CREATING"}`, copyingMirror+`"nowMs":1}`).
 		expect(t, create+"--leases a,b --leases c --poll 0.2s --source far --kms-key k --json", exitOK, `^{(?s).*"COPYING"`).
 		got(t, post+`{"role":"r","source":"far","pollMs":200,"leases":["a","b","c"],"kmsKey":"k"}`, getMirror)
-	startScript(t, copyingMirror+`"nowMs":1}`).expect(t, create+"--from latest --leases a", exitOK, "created mirror orders", "warning: .*skips").
+	startScript(t, copyingMirror+`"nowMs":1}`).
+		expect(t, create+"--from latest --leases a", exitOK, "created mirror orders", "warning: .*skips").
 		got(t, post+`{"role":"r","latest":true,"pollMs":1000,"leases":["a"]}`)
 	startScript(t, `503{"code":"ServiceUnavailable","message":"No majority."}`).
 		expect(t, create+"--since 2026-01-31T12:00:00Z", exitFailure, "No majority").
@@ -99,7 +105,8 @@ func TestMirrorStatusAndListShowTroubles(t *testing.T) {
 	t.Parallel()
 	startScript(t, "200"+failingMirror).expect(t, "mirror status orders", exitOK,
 		`COPYING.*\n +PROBLEM +it fails: down\\x1b\[2J\n +do +repair it\n +PROBLEM +it may lack`, "lag +1m30s", "caught up +not yet",
-		"2 places", "shardId-000000000001: after its start, before 49", "a: 4 items, copied 1m35s ago", "b: not copied yet: refused", "c: released")
+		"2 places", "shardId-000000000001: after its start, before 49",
+		"a: 4 items, copied 1m35s ago", "b: not copied yet: refused", "c: released")
 	const unknown = `{"stream":"blind","source":"s","state":"COPYING","problem":"no lease store"}`
 	startScript(t, `200{"mirrors":[`+failingMirror+","+unknown+`]}`).expect(t, "mirror list", exitOK,
 		`orders +COPYING +far +1m30s +2 +it fails: down\\x1b\[2J; it may lack`, "blind +COPYING +s +unknown +unknown +no lease store")
@@ -115,7 +122,8 @@ func TestMirrorWaitEndsWhenTheMirrorHasCaughtUpWithTheFirstAnswer(t *testing.T) 
 		expect(t, wait, exitOK, "mirror orders: COPYING", "warning: .*502.*; retrying").got(t, getMirror, getMirror, getMirror, getMirror)
 	startScript(t, `200{"state":"BROKEN","broken":"the source is new","nowMs":1,"caughtUpMs":1}`).
 		expect(t, wait, exitFailure, "is broken.*the source is new").got(t, getMirror)
-	startScript(t, copyingMirror+`"nowMs":1}`, `404{"code":"ResourceNotFoundException","message":"Gone."}`).expect(t, wait, exitFailure, "Gone")
+	startScript(t, copyingMirror+`"nowMs":1}`, `404{"code":"ResourceNotFoundException","message":"Gone."}`).
+		expect(t, wait, exitFailure, "Gone")
 	startScript(t, "200"+failingMirror).expect(t, wait+" --timeout 1ms", exitFailure, "has not caught up")
 	startScript(t, "404not a gateway").expect(t, wait, exitFailure, "serves the console").got(t, getMirror, getMirror, getMirror)
 }
@@ -128,7 +136,8 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 		expect(t, "mirror promote orders -y", exitOK, "is promoted", `s0 +49\ns1 +-\n`, "released tables: a, b\ngaps: 1 place").
 		got(t, post+"0}", post+"7}", post+"7}")
 	const forced = "mirror promote orders --force -y --json"
-	startScript(t, `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
+	startScript(t, `200{"sinceMs":7}`, done).
+		expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
 	// The command has not seen the promotion begin, and must not claim that there is no gap.
 	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"sinceMs":0}`)
 	startScript(t, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
@@ -169,4 +178,40 @@ func TestMirrorCommandsNameAnOlderGateway(t *testing.T) {
 	for _, line := range []string{"list", "status s", "status s --wait", "create s --role r", "release s t", "promote s", "promote s -y"} {
 		g.expect(t, "mirror "+line, exitFailure, "older release: update it")
 	}
+}
+
+// startMirrorNode returns a node whose role "far" may mirror the streams of a source.
+func startMirrorNode(t *testing.T, source *devNode) *devNode {
+	roles := filepath.Join(t.TempDir(), "roles.yaml")
+	writeFile(t, roles, `roles: [{arn: "arn:aws:iam::000000000000:role/far", access-key: a, secret-key: s, region: us-east-1,
+  kinesis: {endpoint: "`+source.endpoint+`", streams: ["*"]}}]`)
+	return startNode(t, "--transition-delay=0s", "--delivery-roles", roles)
+}
+
+func TestMirrorBetweenTwoNodes(t *testing.T) {
+	t.Parallel()
+	source := startNode(t, "--stream=orders:1", "--console=off")
+	n := startMirrorNode(t, source)
+	cli := n.at(t)
+	runCLI(t, "first\nlast\n", "put", "orders", "--partition-key", "k", "--endpoint", source.endpoint)
+	last := regexp.MustCompile(`\d{56}`).FindString(source.until("tail orders --last 1 --no-follow --json", "last"))
+	cli("mirror create orders --role far --poll 200ms", exitOK, "created mirror orders")
+	cli("mirror status orders --wait", exitOK, "COPYING")
+	cli("mirror list", exitOK, "orders +COPYING +orders .* none")
+	cli("stream describe orders", exitOK, "mirror of orders")
+	expectCLI(t, "stream describe orders --json --broker "+n.broker, exitOK, `"mirrorOf": "orders"`)
+	cli("tail orders --no-follow --from "+last, exitOK, "^last\n")
+
+	// The source does not report its cluster, and its stream has the mirror's name and time of creation.
+	v, err := (&connect.BrokerFlags{Broker: []string{n.broker}}).Look(t.Context())
+	must(t, err)
+	client, err := connect.EndpointFlags{Endpoint: source.endpoint, Region: "us-east-1"}.Client(t.Context())
+	must(t, err)
+	if same, doubt := sdk.ServesCluster(t.Context(), client, v.Meta); same || doubt == nil {
+		t.Errorf("the source serves the mirror's cluster: %v, %v", same, doubt)
+	}
+
+	cli("mirror promote orders --force --yes", exitOK, "shardId-000000000000 +"+last, "gaps: none")
+	cli("mirror promote orders", exitOK, last)
+	cli("mirror list", exitOK, "no mirrors")
 }

@@ -142,7 +142,7 @@ func (m Mirror) steps(ctx context.Context, action string, in map[string]any) (re
 			WaitsFor string
 		}{Promotion: result}
 		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
-			failed = true
+			failed = failed || !IsUnreachable(err)
 			return false, err
 		}
 		if in["sinceMs"], result = step.SinceMs, step.Promotion; !step.Done {

@@ -103,7 +103,8 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if len(settings.Leases) > 0 && (settings.Latest || settings.FromMs > 0) {
-		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n", c.From)
+		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n",
+			c.From)
 	}
 	var made mirrorRow
 	if err := c.await(e, m, "is not known to exist", func(ctx context.Context, m sdk.Mirror) (err error) {

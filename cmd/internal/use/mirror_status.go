@@ -110,7 +110,8 @@ func (r mirrorRow) print(w io.Writer) {
 	line("fails since", text.Time(r.ErrorSinceMs))
 	line("gaps", gapsText(r.Gaps))
 	for _, g := range r.LastGaps {
-		line("", fmt.Sprintf("%s %s: after %s, before %s", text.Time(g.AtMs), g.Shard, cmp.Or(g.After, "its start"), cmp.Or(g.Before, "its next record")))
+		after, before := cmp.Or(g.After, "its start"), cmp.Or(g.Before, "its next record")
+		line("", fmt.Sprintf("%s %s: after %s, before %s", text.Time(g.AtMs), g.Shard, after, before))
 	}
 	for _, t := range r.Tables {
 		state := fmt.Sprintf("%s, copied %v ago", text.Plural(int(t.Items), "item"), ageOf(t.AgeSeconds))

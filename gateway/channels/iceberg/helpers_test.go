@@ -13,6 +13,7 @@ import (
 	"shardstream/gateway/channels/iceberg/catalog"
 	"shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const countersSchema = `{"type":"object","properties":{"n":{"type":"integer"},"at":{"type":"string","format":"date-time"}}}`
@@ -68,7 +69,7 @@ func roundOf(number, start uint64, records ...string) delivery.Round {
 			return func(yield func(delivery.Record, error) bool) {
 				for i, text := range records {
 					data := []byte(text)
-					if text != "" && !yield(delivery.Record{Offset: start + uint64(i), Data: data}, nil) {
+					if text != "" && !yield(delivery.Record{Offset: start + uint64(i), Origin: stream.Origin{Counter: 10 * uint64(i)}, Data: data}, nil) {
 						return
 					}
 					clear(data) // the sink must not keep it

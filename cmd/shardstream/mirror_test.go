@@ -136,7 +136,8 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 		expect(t, "mirror promote orders -y", exitOK, "is promoted", `s0 +49\ns1 +-\n`, "released tables: a, b\ngaps: 1 place").
 		got(t, post+"0}", post+"7}", post+"7}")
 	const forced = "mirror promote orders --force -y --json"
-	startScript(t, `200{"sinceMs":7}`, done).
+	startScript(t, `200{"sinceMs":7,"released":[]}`, done).expect(t, "mirror promote orders -y", exitOK, "gaps: unknown")
+	startScript(t, `200{"sinceMs":7,"released":[],"gaps":0}`, done).
 		expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
 	// The command has not seen the promotion begin, and must not claim that there is no gap.
 	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"sinceMs":0}`)

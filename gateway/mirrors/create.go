@@ -146,7 +146,7 @@ func cannotMirror(c *operation.Call, status int, err error) *kinesis.Error {
 	if c.IsUnrestricted() {
 		text = foreign.Reveal(source.Detail(err))
 	}
-	return &kinesis.Error{Status: status, Code: "CannotMirror", Message: "Cannot create the mirror: " + text + "."}
+	return &kinesis.Error{Status: status, Code: "CannotMirror", Message: "Nothing was created: " + text + "."}
 }
 
 // examine returns the command for a mirror of the source, without a name, and the definitions of its tables.

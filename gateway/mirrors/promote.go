@@ -39,8 +39,8 @@ type Step struct {
 	WaitsFor string `json:"waitsFor,omitempty"`
 	// The members below belong to a promotion. Released and Gaps are only in the step that has begun it.
 	Shards   []LastRecord `json:"shards,omitempty"`
-	Released []string     `json:"released,omitempty"`
-	Gaps     uint64       `json:"gaps,omitempty"`
+	Released []string     `json:"released,omitzero"`
+	Gaps     *uint64      `json:"gaps,omitempty"` // nil if the status can't be read
 }
 
 // LastRecord is the end of a shard that a promotion has closed.
@@ -149,7 +149,9 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		return nil, failure
 	}
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
-	step.Released, step.Gaps = mirror.Tables, shown[0].Gaps
+	if step.Released = append([]string{}, mirror.Tables...); shown[0].Problem == "" {
+		step.Gaps = &shown[0].Gaps
+	}
 	for _, table := range mirror.Tables {
 		if unlock(c, t, table) != nil {
 			break // a client's first write does it too

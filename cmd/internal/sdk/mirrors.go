@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ type Promotion struct {
 		Shard              string `json:"shard"`
 		LastSequenceNumber string `json:"lastSequenceNumber"` // empty if the shard has no record
 	} `json:"shards"`
-	// Only the answer that begins a promotion has these members. They are nil if the caller may have missed it.
+	// Only the answer that begins a promotion has these members. They are nil if they are unknown.
 	Released []string `json:"released"`
 	Gaps     *uint64  `json:"gaps"`
 }
@@ -133,7 +132,6 @@ func (m Mirror) Promote(ctx context.Context, force bool) (Promotion, error) {
 // steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.
 func (m Mirror) steps(ctx context.Context, action string, in map[string]any) (result Promotion, err error) {
 	in["sinceMs"] = 0
-	waited, failed := false, false
 	err = m.repeat(ctx, func() (bool, error) {
 		step := struct {
 			Promotion
@@ -142,18 +140,13 @@ func (m Mirror) steps(ctx context.Context, action string, in map[string]any) (re
 			WaitsFor string
 		}{Promotion: result}
 		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
-			failed = failed || !IsUnreachable(err)
 			return false, err
 		}
 		if in["sinceMs"], result = step.SinceMs, step.Promotion; !step.Done {
-			waited = true
 			m.WaitsFor("it waits for " + step.WaitsFor)
 		}
 		return step.Done, nil
 	})
-	if waited && !failed || result.Released != nil || result.Gaps != nil { // the gateway omits empty members
-		result.Released, result.Gaps = append([]string{}, result.Released...), cmp.Or(result.Gaps, new(uint64))
-	}
 	return result, err
 }
 

@@ -228,7 +228,11 @@ func (r promotionRow) print(w io.Writer) {
 	for _, s := range r.Shards {
 		fmt.Fprintf(w, "%s\t%s\n", cell(s.Shard), cell(s.LastSequenceNumber))
 	}
-	if r.Gaps != nil {
-		fmt.Fprintf(w, "\nreleased tables: %s\ngaps: %s\n", cmp.Or(strings.Join(r.Released, ", "), "none"), gapsText(*r.Gaps))
+	if r.Released != nil {
+		gaps := "unknown, because the lease store has not answered"
+		if r.Gaps != nil {
+			gaps = gapsText(*r.Gaps)
+		}
+		fmt.Fprintf(w, "\nreleased tables: %s\ngaps: %s\n", cmp.Or(strings.Join(r.Released, ", "), "none"), gaps)
 	}
 }

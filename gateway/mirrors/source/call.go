@@ -163,11 +163,13 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 // refusal names the cause of an error, and its remedy.
 func (s *Server) refusal(r request, response *http.Response, body []byte) error {
 	code, message := outcall.APIError(response.Header, body)
-	e := &Error{Quote: outcall.Quote(code, message), Throttled: outcall.IsThrottle(response.StatusCode, code)}
+	e := &Error{Quote: outcall.Quote(code, strings.TrimSuffix(message, ".")), Throttled: outcall.IsThrottle(response.StatusCode, code)}
 	switch {
 	case e.Throttled:
 		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"
-	case code == "ResourceNotFoundException" && r.in["ShardId"] == nil:
+	case code == "ResourceNotFoundException" && r.in["ShardId"] != nil: // AWS has one answer for both causes
+		e.Text = fmt.Sprintf("the source has no %s any more, or that stream lacks %s", r.about, r.in["ShardId"])
+	case code == "ResourceNotFoundException":
 		e.Text = fmt.Sprintf("the source has no %s in the region %s: check the name, and the role's region and endpoint", r.about, s.Region)
 	case strings.HasPrefix(code, "AccessDenied"):
 		e.Text = fmt.Sprintf("the role lacks the right %s:%s on the %s at the source", r.service, r.op, r.about)

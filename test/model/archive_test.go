@@ -124,6 +124,9 @@ func archive(w *world) {
 		}
 		s.givenUp += announced.AcceptLoss
 		w.giveUps++
+		if w.meet("lost chunks", s, values(s.records)...); announced.AcceptLoss > 0 {
+			s.breakMirror()
+		}
 	})
 
 	w.atEnd(func() {
@@ -196,6 +199,9 @@ func (w *world) awaitArchived(s *stream) (archived bool) {
 		}
 		return nil
 	})
+	if archived {
+		w.meet("archive", s, values(w.inClosedShards(s))...)
+	}
 	return archived
 }
 

@@ -48,7 +48,7 @@ func backups(w *world) {
 		v.current.branched = true
 		v.restore(b, nil, "--backup", b.name, "--until", w.began[until].Format(time.RFC3339Nano))
 		for _, s := range w.streams {
-			s.records = s.filter(func(r record) bool { return r.step < until })
+			s.records = s.filter(func(r record) bool { return r.stored < until })
 		}
 	})
 	w.offer("mistake: restore all brokers but one", 2, func() bool { return restorable() && w.isCluster() }, func() {
@@ -92,7 +92,7 @@ func (v *vault) canBackUp() bool {
 	}
 	last := v.newest()
 	for _, lost := range v.lost {
-		if slices.ContainsFunc(lost, func(r record) bool { return r.step >= last.step }) {
+		if slices.ContainsFunc(lost, func(r record) bool { return r.stored >= last.step }) {
 			return false
 		}
 	}
@@ -159,6 +159,8 @@ func (v *vault) restore(b backup, forgotten *node, flags ...string) {
 	clear(v.lost)
 	for _, s := range v.streams {
 		s.uncertain = s.givenUp
+		v.meet("restore", s, values(s.records)...)
+		s.breakMirror()
 	}
 	if forgotten != nil {
 		v.startWithout(forgotten, restore)

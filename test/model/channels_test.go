@@ -1,9 +1,10 @@
 package model
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
+
+	"shardstream/test/harness/proctest"
 )
 
 // channel is the model of a stream's channel. Its bucket has its name.
@@ -22,7 +23,12 @@ type bucket struct {
 
 // channels gives a stream one channel, which delivers to a directory.
 func channels(w *world) {
-	w.GatewayFlags = append(w.GatewayFlags, "--delivery-endpoint", "file://"+w.path("lake"))
+	if lake := "file://" + w.path("lake"); w.upstream == nil {
+		w.GatewayFlags = append(w.GatewayFlags, "--delivery-endpoint", lake)
+	} else {
+		role := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: %q, buckets: ["*"]}`, lake)
+		w.GatewayFlags = append(w.GatewayFlags, "--delivery-roles", proctest.SourceRoles(w.t, w.upstream.endpoint, role))
+	}
 	all, buckets := newTable[channel](w), map[string]*bucket{}
 	has := func(s *stream) bool { return all[s.name] != nil && w.readable(s) }
 
@@ -85,6 +91,9 @@ func channels(w *world) {
 					w.failf("the bucket of %s had %s, and has lost it", name, value)
 				}
 			}
+			if s := w.streams[b.stream]; s != nil {
+				w.meet("channels", s, values(s.filter(func(r record) bool { return has[r.Value] > b.had[r.Value] }))...)
+			}
 			b.had = has
 		}
 	})
@@ -114,7 +123,7 @@ func (w *world) progress(channel string) progress {
 			Progress progress
 		}
 	}
-	w.must(json.Unmarshal([]byte(w.use("channel", "list", "--json")), &list))
+	w.useJSON(&list, "channel", "list")
 	for _, c := range list.Channels {
 		if c.Name == channel {
 			return c.Progress

@@ -16,7 +16,7 @@ func compression(w *world) {
 	checked := false
 	w.promise("a new stream compresses, and any stream takes another setting", func() {
 		for _, s := range w.live() {
-			if !checked {
+			if checked = checked || s.encrypted; !checked { // a mirror can be encrypted from its start
 				w.await(func() error {
 					if checked = datadir.HasCompressed(w.Brokers[0].Dir); !checked {
 						return errors.New("the disk has no compressed batch")
@@ -27,6 +27,7 @@ func compression(w *world) {
 			if random := w.source("compression", w.step(), s.name); random.IntN(6) == 0 {
 				setting := []string{"fast", "small", "small", "off", "default"}[random.IntN(5)]
 				w.note("then %s gets compression %s", s.name, setting)
+				s.compression = setting
 				w.await(func() error {
 					_, err := w.operate("stream", "compression", s.name, setting)
 					return err

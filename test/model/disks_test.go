@@ -58,6 +58,12 @@ func disks(w *world) {
 		}
 		copied.goBack()
 		w.rollbacks++
+		for _, s := range w.streams {
+			w.meet("old copy", s, values(s.records)...)
+			if s.origin != nil && s.origin.replaced {
+				s.breakMirror()
+			}
+		}
 		resume()
 	})
 }
@@ -90,6 +96,7 @@ func (w *world) crash(s *stream) {
 	w.start()
 	producer.Wait()
 	w.putKeys(s, keys)
+	w.meet("kill -9", s, values(s.records)...)
 }
 
 // loseDisks waits until the metadata has all its voters, which takes half a minute after a restore. Then
@@ -114,6 +121,10 @@ func (w *world) forceMajority() {
 	w.note("%s is left", survivor.Name)
 	w.loseDisks(gone...)
 	w.returns++
+	for _, s := range w.streams {
+		w.meet("recovery", s, values(s.records)...)
+		s.breakMirror()
+	}
 	w.follow("cluster recover --gone "+gone[0].Name+" --gone "+gone[1].Name, func(recovery []string) error {
 		w.await(func() error { // the survivor may still believe in the raft leader
 			out, err := w.operate(append(recovery, "--json")...)

@@ -17,9 +17,11 @@ import (
 // secretMark ends the value of each record that was put into an encrypted stream.
 const secretMark = "/secret"
 
+const keyAlias = "alias/model"
+
 // encryption starts and stops the encryption of streams, and rotates their key.
 func encryption(w *world) {
-	ctx, keyring, key := w.t.Context(), w.path("keyring.yaml"), "alias/model"
+	ctx, keyring, key := w.t.Context(), w.path("keyring.yaml"), keyAlias
 	_, err := w.Run(w.t.Context(), "keyring", "init", keyring, "--alias", key)
 	w.must(err)
 	w.GatewayFlags = append(w.GatewayFlags, "--kms-keyring", keyring)

@@ -26,12 +26,6 @@ const (
 // of lower seeds.
 const firstFaultSeed = 100
 
-// scripts has the first steps of the seeds that meet each fault.
-var scripts = map[uint64][]string{
-	100: {"create a stream", removedFiles, linkedCopy, journalEnd, fullDisks, readErrors, lateMount},
-	101: {"create a stream", olderDisk, removedFiles, linkedCopy, fullDisks, readErrors, lateMount, journalEnd},
-}
-
 // faults adds the faults that a broker can overlook, or take for worse than they are.
 func faults(w *world) {
 	offer := func(name string, drawn bool, run func(*stream)) {

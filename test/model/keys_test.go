@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/gateway/console/search"
+	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
 
@@ -132,9 +133,12 @@ func keys(w *world) {
 						return err
 					})
 					expect(false, "SubscribeToShard", func() error {
-						_, err := w.subscribe(client, s, *shard, 0)
+						_, err := w.subscribe(client, s, history.Place{ShardID: *shard}, 0)
 						return err
 					})
+				}
+				if s.isMirror() && (k.actions != nil || !k.covers(s)) {
+					expect(false, "a promotion", func() error { return w.callAPI(k.name, s, "mirror/promote", members{"force": true}, new(any)) })
 				}
 				if q := w.queues[s.name]; q != nil && (!may || !k.listsAllowReads(s)) { // an Allow does not cover a queue
 					expect(false, "ReceiveQueueRecords", func() error {
@@ -143,6 +147,7 @@ func keys(w *world) {
 					})
 				}
 			}
+			w.meet("keys", s, values(s.records)...)
 		}
 	})
 }

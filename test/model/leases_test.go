@@ -22,27 +22,30 @@ import (
 type application struct {
 	table string
 	done  set // the records that its checkpoints cover
+	// copied means that a mirror copies the table, so the application runs at the source.
+	copied bool
 }
 
 type members = map[string]any
 
 // leases gives a stream one application, which consumes it and is rewound.
 func leases(w *world) {
-	apps := newTable[application](w)
+	w.apps = newTable[application](w)
+	apps := w.apps
 	has := func(s *stream) bool { return apps[s.name] != nil && !s.deleted && w.readable(s) }
 
 	w.offerOn("start an application", 3, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, func(s *stream) {
 		app := &application{table: w.newName("app")}
-		w.must(w.dynamoDB("CreateTable", nil, members{
-			"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": s.name}},
-			"KeySchema":            []members{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
-			"AttributeDefinitions": []members{{"AttributeName": "leaseKey", "AttributeType": "S"}},
-		}))
+		w.createTable(s, app)
 		apps[s.name] = app
 		w.consume(s, app)
 	})
-	w.offerOn("consume from checkpoints", 3, has, func(s *stream) { w.consume(s, apps[s.name]) })
-	w.offerOn("rewind an application", 3, has, func(s *stream) {
+	w.offerOn("consume from checkpoints", 3, has, func(s *stream) {
+		if w.consume(s, apps[s.name]); apps[s.name].copied && s.stage == copying {
+			w.upstream.consume(s.origin.stream, s.origin.app)
+		}
+	})
+	w.offerOn("rewind an application", 3, func(s *stream) bool { return has(s) && !apps[s.name].copied }, func(s *stream) {
 		step := w.rand.IntN(w.step() + 1)
 		to := w.began[step].Format(time.RFC3339Nano)
 		if w.chance(4) {
@@ -56,6 +59,7 @@ func leases(w *world) {
 			return err
 		})
 		apps[s.name].done = set{}.with(values(s.filter(func(r record) bool { return r.step < step }))...)
+		w.meet("rewinds", s, values(s.records)...)
 	})
 	w.atEnd(func() {
 		for _, s := range w.where(has) {
@@ -69,41 +73,58 @@ func leases(w *world) {
 	})
 }
 
-// consume reads each shard from its checkpoint to its end, and stores the new checkpoints.
-func (w *world) consume(s *stream, app *application) {
+func (s *site) createTable(of *stream, app *application) {
+	s.w.must(s.dynamoDB("CreateTable", nil, members{
+		"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": of.name}},
+		"KeySchema":            []members{{"AttributeName": "leaseKey", "KeyType": "HASH"}},
+		"AttributeDefinitions": []members{{"AttributeName": "leaseKey", "AttributeType": "S"}},
+	}))
+}
+
+// consume reads each shard from its checkpoint to its end, and stores the new checkpoints. A copied table must refuse them.
+func (s *site) consume(of *stream, app *application) {
+	w := s.w
+	w.meet("leases", of, of.except(app.done)...)
 	var table struct {
 		Items []struct{ LeaseKey, Checkpoint struct{ S string } }
 	}
-	w.await(func() error { return w.dynamoDB("Scan", &table, members{"TableName": app.table}) })
+	w.await(func() error { return s.dynamoDB("Scan", &table, members{"TableName": app.table}) })
 	checkpoints := map[string]string{}
 	for _, item := range table.Items {
 		checkpoints[item.LeaseKey.S] = item.Checkpoint.S
 	}
-	for _, shard := range proctest.Shards(w.t, w.api, s.name) {
+	for _, shard := range proctest.Shards(w.t, s.api, of.name) {
 		var got []string
 		var next string
 		id := *shard.ShardId
 		w.await(func() (err error) {
-			got, next, err = w.readAfter(s, id, checkpoints[id])
+			got, next, err = s.readAfter(of, id, checkpoints[id])
 			return err
 		})
-		if want := values(s.filter(func(r record) bool { return r.ShardID == id && !app.done[r.Value] })); !slices.Equal(got, want) {
+		if want := values(of.filter(func(r record) bool { return r.ShardID == id && !app.done[r.Value] })); !slices.Equal(got, want) {
 			w.failf("after its checkpoint %q in %s, %s gets %v, want %v", checkpoints[id], id, app.table, got, want)
 		}
+		store := func() error {
+			return s.dynamoDB("PutItem", nil, members{"TableName": app.table, "Item": members{
+				"leaseKey": members{"S": id}, "checkpoint": members{"S": next}, "leaseCounter": members{"N": "1"}, "checkpointSubSequenceNumber": members{"N": "0"},
+			}})
+		}
+		if app.copied {
+			if store() == nil {
+				w.failf("%s takes a checkpoint, although a mirror copies it", app.table)
+			}
+			continue
+		}
 		if next != checkpoints[id] {
-			w.await(func() error {
-				return w.dynamoDB("PutItem", nil, members{"TableName": app.table, "Item": members{
-					"leaseKey": members{"S": id}, "checkpoint": members{"S": next}, "leaseCounter": members{"N": "1"}, "checkpointSubSequenceNumber": members{"N": "0"},
-				}})
-			})
+			w.await(store)
 		}
 		app.done = app.done.with(got...)
 	}
 }
 
 // readAfter returns the values of a shard after a checkpoint, and the next checkpoint.
-func (w *world) readAfter(s *stream, shard, checkpoint string) (got []string, next string, err error) {
-	from := &kinesis.GetShardIteratorInput{StreamName: &s.name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
+func (s *site) readAfter(of *stream, shard, checkpoint string) (got []string, next string, err error) {
+	from := &kinesis.GetShardIteratorInput{StreamName: &of.name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
 	switch next = checkpoint; checkpoint {
 	case "SHARD_END":
 		return nil, next, nil
@@ -112,12 +133,12 @@ func (w *world) readAfter(s *stream, shard, checkpoint string) (got []string, ne
 	default:
 		from.ShardIteratorType, from.StartingSequenceNumber = types.ShardIteratorTypeAfterSequenceNumber, &checkpoint
 	}
-	first, err := w.api.GetShardIterator(w.t.Context(), from)
+	first, err := s.api.GetShardIterator(s.w.t.Context(), from)
 	if err != nil {
 		return nil, "", err
 	}
 	for iterator := first.ShardIterator; iterator != nil; {
-		out, err := w.api.GetRecords(w.t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
+		out, err := s.api.GetRecords(s.w.t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
 		if err != nil {
 			return nil, "", err
 		}
@@ -132,17 +153,18 @@ func (w *world) readAfter(s *stream, shard, checkpoint string) (got []string, ne
 }
 
 // dynamoDB calls the lease store as admin. answer may be nil.
-func (w *world) dynamoDB(operation string, answer any, request members) error {
+func (s *site) dynamoDB(operation string, answer any, request members) error {
+	w := s.w
 	body, err := json.Marshal(request)
 	w.must(err)
-	r, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, s.endpoint, bytes.NewReader(body))
 	w.must(err)
 	r.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	r.Header.Set("X-Amz-Target", "DynamoDB_20120810."+operation)
 	r.Header.Set("X-Nonce", fmt.Sprint(time.Now().UnixNano())) // an equal write in the same second would count as a replay
 	key := aws.Credentials{AccessKeyID: admin, SecretAccessKey: admin}
 	w.must(v4.NewSigner().SignHTTP(r.Context(), key, r, fmt.Sprintf("%x", sha256.Sum256(body)), "dynamodb", "us-east-1", time.Now()))
-	response, err := w.http.Do(r)
+	response, err := s.http.Do(r)
 	if err != nil {
 		return err
 	}

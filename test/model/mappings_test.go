@@ -22,11 +22,15 @@ type mapping struct {
 type handler struct {
 	mu  sync.Mutex
 	got map[string][]string // values, by the mapping's name
+	ids map[string][]string // the eventID of each of those
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var event struct {
-		Records []struct{ Kinesis struct{ Data []byte } }
+		Records []struct {
+			EventID string
+			Kinesis struct{ Data []byte }
+		}
 	}
 	if err := json.NewDecoder(r.Body).Decode(&event); err != nil { // the gateway was killed
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -37,6 +41,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("Qualifier")
 	for _, record := range event.Records {
 		h.got[name] = append(h.got[name], string(record.Kinesis.Data))
+		h.ids[name] = append(h.ids[name], record.EventID)
 	}
 }
 
@@ -46,9 +51,16 @@ func (h *handler) deliveries(m *mapping) []string {
 	return slices.Clone(h.got[m.name])
 }
 
+// eventIDs returns the ids of at least the deliveries that an earlier call has returned.
+func (h *handler) eventIDs(m *mapping) []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.ids[m.name])
+}
+
 // mappings adds one mapping to a stream. A pause lets records, reshards and restores accumulate ahead of its checkpoints.
 func mappings(w *world) {
-	h := &handler{got: map[string][]string{}}
+	h := &handler{got: map[string][]string{}, ids: map[string][]string{}}
 	server := httptest.NewServer(h)
 	w.t.Cleanup(server.Close)
 	w.GatewayFlags = append(w.GatewayFlags, "--function", "handle="+server.URL)
@@ -109,6 +121,20 @@ func mappings(w *world) {
 	w.promise("a paused mapping's lag is its number of records after the checkpoints", func() {
 		for _, s := range w.where(paused) {
 			w.awaitLag(s, all[s.name].uuid, all[s.name].done)
+		}
+	})
+	checked := map[string]int{} // deliveries, by the mapping's name
+	w.promise("a handler gets each record with its shard and sequence number", func() {
+		for _, s := range w.where(has) {
+			m := all[s.name]
+			got := h.deliveries(m)[checked[m.name]:]
+			for i, id := range h.eventIDs(m)[checked[m.name]:][:len(got)] {
+				if r := s.find(got[i]); r.ShardID != "" && id != r.ShardID+":"+r.SequenceNumber {
+					w.failf("the handler gets %s as %s, want %v", r.Value, id, r.Place)
+				}
+			}
+			checked[m.name] += len(got)
+			w.meet("mappings", s, got...)
 		}
 	})
 	var seen, vanished set // a restore can bring a lost record back, after the handler has got later ones

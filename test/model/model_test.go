@@ -20,6 +20,7 @@ import (
 // features lists the functions that add operations and promises to a world. Promises are checked in
 // this order.
 var features = []func(*world){
+	mirrors,
 	streams,
 	records,
 	searches,
@@ -39,11 +40,28 @@ var features = []func(*world){
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-// With -short, one seed of each kind runs, and seed 101 stops before it repeats the faults of seed 100.
+// With -short, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seed 200 stops early.
 func shortSeeds() map[uint64]int {
 	return form.Size(
-		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2},
-		map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101])})
+		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8},
+		map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101]), 200: len(scripts[200])})
+}
+
+// scripts has the first steps of the seeds that meet each fault, and of those that take a mirror through its life.
+var scripts = map[uint64][]string{
+	100: {"create a stream", removedFiles, linkedCopy, journalEnd, fullDisks, readErrors, lateMount},
+	101: {"create a stream", olderDisk, removedFiles, linkedCopy, fullDisks, readErrors, lateMount, journalEnd},
+	200: {
+		fillSource, createMirror, "create a queue", "create a channel", "create a mapping", "encrypt a stream", "split a shard", "put records",
+		"await the archive", "subscribe to a shard", "work on a queue", "pause a mapping", "put records", "back up",
+		loseSource, "rewind a mapping", "await a mapping's delivery",
+		"restore the newest backup", "await a mapping's delivery", "await a channel's delivery", "work on a queue", "consume from checkpoints", promoteBroken,
+	},
+	201: {
+		fillSource, createMirror, "create a queue", "create a mapping", "copy the data directories", "scale a stream", "kill -9 during puts",
+		"consume from checkpoints", "mistake: start from the old copy", promoteEarly, releaseTable, "rewind an application", promoteMirror,
+		"create a channel", "scale a stream", fillSource, createMirror, replaceSource, replaceMirror,
+	},
 }
 
 // program is the path of the shardstream program.
@@ -90,19 +108,23 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// tally counts how often each operation ran. It is safe for concurrent use.
+// tally counts how often each operation ran, and how often features met mirrors. It is safe for concurrent use.
 type tally struct {
 	mu    sync.Mutex
 	seeds int
 	runs  map[string]int
 	took  map[string]time.Duration
+	met   meetings
 }
 
 func (c *tally) add(w *world) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.seeds++; c.runs == nil {
-		c.runs, c.took = map[string]int{}, map[string]time.Duration{}
+		c.runs, c.took, c.met = map[string]int{}, map[string]time.Duration{}, meetings{}
+	}
+	for m, n := range w.met {
+		c.met[m] += n
 	}
 	for _, op := range w.operations {
 		c.runs[op.name] += op.runs
@@ -116,5 +138,5 @@ func (c *tally) String() string {
 	for _, name := range slices.Sorted(maps.Keys(c.runs)) {
 		fmt.Fprintf(&b, "\n%6d %8.1f s  %s", c.runs[name], c.took[name].Seconds(), name)
 	}
-	return b.String()
+	return b.String() + c.met.String()
 }

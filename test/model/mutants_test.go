@@ -48,6 +48,24 @@ var defects = []struct {
 		{"broker/backup/history.go", "\t\t\tcase errors.Is(err, ErrGone), errors.Is(err, ErrUnreadable):", "\t\t\tcase errors.Is(err, ErrGone):"},
 		{"broker/backup/history.go", "\tcase tip.To == shard.FinalOffset &&", "\tcase true:\n\t\terr = read(ctx)\n\tcase tip.To == shard.FinalOffset &&"},
 	}}, 10, `back up: .*chunk`},
+	{mutants.Mutant{Name: "mirror-mapping-counts-offsets", Rule: "a mapping shows the source's sequence numbers", Edits: []mutants.Edit{
+		{"gateway/mappings/pump/scan.go", "arrival{arrivalMs, b.Origin(o)}", "arrival{arrivalMs, stream.Origin{Counter: uint64(o) + 1, Second: b.Origin(o).Second}}"},
+	}}, 200, `the handler gets .* as shardId`},
+	{mutants.Mutant{Name: "mirror-queue-shows-the-copy", Rule: "a queue shows the source's arrival times", Edits: []mutants.Edit{
+		{"gateway/queues/receive.go", "found.batch.Origin(found.offset).ArrivalMs", "found.batch.Arrival()"},
+	}}, 200, `with the arrival time`},
+	{mutants.Mutant{Name: "mirror-lag-counts-numbers", Rule: "a lag does not take a mirrored number for an offset", Edits: []mutants.Edit{
+		{"admin/lag/positions.go", "a.stream.Shard(l.shard).Mirrored:", "false:"},
+	}}, 200, `the lag of app`},
+	{mutants.Mutant{Name: "mirror-stores-plain", Rule: "the copy into an encrypted mirror is encrypted", Edits: []mutants.Edit{
+		{"gateway/mirrors/run.go", "\tif v.DataKey != 0 {", "\tif false {"},
+	}}, 200, `in plain form`},
+	{mutants.Mutant{Name: "mirror-breaks-in-silence", Rule: "`cluster status` reports a broken mirror", Edits: []mutants.Edit{
+		{"admin/health/mirrors.go", "range m.Troubles {", "range m.Troubles[:0] {"},
+	}}, 200, `is "broken", but the findings`},
+	{mutants.Mutant{Name: "mirror-releases-old-leases", Rule: "a release waits for a last copy of the table", Edits: []mutants.Edit{
+		{"gateway/mirrors/promote.go", "t.ScannedMs >= sinceMs:", "t.ScannedMs >= 0:"},
+	}}, 201, `release .*after its checkpoint`},
 	{saboteur.RemovedFiles, 100, "removed: " + verdict.ErrNoFinding.Error()},
 	{saboteur.OlderLeader, 101, "older: " + verdict.ErrRemains.Error()},
 }

@@ -51,6 +51,9 @@ func queues(w *world) {
 // work receives records until at most left are not acknowledged. It returns some to the queue.
 func (w *world) work(s *stream, left int) {
 	ctx, q := w.t.Context(), w.queues[s.name]
+	defer func(before set) {
+		w.meet("queues", s, values(s.filter(func(r record) bool { return q.done[r.Value] && !before[r.Value] }))...)
+	}(q.done)
 	for waiting := s.except(q.done); len(waiting) > left; waiting = s.except(q.done) {
 		var got *kinesis.ReceiveQueueRecordsOutput
 		w.await(func() (err error) {
@@ -67,6 +70,9 @@ func (w *world) work(s *stream, left int) {
 			i := slices.Index(waiting, string(r.Data))
 			if i < 0 {
 				w.failf("%s delivers %s, which is acknowledged, held or not in the stream", q.name, r.Data)
+			}
+			if step := s.find(waiting[i]).step; !w.isDuring(step, *r.ApproximateArrivalTimestamp) {
+				w.failf("%s delivers %s with the arrival time %v, which is not in step %d", q.name, r.Data, r.ApproximateArrivalTimestamp, step)
 			}
 			if waiting = slices.Delete(waiting, i, i+1); w.chance(8) {
 				release.Entries = append(release.Entries, types.UpdateQueueRecordsVisibilityRequestEntry{ReceiptHandle: r.ReceiptHandle, VisibilityTimeoutSeconds: new(int32)})

@@ -19,6 +19,7 @@ import (
 type record struct {
 	history.Read
 	step    int // of its put
+	stored  int // the step since which the cluster has it; in a mirror, that of the copy
 	returns int // world.returns at its put
 }
 
@@ -29,6 +30,14 @@ func (s *stream) filter(keep func(record) bool) []record {
 // except returns the values of the stream's records that are not in a set.
 func (s *stream) except(done set) []string {
 	return values(s.filter(func(r record) bool { return !done[r.Value] }))
+}
+
+// find returns the record with a value, or the zero record.
+func (s *stream) find(value string) record {
+	if i := slices.IndexFunc(s.records, func(r record) bool { return r.Value == value }); i >= 0 {
+		return s.records[i]
+	}
+	return record{}
 }
 
 func values(records []record) (all []string) {
@@ -46,16 +55,23 @@ func (w *world) readable(s *stream) bool { return w.lost[s.name] == nil && w.str
 func records(w *world) {
 	w.offerOn("put records", 10, anyStream, func(s *stream) { w.put(s, 1+w.rand.IntN(20)) })
 	w.offerOn("subscribe to a shard", 1, func(s *stream) bool { return w.readable(s) && len(s.records) > 0 }, func(s *stream) {
-		shard := pick(w, s.records).ShardID
-		want := values(s.filter(func(r record) bool { return r.ShardID == shard }))
+		first := pick(w, s.records)
+		shard := first.ShardID
+		if w.chance(3) {
+			first.SequenceNumber = ""
+		}
+		want := values(s.filter(func(r record) bool {
+			return r.ShardID == shard && history.Compare(r.SequenceNumber, first.SequenceNumber) >= 0
+		}))
 		var got []string
 		w.await(func() (err error) {
-			got, err = w.subscribe(w.api, s, shard, len(want))
+			got, err = w.subscribe(w.api, s, first.Place, len(want))
 			return err
 		})
 		if !slices.Equal(got, want) {
-			w.failf("a subscriber of %s gets %v, want %v", shard, got, want)
+			w.failf("a subscriber of %s gets %v, want %v", first.Place, got, want)
 		}
+		w.meet("fan-out", s, got...)
 	})
 	w.promise("a reader gets each acknowledged record once and in order, or an error", func() {
 		for _, s := range w.live() {
@@ -66,12 +82,13 @@ func records(w *world) {
 }
 
 // put puts n records with random keys.
-func (w *world) put(s *stream, n int) {
-	var keys []string
+func (w *world) put(s *stream, n int) { w.putKeys(s, w.randomKeys(n)) }
+
+func (w *world) randomKeys(n int) (keys []string) {
 	for range n {
 		keys = append(keys, fmt.Sprint("key-", w.rand.IntN(16)))
 	}
-	w.putKeys(s, keys)
+	return keys
 }
 
 // putKeys puts a record for each key. If a record fails, it puts another with the same key. Once that
@@ -81,21 +98,27 @@ func (w *world) putKeys(s *stream, keys []string) {
 		keys, err = w.tryPut(s, keys)
 		return err
 	})
+	w.awaitCopy(s)
 }
 
-// tryPut makes one attempt to put a new record for each key, and returns the keys that have failed.
-func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
+// tryPut makes one attempt to put a new record for each key, and returns the keys that have failed. The
+// records for a mirror go to its source.
+func (w *world) tryPut(to *stream, keys []string) (failed []string, err error) {
+	at, s := w.writable(to)
 	in, batch := &kinesis.PutRecordsInput{StreamName: &s.name}, make([]record, len(keys))
 	for i, key := range keys {
 		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.records)+i) + padding
-		if s.encrypted {
+		if at == w.upstream {
+			value += sourceMark
+		}
+		if to.encrypted && !(to.isMirror() && to.origin.mayBePlain) {
 			value += secretMark
 		}
-		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.returns}
+		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.step(), w.returns}
 		in.Records = append(in.Records, types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(value)})
 	}
 	called := time.Now()
-	out, err := w.client(admin).PutRecords(w.t.Context(), in)
+	out, err := at.client(admin).PutRecords(w.t.Context(), in)
 	for i, key := range keys {
 		if out != nil && out.Records[i].ErrorCode == nil {
 			batch[i].Place = history.Place{ShardID: *out.Records[i].ShardId, SequenceNumber: *out.Records[i].SequenceNumber}
@@ -105,7 +128,9 @@ func (w *world) tryPut(s *stream, keys []string) (failed []string, err error) {
 			err = errors.New(*out.Records[i].ErrorMessage)
 		}
 	}
-	w.watcher.Observe("puts to "+s.name, s.name+"/", called, err == nil)
+	if at == w.site {
+		w.watcher.Observe("puts to "+s.name, s.name+"/", called, err == nil)
+	}
 	s.records = slices.Concat(s.records, batch)
 	return failed, err
 }
@@ -134,6 +159,7 @@ func (w *world) readWithin(s *stream, d time.Duration) (_ []history.Read, ok boo
 
 // verify compares a stream with its model, and learns the outcome of the puts that have failed.
 func (w *world) verify(s *stream) {
+	w.awaitCopy(s)
 	reads, ok := w.read(s)
 	if !ok {
 		return
@@ -166,11 +192,14 @@ func (w *world) dropLost(s *stream, shard string) int {
 	return before - len(s.records)
 }
 
-// subscribe returns the first n values of a shard, or a few more, through the stream's fan-out consumer.
-func (w *world) subscribe(client *kinesis.Client, s *stream, shard string, n int) (got []string, err error) {
-	out, err := client.SubscribeToShard(w.t.Context(), &kinesis.SubscribeToShardInput{
-		ConsumerARN: &s.consumer, ShardId: &shard, StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon},
-	})
+// subscribe returns n values of a shard, or a few more, through the stream's fan-out consumer. Without a
+// sequence number, it starts at the oldest record.
+func (w *world) subscribe(client *kinesis.Client, s *stream, from history.Place, n int) (got []string, err error) {
+	start := &types.StartingPosition{Type: types.ShardIteratorTypeTrimHorizon}
+	if from.SequenceNumber != "" {
+		start.Type, start.SequenceNumber = types.ShardIteratorTypeAtSequenceNumber, &from.SequenceNumber
+	}
+	out, err := client.SubscribeToShard(w.t.Context(), &kinesis.SubscribeToShardInput{ConsumerARN: &s.consumer, ShardId: &from.ShardID, StartingPosition: start})
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,8 @@ import (
 	"shardstream/gateway/console/search"
 )
 
-// searches looks for records after each step: for all of them, or for those of one key.
+// searches looks for records after each step: for all of them, or for those of one key, of one sequence
+// number, or since a time.
 func searches(w *world) {
 	w.promise("a search finds each record once, and in the order of its key", func() {
 		for _, s := range w.live() {
@@ -27,11 +28,17 @@ func searches(w *world) {
 			}
 			random := w.source("search", w.step(), s.name)
 			r := search.Request{Limit: 20 + random.IntN(200)}
-			if random.IntN(2) == 0 {
-				r.Key = s.records[random.IntN(len(s.records))].Key
+			one, matches := s.records[random.IntN(len(s.records))], s.records
+			switch random.IntN(5) {
+			case 0, 1:
+				r.Key, matches = one.Key, s.filter(func(m record) bool { return m.Key == one.Key })
+			case 2:
+				r.Sequence, matches = one.SequenceNumber, []record{one}
+			case 3:
+				r.FromMs, matches = w.began[one.step].UnixMilli(), s.filter(func(m record) bool { return m.step >= one.step })
 			}
 			var got, want [][3]string
-			for _, m := range s.filter(func(m record) bool { return r.Key == "" || m.Key == r.Key }) {
+			for _, m := range matches {
 				want = append(want, [3]string{m.Key, m.Value, m.SequenceNumber})
 			}
 			w.await(func() error {
@@ -53,28 +60,34 @@ func searches(w *world) {
 			byKey := func(x, y [3]string) int { return strings.Compare(x[0], y[0]) }
 			slices.SortStableFunc(got, byKey)
 			if slices.SortStableFunc(want, byKey); !slices.Equal(got, want) {
-				w.failf("a search in %s for the key %q finds %v, want %v", s.name, r.Key, got, want)
+				w.failf("a search in %s for %+v finds %v, want %v", s.name, r.Query, got, want)
 			}
+			w.meet("search", s, values(matches)...)
 		}
 	})
 }
 
 // searchStep makes one step of a search, signed with an access key.
 func (w *world) searchStep(key string, s *stream, r search.Request) (out search.Answer, err error) {
-	body, err := json.Marshal(r)
+	err = w.callAPI(key, s, "search", r, &out)
+	return out, err
+}
+
+// callAPI posts to a stream's route in the console's API, signed with an access key.
+func (w *world) callAPI(key string, s *stream, route string, in, out any) error {
+	body, err := json.Marshal(in)
 	w.must(err)
-	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint+"/_shardstream/api/streams/"+s.name+"/search", bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodPost, w.endpoint+"/_shardstream/api/streams/"+s.name+"/"+route, bytes.NewReader(body))
 	w.must(err)
 	w.must(v4.NewSigner().SignHTTP(w.t.Context(), aws.Credentials{AccessKeyID: key, SecretAccessKey: key}, request, fmt.Sprintf("%x", sha256.Sum256(body)), "kinesis", "us-east-1", time.Now()))
 	response, err := w.http.Do(request)
 	if err != nil {
-		return out, err
+		return err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		refusal := &smithy.GenericAPIError{}
-		return out, errors.Join(refusal, json.NewDecoder(response.Body).Decode(refusal))
+		return errors.Join(refusal, json.NewDecoder(response.Body).Decode(refusal))
 	}
-	err = json.NewDecoder(response.Body).Decode(&out)
-	return out, err
+	return json.NewDecoder(response.Body).Decode(out)
 }

@@ -2,6 +2,7 @@ package model
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -159,7 +160,19 @@ func (s *site) ask(answer any, args ...string) error {
 // use runs a command that calls the gateway, and must succeed.
 func (s *site) use(args ...string) string {
 	s.w.t.Helper()
-	out, err := s.Run(context.Background(), append(args, "--endpoint", s.endpoint)...)
+	out, err := s.tryUse(args...)
 	s.w.must(err)
 	return strings.TrimSpace(out)
+}
+
+// useJSON is use, and decodes what the command prints with --json.
+func (s *site) useJSON(answer any, args ...string) {
+	s.w.t.Helper()
+	s.w.must(json.Unmarshal([]byte(s.use(append(args, "--json")...)), answer))
+}
+
+func (s *site) tryUse(args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(s.w.t.Context(), s.w.patience())
+	defer cancel()
+	return s.Run(ctx, append(args, "--endpoint", s.endpoint)...)
 }

@@ -17,17 +17,19 @@ const maxStreams, maxOpenShards = 2, 4
 
 // stream is the model of a stream.
 type stream struct {
-	name      string
-	records   []record // in the order of their puts
-	open      int32    // the number of open shards
-	closed    bool     // some records are in a closed shard
-	deleted   bool
-	encrypted bool
-	attached  int // queues and channels, which prevent a deletion
+	name        string
+	records     []record // in the order of their puts
+	open        int32    // the number of open shards
+	closed      bool     // some records are in a closed shard
+	deleted     bool
+	encrypted   bool
+	compression string // its setting, or empty
+	attached    int    // queues and channels, which prevent a deletion
 	// givenUp counts the records that the operator has given up in the archive. A restored cluster does not
 	// know whether it has such records, so a lag may count as many as were given up before the restore.
 	givenUp, uncertain int
 	consumer           string // the ARN of its fan-out consumer
+	mirror
 }
 
 func (s *stream) arn() *string { return new("arn:aws:kinesis:us-east-1:000000000000:stream/" + s.name) }
@@ -56,33 +58,26 @@ func streams(w *world) {
 		s.consumer, w.streams[s.name] = proctest.RegisterConsumer(w.t, w.api, s.name, "reader"), s
 		w.put(s, 12)
 	})
-	w.offerOn("split a shard", 2, func(s *stream) bool { return s.open < maxOpenShards }, func(s *stream) {
-		shard := pick(w, w.openShards(s))
+	reshard := func(name string, weight float64, fits func(*stream) bool, run func(*site, *stream)) {
+		w.offerOn(name, weight, func(s *stream) bool { return s.stage != broken && fits(s) }, func(s *stream) {
+			run(w.writable(s))
+			w.meet("reshards", s, values(s.records)...)
+		})
+	}
+	reshard("split a shard", 2, func(s *stream) bool { return s.open < maxOpenShards }, func(at *site, s *stream) {
+		shard := pick(w, at.openShards(s))
 		from, _ := new(big.Int).SetString(*shard.HashKeyRange.StartingHashKey, 10)
 		to, _ := new(big.Int).SetString(*shard.HashKeyRange.EndingHashKey, 10)
-		proctest.Split(w.t, w.api, s.name, *shard.ShardId, to.Rsh(to.Add(from, to), 1).String())
+		proctest.Split(w.t, at.api, s.name, *shard.ShardId, to.Rsh(to.Add(from, to), 1).String())
 		s.open++
 	})
-	w.offerOn("merge two shards", 2, func(s *stream) bool { return s.open > 1 }, func(s *stream) {
-		pair := w.openShards(s)[w.rand.Int32N(s.open-1):]
-		proctest.Merge(w.t, w.api, s.name, *pair[0].ShardId, *pair[1].ShardId)
+	reshard("merge two shards", 2, func(s *stream) bool { return s.open > 1 }, func(at *site, s *stream) {
+		pair := at.openShards(s)[w.rand.Int32N(s.open-1):]
+		proctest.Merge(w.t, at.api, s.name, *pair[0].ShardId, *pair[1].ShardId)
 		s.open--
 	})
-	w.offerOn("scale a stream", 3, anyStream, func(s *stream) {
-		s.open = pick(w, [][]int32{1: {2}, 2: {1, 3, 3, 4}, 3: {2, 4}, 4: {2, 3}}[s.open])
-		w.note("to %d shards", s.open)
-		_, err := w.api.UpdateShardCount(ctx, &kinesis.UpdateShardCountInput{StreamName: &s.name, TargetShardCount: &s.open, ScalingType: types.ScalingTypeUniformScaling})
-		w.must(err)
-		proctest.AwaitShards(w.t, w.api, s.name, s.open)
-		if spread := history.Spread(w.openShards(s)); spread.Cmp(big.NewInt(1)) > 0 {
-			w.failf("after a scaling, the sizes of the open shards differ by %v keys", spread)
-		}
-	})
-	w.offerOn("delete a stream", 1, func(s *stream) bool { return s.attached == 0 && w.readable(s) }, func(s *stream) {
-		_, err := w.api.DeleteStream(ctx, &kinesis.DeleteStreamInput{StreamName: &s.name, EnforceConsumerDeletion: new(true)})
-		w.must(err)
-		s.deleted = true
-	})
+	reshard("scale a stream", 3, anyStream, w.scale)
+	w.offerOn("delete a stream", 1, func(s *stream) bool { return s.attached == 0 && w.readable(s) }, w.deleteStream)
 	deleted := func() []*stream { return w.where(func(s *stream) bool { return s.deleted }) }
 	onDeleted := func(verb string, then func(*stream)) func() {
 		return func() {
@@ -117,11 +112,29 @@ func streams(w *world) {
 	})
 }
 
+func (w *world) deleteStream(s *stream) {
+	_, err := w.api.DeleteStream(w.t.Context(), &kinesis.DeleteStreamInput{StreamName: &s.name, EnforceConsumerDeletion: new(true)})
+	w.must(err)
+	s.deleted = true
+	w.meet("deletion", s, values(s.records)...)
+}
+
+func (w *world) scale(at *site, s *stream) {
+	s.open = pick(w, [][]int32{1: {2}, 2: {1, 3, 3, 4}, 3: {2, 4}, 4: {2, 3}}[s.open])
+	w.note("to %d shards", s.open)
+	_, err := at.api.UpdateShardCount(w.t.Context(), &kinesis.UpdateShardCountInput{StreamName: &s.name, TargetShardCount: &s.open, ScalingType: types.ScalingTypeUniformScaling})
+	w.must(err)
+	proctest.AwaitShards(w.t, at.api, s.name, s.open)
+	if spread := history.Spread(at.openShards(s)); spread.Cmp(big.NewInt(1)) > 0 {
+		w.failf("after a scaling, the sizes of the open shards differ by %v keys", spread)
+	}
+}
+
 func isOpen(shard types.Shard) bool { return shard.SequenceNumberRange.EndingSequenceNumber == nil }
 
 // openShards returns the open shards in the order of their hash keys.
-func (w *world) openShards(s *stream) []types.Shard {
-	open := slices.DeleteFunc(proctest.Shards(w.t, w.api, s.name), func(shard types.Shard) bool { return !isOpen(shard) })
+func (s *site) openShards(of *stream) []types.Shard {
+	open := slices.DeleteFunc(proctest.Shards(s.w.t, s.api, of.name), func(shard types.Shard) bool { return !isOpen(shard) })
 	slices.SortFunc(open, func(a, b types.Shard) int {
 		return history.Compare(*a.HashKeyRange.StartingHashKey, *b.HashKeyRange.StartingHashKey)
 	})

@@ -61,6 +61,11 @@ func (w *world) cured() {
 	for _, q := range w.queues {
 		left = append(left, verdict.Unattended.Pattern(q.name)) // its workers run only in some steps
 	}
+	for _, s := range w.live() {
+		if s.stage == broken {
+			left = append(left, "^consumer "+s.name+": broken$|^ShardstreamMirrorBroken$")
+		}
+	}
 	if w.returns+w.giveUps > 0 {
 		left = append(left, verdict.Expired.Pattern(".*")) // the operator has accepted the loss of records
 	}

@@ -37,7 +37,11 @@ type world struct {
 	names    int
 
 	streams table[stream]
-	queues  table[queue] // by stream
+	queues  table[queue]       // by stream
+	apps    table[application] // by stream
+	// upstream has the sources of mirrors. It starts with the first one, and never goes back in time.
+	upstream *site
+	met      meetings
 	// returns counts the restores, recoveries and starts from old copies, and rollbacks only the last kind.
 	returns, rollbacks int
 	// giveUps counts how often the operator has given up lost chunks.
@@ -63,7 +67,7 @@ type promise struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}}
+	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}, met: meetings{}}
 	w.rand = w.source("setup")
 	w.streams = newTable[stream](w)
 	w.site = newSite(w, "production", seed%2 == 1)
@@ -149,6 +153,11 @@ func (w *world) begin(name string) {
 }
 
 func (w *world) step() int { return len(w.steps) - 1 }
+
+// isDuring reports whether a time is that of the records of a step.
+func (w *world) isDuring(step int, t time.Time) bool {
+	return t.UnixMilli() >= w.began[step].UnixMilli() && (step+1 == len(w.began) || t.Before(w.began[step+1]))
+}
 
 // note adds a detail to the description of this step.
 func (w *world) note(format string, args ...any) {

@@ -44,7 +44,7 @@ test-long.soak: build
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 20m -run '^TestSweep$$' ./broker/recordlog
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m ./test/sweep
-	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds ./gateway/mappings/pump -runs=2000
+	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds ./gateway/mappings/pump ./gateway/mirrors/copier -runs=2000
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 120m ./broker ./broker/founding ./gateway ./gateway/channels/iceberg ./test/chaos/powerfs
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
 	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(UNITS) | grep -vE '/(metadata|placement.*|test/sim)$$')

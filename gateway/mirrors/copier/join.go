@@ -2,9 +2,10 @@ package copier
 
 import (
 	"context"
-	"slices"
+	"errors"
 
 	"shardstream/gateway/mirrors/source"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -18,17 +19,18 @@ const (
 	trustMs = 5000
 	// safeAgeMs is below the shortest retention. The source's own retention can be lowered at any moment.
 	safeAgeMs = 23 * 3600_000
-	// expirySlackMs covers the difference between the two sites' clocks at the source's trim horizon.
-	expirySlackMs = 10 * 60_000
-	// copySlackMs covers that difference between a record's arrival and its copy.
-	copySlackMs = 60_000
+	// clockSlackMs bounds the difference between the two sites' clocks. AWS refuses a signature beyond that.
+	clockSlackMs = 5 * 60_000
 )
 
-// horizonMs returns the arrival time below which the source may have let records expire.
-func (s *shard) horizonMs(sourceNowMs int64) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return sourceNowMs - s.surveyed.retentionMs + expirySlackMs
+// reader is an iterator, with what is known about it.
+type reader struct {
+	iterator  string
+	polledMs  int64  // when the call began that has returned the iterator
+	listedEnd string // the shard's end in a listing that is older than the iterator
+	joined    bool   // the iterator has continued the log
+	doubted   bool   // it may have moved since then
+	advanced  bool   // it has brought records or caught up, so a new one would not just repeat its pages
 }
 
 // owedMs returns the arrival time from which the shard may lack records. A mirror owes none that were gone at its creation.
@@ -36,52 +38,80 @@ func (s *shard) owedMs() int64 {
 	if s.end == 0 && s.isFirst {
 		return max(s.throughMs, s.stored.CreatedMs)
 	}
-	return s.throughMs
+	return max(s.throughMs, s.created*1000)
 }
 
-// mayHaveMoved reports whether the source may have dropped or replaced records at the iterator.
-func (s *shard) mayHaveMoved(nowMs int64) bool {
-	return nowMs-s.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs
+// doubt notes whether the source may have dropped or replaced records at the iterator, and reports that.
+func (s *shard) doubt() bool {
+	nowMs := s.NowMs()
+	s.doubted = s.doubted || s.joined && (nowMs-s.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs)
+	return s.doubted
+}
+
+// doubtedPage is what remains of a page that was dropped.
+type doubtedPage struct {
+	first   stream.SequenceNumber // zero if the page was empty
+	beganMs int64
+}
+
+// confirm returns the previous doubted page if this one begins as that did, or else nil. In between, a new iterator has
+// found the last copied record, so that page had not moved. Without this rule, a slow source could stop the copy.
+func (s *shard) confirm(page source.Page, beganMs int64) *doubtedPage {
+	previous := s.dropped
+	if s.dropped = (&doubtedPage{beganMs: beganMs}); len(page.Records) > 0 {
+		s.dropped.first = page.Records[0].Number
+	}
+	if previous != nil && previous.first == s.dropped.first {
+		return previous
+	}
+	return nil
 }
 
 // join checks the first page of an iterator that has records or reaches the end. It returns the records to store.
+// It drops the iterator if only a new one can decide.
 func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, error) {
 	records, nowMs, name := page.Records, s.NowMs(), stream.ShardName(s.number)
-	if len(records) > 0 {
-		nowMs = max(nowMs, records[len(records)-1].ArrivalMs+page.BehindMs)
+	view := s.Metadata.Load()
+	v := view.Stream(s.id)
+	if v == nil {
+		return nil, context.Canceled
 	}
-	horizonMs := s.horizonMs(nowMs)
-	mayLack := s.owedMs() < horizonMs
+	expiredMs := metadata.ExpiredBefore(view.Cluster, v.Stream, nowMs)
+	mayLack, wasLower := s.owedMs() < nowMs-safeAgeMs, false
 	switch {
 	case s.last == nil && s.end == 0:
 		mayLack = mayLack && (len(records) == 0 || records[0].Number.Counter > 1)
 	case s.last == nil:
-		// The last record has expired here, so only its time is known. The source can still have it, if it has raised its retention.
-		view := s.Metadata.Load()
-		v := view.Stream(s.id)
-		if v == nil {
-			return nil, context.Canceled
+		// The last record has expired here, so only its age is known. The source can still have it.
+		for len(records) > 0 && records[0].ArrivalMs <= expiredMs+clockSlackMs {
+			records = records[1:]
 		}
-		copiedMs := metadata.ExpiredBefore(view.Cluster, v.Stream, s.NowMs()) + copySlackMs
-		old := slices.IndexFunc(records, func(r source.Record) bool { return r.ArrivalMs > copiedMs })
-		if old < 0 {
-			old = len(records)
-		}
-		mayLack = mayLack || old > 0 && records[old-1].ArrivalMs >= s.throughMs
-		records = records[old:]
 	case len(records) > 0 && records[0].Number.Counter <= s.last.Counter:
 		r := records[0]
 		if there := copyOf(s.last.Origin, r.Key, r.Data); r.Number != s.last.Sequence(s.number, s.created) || *there != *s.last {
-			return nil, contradiction("the source has another record at the last copied number of " + name + ": it was recovered or restored")
+			return nil, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
 		}
 		records, mayLack = records[1:], false
 	case len(records) > 0 && records[0].Number.Counter == s.last.Counter+1:
 		mayLack = false
-	case s.last.ArrivalMs >= horizonMs:
-		return nil, contradiction("the source no longer has the last copied record of " + name + ", within its retention: it was recovered or restored")
+	case s.last.ArrivalMs >= nowMs-safeAgeMs:
+		return nil, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
+	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
+	case s.missed != s.last:
+		// The retention may have been lower once. But records expire in order, so the source must have no earlier one.
+		s.missed, s.reader = s.last, reader{}
+		return nil, nil
+	default:
+		wasLower = true
+	}
+	if mayLack && !wasLower {
+		if err := s.awaitRetention(ctx, nowMs); err != nil {
+			return nil, err
+		}
+		mayLack = s.owedMs() < s.horizonMs(expiredMs)
 	}
 	if mayLack {
-		gap := &pb.MirrorGap{Shard: s.number, Offset: uint64(s.end), After: s.lastNumber(), AtMs: s.NowMs()}
+		gap := &pb.MirrorGap{Shard: s.number, Offset: uint64(s.end), After: s.lastNumber(), AtMs: nowMs}
 		if len(records) > 0 {
 			gap.Before = records[0].Number.String()
 		}
@@ -89,6 +119,35 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 			return nil, err
 		}
 	}
-	s.joined = s.last != nil || len(records) > 0 || len(page.Records) == 0 // after only old records, more can follow
+	s.joined = s.last != nil || len(records) > 0 || len(page.Records) == 0 || page.Next == "" // after only old records, more can follow
 	return records, nil
+}
+
+// horizonMs returns the arrival time below which the source may have let records expire. The mirror's own horizon
+// counts too, because that stays in place when the source raises its retention.
+func (s *shard) horizonMs(expiredMs int64) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.NowMs()-s.surveyed.retentionMs, expiredMs) + 2*clockSlackMs
+}
+
+// awaitRetention waits for a description of the source that is newer than a time.
+func (s *shard) awaitRetention(ctx context.Context, sinceMs int64) error {
+	ctx, cancel := context.WithTimeout(ctx, longestPause) // the caller holds a page
+	defer cancel()
+	if wait.Wake(s.urge); s.await(ctx, func() bool { return s.surveyed.describedMs >= sinceMs }) != nil {
+		return errors.New("cannot read the source's retention")
+	}
+	return nil
+}
+
+// position returns where a new iterator begins.
+func (s *shard) position() source.Position {
+	switch {
+	case s.end == 0 && s.stored.FromMs > s.created*1000:
+		return source.Position{FromMs: s.stored.FromMs}
+	case s.missed == s.last:
+		return source.Position{}
+	}
+	return source.Position{Number: s.lastNumber()}
 }

@@ -39,7 +39,7 @@ type mirror struct {
 
 	calls  chan struct{} // has a value for each shard that polls
 	urge   chan struct{} // asks for an early survey
-	saving sync.Mutex    // keeps an older status from overwriting a newer one
+	saving chan struct{} // has a value during a save, which keeps an older status from overwriting a newer one
 
 	mu       sync.Mutex
 	status   *pb.MirrorStatus
@@ -52,7 +52,7 @@ type mirror struct {
 func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStatus) *mirror {
 	m := &mirror{
 		copier: c, id: v.Id, stored: v.Mirror, epoch: epoch, log: c.Log.With("mirror", v.Name),
-		calls: make(chan struct{}, maxCalls), urge: make(chan struct{}, 1),
+		calls: make(chan struct{}, maxCalls), urge: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 		status: &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)}, shards: make(map[uint32]*shard), failures: make(map[*attempts]failure),
 	}
 	proto.Merge(m.status, saved)
@@ -158,15 +158,13 @@ func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Dura
 	if isNew {
 		a.logged = f.text
 	}
-	describedMs := a.surveyed.describedMs
 	a.mu.Unlock()
 	if isNew {
 		a.log.Warn("a mirror fails, and will try again", "error", foreign.ForOperator(source.Detail(err)))
 	}
-	// The source's retention decides what contradicts the copy, so it must be newer than the first contradiction.
 	if why, ok := errors.AsType[contradiction](err); ok && a.contradictedMs == 0 {
 		a.contradictedMs = a.NowMs()
-	} else if ok && beganMs >= a.contradictedMs+confirmMs && describedMs > a.contradictedMs {
+	} else if ok && beganMs >= a.contradictedMs+confirmMs {
 		err := a.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: a.id, Broken: string(why)}}})
 		if err == nil {
 			a.log.Error("a mirror has stopped for good", "reason", string(why))

@@ -23,6 +23,8 @@ const (
 	maxBatchRecords, maxBatchSize = 500, 1 << 20
 	// callPause keeps a reader below AWS's five calls a second, unless its pages are full.
 	callPause = 200 * time.Millisecond
+	// behindSlackMs is the age that an unread record can have although a page with records is not behind.
+	behindSlackMs = 1000
 )
 
 // shard copies one shard. The log is its cursor: after any error, it continues from the log's last record.
@@ -37,18 +39,17 @@ type shard struct {
 	last  *copied       // the record before end; nil if there is none, or if it had expired here
 	found bool          // end and last are those of the log
 
-	iterator string
-	polledMs int64 // when the call began that has returned the iterator
-	joined   bool  // the iterator is known to continue the log
-	advanced bool  // it has brought records or caught up, so a new one would not just repeat its page
-	sawEnd   bool
-	limit    int
+	reader
+	dropped *doubtedPage // the last one at end
+	missed  *copied      // equal to last if the source seems to lack that record
+	nearMs  int64        // if the next page has records, the shard had caught up at this time
+	limit   int
 
 	// These need the mirror's lock, except that the shard's goroutine may read them.
 	throughMs  int64 // the shard has the records that arrived before this time; 0 if unknown
-	caughtUpMs int64 // when the last poll began that has reached the source's newest record
+	caughtUpMs int64 // like throughMs, but no clock of the source counts
 	hasPolled  bool
-	ended      bool // the shard has the source's last record
+	sourceEnd  string // the shard has all records up to this EndingSequenceNumber
 }
 
 // copied identifies a stored record.
@@ -64,18 +65,15 @@ func copyOf(o stream.Origin, key, data []byte) *copied {
 func (m *mirror) newShardLocked(v *metadata.Stream, sh *pb.Shard) *shard {
 	s := &shard{attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh), limit: firstPage}
 	s.isFirst = !slices.ContainsFunc(sh.Parents, func(p uint32) bool { return v.Shard(p).GetMirrored() })
-	if s.throughMs = max(m.status.ThroughMs, m.stored.FromMs); !s.isFirst {
-		s.throughMs = max(s.throughMs, s.created*1000)
-	}
+	s.throughMs = max(m.status.ThroughMs, m.stored.FromMs)
 	return s
 }
 
+// run continues after the shard's end, because a restore of the source can give the shard another one (M4).
 func (s *shard) run(ctx context.Context) {
 	defer s.succeed()
-	if s.await(ctx, func() bool { return s.surveyed.verified }) != nil {
-		return
-	}
-	for pause := time.Duration(0); !s.ended && wait.For(ctx, pause) == nil; {
+	hasWork := func() bool { return s.surveyed.listed != nil && !s.hasEnded(s.surveyed.listed) }
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil && s.await(ctx, hasWork) == nil; {
 		select {
 		case s.calls <- struct{}{}:
 		case <-ctx.Done():
@@ -90,10 +88,15 @@ func (s *shard) run(ctx context.Context) {
 			s.succeed()
 		}
 		if err != nil && !source.IsThrottle(err) {
-			s.iterator, s.found = "", false
+			s.reader, s.found, s.missed = reader{}, false, nil
 		}
 	}
-	wait.Wake(s.urge)
+}
+
+// hasEnded reports whether the shard is copied up to its end in a listing. The source may have let it expire since.
+func (s *shard) hasEnded(listed []source.Shard) bool {
+	there := source.Find(listed, s.number)
+	return s.sourceEnd != "" && (there.SourceShard == nil || there.End == s.sourceEnd)
 }
 
 // poll copies one page, and returns the time from its start to that of the next poll.
@@ -102,8 +105,10 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	if err == nil && !s.found {
 		err = s.findLast(ctx)
 	}
-	if err == nil && (s.iterator == "" || s.advanced && s.mayHaveMoved(beganMs)) {
-		s.joined, s.advanced = false, false
+	if err == nil && (s.iterator == "" || s.advanced && s.doubt()) {
+		s.mu.Lock()
+		s.reader = reader{listedEnd: source.Find(s.surveyed.listed, s.number).End}
+		s.mu.Unlock()
 		s.iterator, err = from.Iterator(ctx, s.number, s.position())
 	}
 	if err != nil {
@@ -120,23 +125,43 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	if err != nil {
 		return 0, err
 	}
-	isFull := len(page.Records) >= s.limit
-	atEnd, atTip := page.Next == "", page.BehindMs == 0 && !isFull
+	isFull, isFirst, isDoubted := len(page.Records) >= s.limit, !s.joined, s.doubt() // the call itself can take long
+	atEnd, atTip := page.Next == "", page.Next != "" && page.BehindMs == 0 && !isFull
 	s.iterator, s.polledMs = page.Next, beganMs
 	records := page.Records
-	if !s.joined && (len(records) > 0 || atEnd || atTip) {
-		if records, err = s.join(ctx, page); err != nil {
-			return 0, err
+	switch {
+	case len(records) == 0 && !atEnd && !atTip:
+		return callPause, nil
+	case isDoubted:
+		confirmed := s.confirm(page, beganMs)
+		if confirmed == nil {
+			s.reader = reader{}
+			return callPause, nil
 		}
+		beganMs = confirmed.beganMs // the source may have changed since
+	case isFirst:
+		if records, err = s.join(ctx, page); err != nil || !s.joined {
+			return callPause, err
+		}
+	}
+	// If the source's clock is behind, only some iterators bring records before the start. All copiers must begin alike.
+	for s.end == 0 && len(records) > 0 && records[0].ArrivalMs < s.position().FromMs {
+		records = records[1:]
 	}
 	if err := s.store(ctx, records); err != nil {
 		return 0, err
 	}
-	s.note(len(records) > 0, atTip && !atEnd, atEnd, beganMs)
+	hasCaughtUp := atTip && len(page.Records) == 0
+	if s.note(len(records) > 0, hasCaughtUp, atEnd, beganMs); atTip {
+		s.nearMs = beganMs - behindSlackMs
+	}
 	switch {
-	case atEnd || isFull:
+	case atEnd:
+		wait.Wake(s.urge)
+		return surveyPause, nil
+	case isFull:
 		return 0, nil
-	case atTip:
+	case hasCaughtUp || atTip && !isFirst:
 		return time.Duration(s.stored.PollMs) * time.Millisecond, nil
 	}
 	return callPause, nil
@@ -149,7 +174,7 @@ func (s *shard) findLast(ctx context.Context) error {
 		return fmt.Errorf("cannot read %s in this cluster: %w", stream.ShardName(s.number), err)
 	}
 	if end != s.end {
-		s.end, s.last = end, nil
+		s.end, s.last, s.dropped, s.nearMs = end, nil, nil, 0
 	}
 	if s.found = true; b == nil {
 		return nil
@@ -161,7 +186,7 @@ func (s *shard) findLast(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.throughMs, s.status.CopiedMs = max(s.throughMs, b.Origin(end-1).ArrivalMs), max(s.status.CopiedMs, b.Arrival())
+	s.throughMs, s.status.CopiedMs = max(s.throughMs, min(b.Origin(end-1).ArrivalMs, b.Arrival())), max(s.status.CopiedMs, b.Arrival())
 	return nil
 }
 
@@ -202,21 +227,27 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 	return nil
 }
 
-// note publishes the result of a poll. An end counts only the second time, with a new iterator, because an
-// old iterator also finds the end of a shard that a restore has cut short (M4).
+// note publishes the result of a poll. An end counts only with an iterator that is newer than the end's listing,
+// because an old iterator also finds the end of a shard that a restore has cut short (M4).
 func (s *shard) note(hasStored, hasCaughtUp, atEnd bool, beganMs int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hasPolled, s.ended, s.sawEnd = s.hasPolled || s.joined, atEnd && s.sawEnd && !hasStored, s.sawEnd || atEnd
-	s.advanced = s.advanced || hasStored || hasCaughtUp
+	s.hasPolled = true
+	if hasStored || hasCaughtUp {
+		s.advanced, s.dropped = true, nil
+	}
 	if hasStored {
-		s.throughMs, s.status.CopiedMs = max(s.throughMs, s.last.ArrivalMs), s.NowMs()
+		s.caughtUpMs, s.status.CopiedMs = max(s.caughtUpMs, s.nearMs), s.NowMs()
+		s.throughMs = max(s.throughMs, min(s.last.ArrivalMs, beganMs)) // the source's clock can be ahead
 		if s.caughtUpMs > s.status.WrittenAfterMs {
 			s.status.WrittenAfterMs, s.status.WrittenShard = s.caughtUpMs, s.number
 		}
 	}
 	if hasCaughtUp {
-		s.caughtUpMs, s.throughMs = beganMs, max(s.throughMs, beganMs)
+		s.caughtUpMs = beganMs
+	}
+	if s.throughMs = max(s.throughMs, s.caughtUpMs); atEnd {
+		s.sourceEnd = s.listedEnd
 	}
 }
 
@@ -225,11 +256,4 @@ func (s *shard) lastNumber() string {
 		return ""
 	}
 	return s.last.Sequence(s.number, s.created).String()
-}
-
-func (s *shard) position() source.Position {
-	if s.end == 0 && s.stored.FromMs > s.created*1000 {
-		return source.Position{FromMs: s.stored.FromMs}
-	}
-	return source.Position{Number: s.lastNumber()}
 }

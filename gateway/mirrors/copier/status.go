@@ -27,8 +27,12 @@ func (m *mirror) keepSaving(ctx context.Context) {
 }
 
 func (m *mirror) save(ctx context.Context) error {
-	m.saving.Lock()
-	defer m.saving.Unlock()
+	select {
+	case m.saving <- struct{}{}:
+		defer func() { <-m.saving }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	m.mu.Lock()
 	m.sumLocked()
 	// After a handover, the previous owner's error stays until this gateway has reached the source.
@@ -83,13 +87,13 @@ func (m *mirror) sumLocked() {
 // countGap saves a gap before the records after it are stored, because afterwards nothing could find it again (M1).
 func (m *mirror) countGap(ctx context.Context, gap *pb.MirrorGap) error {
 	m.mu.Lock()
-	gaps := m.status.LastGaps
-	if i := slices.IndexFunc(gaps, func(g *pb.MirrorGap) bool { return g.Shard == gap.Shard && g.Offset == gap.Offset }); i >= 0 {
-		gaps[i].Before = gap.Before
-	} else {
-		m.status.Gaps, m.status.LastGaps = m.status.Gaps+1, append(gaps[max(0, len(gaps)-shownGaps+1):], gap)
+	// A repeated attempt finds the same gap. More records can have expired meanwhile, so it still becomes the newest.
+	gaps := slices.DeleteFunc(m.status.LastGaps, func(g *pb.MirrorGap) bool { return g.Shard == gap.Shard && g.Offset == gap.Offset })
+	if len(gaps) == len(m.status.LastGaps) {
+		m.status.Gaps++
 		m.log.Warn("records may have expired at a mirror's source before their copy", "shard", stream.ShardName(gap.Shard), "after", gap.After, "before", gap.Before)
 	}
+	m.status.LastGaps = append(gaps[max(0, len(gaps)-shownGaps+1):], gap)
 	m.mu.Unlock()
 	return m.save(ctx)
 }

@@ -21,7 +21,7 @@ const surveyEvery, surveyPause = 5 * time.Second, time.Second
 // surveyed is what the last surveys have found.
 type surveyed struct {
 	describedMs, retentionMs int64
-	verified                 bool // the source has been the mirror's, so the shards may begin
+	listed                   []source.Shard // nil until the source has been the mirror's, and the shards may begin
 	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
 	matchedMs int64
 	open      []uint32
@@ -64,13 +64,13 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	if err != nil {
 		return err
 	}
-	ended := m.endedShards()
+	ended := m.endedShards(listed)
 	open, matches, err := compare(v, listed, ended)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
-	if m.surveyed.verified = true; matches {
+	if m.surveyed.listed = listed; matches {
 		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
 	}
 	m.mu.Unlock()
@@ -91,28 +91,28 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	return nil
 }
 
-// endedShards returns the shards whose end is copied.
-func (m *mirror) endedShards() map[uint32]bool {
+// endedShards returns the EndingSequenceNumbers of the shards whose end is copied.
+func (m *mirror) endedShards(listed []source.Shard) map[uint32]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	ended := make(map[uint32]bool)
+	ended := make(map[uint32]string)
 	for number, s := range m.shards {
-		if s.ended {
-			ended[number] = true
+		if s.hasEnded(listed) {
+			ended[number] = s.sourceEnd
 		}
 	}
 	return ended
 }
 
 // compare checks the mirror's shards against a listing. matches means that both have the same open shards.
-func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) (open []uint32, matches bool, _ error) {
+func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]string) (open []uint32, matches bool, _ error) {
 	next := metadata.NextNumber(v.Shards)
 	matches = listed[len(listed)-1].Number < next && v.Status == pb.StreamStatus_STREAM_STATUS_ACTIVE
 	for _, sh := range v.Shards {
 		there, name := source.Find(listed, sh.Number), stream.ShardName(sh.Number)
 		switch isOpen := sh.State == pb.ShardState_SHARD_STATE_OPEN; {
 		case !sh.Mirrored:
-		case there.SourceShard == nil && isOpen && !ended[sh.Number]:
+		case there.SourceShard == nil && isOpen && ended[sh.Number] == "":
 			return nil, false, contradiction("the source no longer has " + name + ", whose end is not copied: it has expired, or the source was restored")
 		case there.SourceShard == nil:
 		case there.CreatedS != metadata.CreatedSecond(sh):
@@ -124,7 +124,7 @@ func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) (
 		}
 	}
 	for _, sh := range listed {
-		if sh.Number >= next && slices.ContainsFunc(sh.Parents, func(p uint32) bool { return p >= next && p < listed[0].Number }) {
+		if sh.Number >= next && slices.ContainsFunc(sh.Parents, func(p uint32) bool { return p >= next && source.Find(listed, p).SourceShard == nil }) {
 			return nil, false, contradiction("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
 		}
 	}
@@ -133,23 +133,19 @@ func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) (
 
 // nextReshard returns the next children whose parents' ends are copied, or nil (M4). A stream's shards are created
 // in the order of their numbers, so a child also waits for the parents of all earlier ones.
-func nextReshard(v *metadata.Stream, listed []source.Shard, ended map[uint32]bool) *pb.Reshard {
+func nextReshard(v *metadata.Stream, listed []source.Shard, ended map[uint32]string) *pb.Reshard {
 	r := &pb.Reshard{StreamId: v.Id, Kind: pb.ReshardKind_RESHARD_KIND_MIRROR, SourceEnds: make(map[uint32]string)}
 	next := metadata.NextNumber(v.Shards)
 	for _, child := range listed {
 		if child.Number < next {
 			continue
 		}
-		if slices.ContainsFunc(child.Parents, func(p uint32) bool { return !ended[p] || v.Shard(p).GetState() != pb.ShardState_SHARD_STATE_OPEN }) {
+		if slices.ContainsFunc(child.Parents, func(p uint32) bool { return ended[p] == "" || v.Shard(p).GetState() != pb.ShardState_SHARD_STATE_OPEN }) {
 			break
 		}
 		r.Children = append(r.Children, child.SourceShard)
 		for _, p := range child.Parents {
-			if there := source.Find(listed, p); there.SourceShard != nil {
-				r.SourceEnds[p] = there.End
-			} else {
-				r.SourceEnds[p] = stream.EndSequence(p, metadata.CreatedSecond(v.Shard(p)), child.CreatedS).String()
-			}
+			r.SourceEnds[p] = ended[p]
 		}
 	}
 	if len(r.Children) == 0 || v.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {

@@ -5,6 +5,7 @@ package simworld
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -39,10 +40,20 @@ type World[R Record] struct {
 	changed chan struct{} // Wake closes it
 }
 
-var twoShards = []*pb.ReplicaNodes{{NodeIds: []string{"n"}}, {NodeIds: []string{"n"}}}
+// Placement puts n shards on the broker.
+func Placement(n int) []*pb.ReplicaNodes {
+	return slices.Repeat([]*pb.ReplicaNodes{{NodeIds: []string{"n"}}}, n)
+}
 
 // New returns a world whose stream has two shards.
 func New[R Record](t *testing.T, seed uint64) *World[R] {
+	w := NewEmpty[R](t, seed)
+	w.Create(&pb.CreateStream{ShardCount: 2})
+	return w
+}
+
+// NewEmpty returns a world that has no stream until Create.
+func NewEmpty[R Record](t *testing.T, seed uint64) *World[R] {
 	w := &World[R]{
 		T: t, Rand: rand.New(rand.NewPCG(seed, 0)), State: metadata.NewState(), View: &metadata.View{},
 		Logs: map[uint32]*Log[R]{}, Applied: func() {}, changed: make(chan struct{}),
@@ -51,12 +62,15 @@ func New[R Record](t *testing.T, seed uint64) *World[R] {
 		ClusterId: "sim", TokenKey: make([]byte, 32), AccountId: "000000000000",
 	}}})
 	w.Must(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: &pb.Broker{NodeId: "n", DiskId: "d"}}}})
-	w.ID = w.Must(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: &pb.CreateStream{
-		Name: "orders", ShardCount: 2, Placement: twoShards,
-	}}}).StreamId
+	return w
+}
+
+// Create names, places, creates and activates the world's stream.
+func (w *World[R]) Create(c *pb.CreateStream) {
+	c.Name, c.Placement = "orders", Placement(int(c.ShardCount))
+	w.ID = w.Must(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: c}}).StreamId
 	w.createReplicas()
 	w.Must(&pb.Command{Op: &pb.Command_ActivateStream{ActivateStream: &pb.ActivateStream{StreamId: w.ID}}})
-	return w
 }
 
 // Do runs f under the lock.
@@ -115,7 +129,7 @@ func (w *World[R]) Must(c *pb.Command) *pb.CommandResult {
 func (w *World[R]) createReplicas() {
 	created := &pb.ReplicasCreated{NodeId: "n", Incarnation: 1}
 	for _, sh := range w.State.Shards(w.ID) {
-		if w.Logs[sh.Number] == nil {
+		if w.Logs[sh.Number] == nil && len(sh.Replicas) > 0 { // a passing shard has none
 			w.Logs[sh.Number] = &Log[R]{}
 			created.Replicas = append(created.Replicas, &pb.ReplicaRef{StreamId: w.ID, Shard: sh.Number, ReplicaId: sh.Replicas[0].Id})
 		}
@@ -126,13 +140,23 @@ func (w *World[R]) createReplicas() {
 func (w *World[R]) Split(sh *pb.Shard) {
 	w.Must(&pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{
 		StreamId: w.ID, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, Shard: sh.Number,
-		SplitAtHi: sh.Range.StartHi/2 + sh.Range.EndHi/2, Placement: twoShards,
+		SplitAtHi: sh.Range.StartHi/2 + sh.Range.EndHi/2, Placement: Placement(2),
 	}}})
+	w.SealParents()
+	w.Seal(sh.Number)
+}
+
+// SealParents creates the children of the stream's reshard, and stops the writes to its parents.
+func (w *World[R]) SealParents() {
 	w.createReplicas()
 	w.Must(&pb.Command{Op: &pb.Command_SealParents{SealParents: &pb.SealParents{StreamId: w.ID}}})
-	sh = w.State.Shard(w.ID, sh.Number)
+}
+
+// Seal reports a parent's final offset. The last parent's seal ends the reshard.
+func (w *World[R]) Seal(shard uint32) {
+	sh := w.State.Shard(w.ID, shard)
 	w.Must(&pb.Command{Op: &pb.Command_SealShards{SealShards: &pb.SealShards{NodeId: "n", Incarnation: 1, Seals: []*pb.Seal{{
-		StreamId: w.ID, Shard: sh.Number, Epoch: sh.Epoch, Version: sh.Version, FinalOffset: uint64(len(w.Logs[sh.Number].Records)),
+		StreamId: w.ID, Shard: shard, Epoch: sh.Epoch, Version: sh.Version, FinalOffset: uint64(len(w.Logs[shard].Records)),
 	}}}}})
 }
 

@@ -1,0 +1,87 @@
+package copier
+
+import (
+	"testing"
+
+	"shardstream/test/harness/mutants"
+)
+
+const dir = "gateway/mirrors/copier/"
+
+// The rule of each mutant is the invariant that TestSchedules must report.
+var allMutants = []mutants.Mutant{
+	{Name: "gap-not-counted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "if mayLack {", "if false {"}}},
+	{Name: "gap-not-saved-first", Rule: "M1", Edits: []mutants.Edit{{dir + "status.go", "return m.save(ctx)", "return nil"}}},
+	{Name: "gap-at-each-join", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.owedMs() < nowMs-safeAgeMs, false", "true, true"}}},
+	{Name: "old-backlog-trusted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", " || s.owedMs() < nowMs-safeAgeMs)", ")"}}},
+	{Name: "doubted-page-stored", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "	previous := s.dropped\n", "	if beganMs > 0 {\n		return &doubtedPage{beganMs: beganMs}\n	}\n	previous := s.dropped\n"}}},
+	{Name: "raised-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "max(s.NowMs()-s.surveyed.retentionMs, expiredMs)", "s.NowMs() - s.surveyed.retentionMs"}}},
+	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.surveyed.describedMs >= sinceMs", "true"}}},
+	{Name: "expired-records-again", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "expiredMs+clockSlackMs", "0"}}},
+	{Name: "failed-append-skipped", Rule: "M1", Edits: []mutants.Edit{{dir + "shard.go", "s.reader, s.found, s.missed = reader{}, false, nil", "s.found = false"}}},
+	{Name: "append-at-any-offset", Rule: "M3", Edits: []mutants.Edit{{
+		dir + "shard.go", "		n := len(origins)\n", "		n := len(origins)\n		s.end, _, _ = s.Last(ctx, s.shardID(s.number))\n",
+	}}},
+	{Name: "cursor-keeps-old-record", Rule: "M3", Edits: []mutants.Edit{{dir + "shard.go", "if o == end-1 {", "if o == b.Base() {"}}},
+	{Name: "listing-ends-shard", Rule: "M4", Edits: []mutants.Edit{{dir + "shard.go", "s.caughtUpMs); atEnd {", "s.caughtUpMs); true {"}}},
+	{Name: "one-parent-suffices", Rule: "M4", Edits: []mutants.Edit{
+		{dir + "survey.go", "slices.ContainsFunc(child.Parents, ", "slices.ContainsFunc(child.Parents[:1], "},
+		{dir + "survey.go", "r.SourceEnds[p] = ended[p]", "r.SourceEnds[p] = source.Find(listed, p).End"},
+	}},
+	{Name: "any-end-counts", Rule: "M4", Edits: []mutants.Edit{
+		{dir + "shard.go", "there.End == s.sourceEnd", `there.End != ""`},
+		{dir + "survey.go", "r.SourceEnds[p] = ended[p]", "r.SourceEnds[p] = source.Find(listed, p).End"},
+	}},
+	{Name: "parent-stays-open", Rule: "M4", Edits: []mutants.Edit{{"metadata/apply_seal.go", "re.GetParents() {\n		end(n)", "re.GetParents()[:1] {\n		end(n)"}}},
+	{Name: "table-does-not-wait", Rule: "M5", Edits: []mutants.Edit{{dir + "tables.go", "m.status.CompleteMs > scannedMs", "scannedMs > 0"}}},
+	{Name: "complete-ignores-a-shard", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "range m.surveyed.open {", "range m.surveyed.open[:min(1, len(m.surveyed.open))] {"}}},
+	{Name: "complete-ignores-children", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "completeMs = 0", "continue"}}},
+	{Name: "any-page-catches-up", Rule: "M5", Edits: []mutants.Edit{
+		{dir + "shard.go", "atTip && len(page.Records) == 0", "atTip"},
+		{dir + "shard.go", "max(s.throughMs, s.caughtUpMs); atEnd", "max(s.throughMs, s.caughtUpMs-60_000); atEnd"},
+	}},
+	{Name: "released-table-written", Rule: "M5", Edits: []mutants.Edit{{"internal/leasestore/store.go", `return invalid("The table %s is no longer a copy of this mirror", name)`, "return nil"}}},
+	{Name: "promotion-omits-a-shard", Rule: "M6", Edits: []mutants.Edit{{"metadata/mirror.go", "if e.shard(p.number).GetMirrored() {", "if len(plan.parents) == 0 {"}}},
+	{Name: "promotion-ignores-clock", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "(e.shard(n).GetCreatedMs()/1000+1)*1000, ", ""}}},
+	{Name: "old-iterator-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "join.go", "nowMs-s.polledMs > trustMs || ", ""}}},
+	{Name: "slow-call-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "shard.go", "!s.joined, s.doubt()", "!s.joined, s.doubted"}}},
+	{Name: "missing-record-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "join.go", "s.last.ArrivalMs >= nowMs-safeAgeMs", "s.last.ArrivalMs >= s.horizonMs(expiredMs)"}}},
+	{Name: "error-not-shown", Rule: "M7", Edits: []mutants.Edit{{dir + "status.go", "m.status.Error = shown", ""}}},
+	{Name: "old-listing-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "mirror.go", "confirmMs = 5000", "confirmMs = 0"}}},
+}
+
+// rare names the only stories that can catch some mutants, which saves the time of the others.
+var rare = map[string]string{
+	"gap-not-counted":             "expiry",
+	"gap-not-saved-first":         "expiry",
+	"gap-at-each-join":            "idle",
+	"old-backlog-trusted":         "backlog",
+	"doubted-page-stored":         "backlog|recovered",
+	"raised-retention-hides-gap":  "expiry",
+	"lowered-retention-hides-gap": "backlog",
+	"expired-records-again":       "idle",
+	"any-end-counts":              "restored",
+	"released-table-written":      "promoted",
+	"promotion-omits-a-shard":     "promoted",
+	"promotion-ignores-clock":     "promoted",
+	"old-iterator-trusted":        "recovered",
+	"slow-call-trusted":           "recovered",
+	"missing-record-breaks":       "idle",
+	"error-not-shown":             "outage",
+}
+
+// The simulation has only a model of the leader, so a test with real brokers must catch these.
+var leaderMutants = []mutants.Mutant{
+	{Name: "leader-takes-any-offset", Rule: "M3", Edits: []mutants.Edit{{"broker/replica/leader.go", "b.HasOrigins() && b.Base() != r.log.End()", "false"}}},
+	{Name: "leader-takes-puts", Rule: "M3", Edits: []mutants.Edit{{"broker/replica/leader.go", "b.HasOrigins() != r.view.Mirrored", "b.HasOrigins() && !r.view.Mirrored"}}},
+}
+
+// TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
+func TestMutants(t *testing.T) {
+	for _, m := range allMutants {
+		m.Catch(t, false, m.Rule+`(?:, M\d)?: .*`, "-run=^TestSchedules$/("+rare[m.Name]+")", ".", "-runs=8000")
+	}
+	for _, m := range leaderMutants {
+		m.Catch(t, false, `--- FAIL: Test\w+_M3\w*`, "-run=^TestBubbleMirroredShardTakesOnlyItsNextRecords", "shardstream/broker")
+	}
+}

@@ -65,8 +65,8 @@ type mirrorStatusCmd struct {
 }
 
 func (mirrorStatusCmd) Help() string {
-	return `--wait fails at once if the mirror is broken. Other problems and gaps do not change the exit status; the last
-example fails if there are any.
+	return `--wait fails at once if the mirror is broken, and at its end if the mirror has had a gap within an hour. Without
+--wait, a problem does not change the exit status; the last example fails if there is one.
 
 Examples:
   shardstream mirror status orders
@@ -91,7 +91,15 @@ func (c *mirrorStatusCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	return c.Print(e, r, r.print)
+	if err := c.Print(e, r, r.print); err != nil || !c.Wait {
+		return err
+	}
+	for _, t := range r.Troubles {
+		if t.Reason == lag.Expired {
+			return fmt.Errorf("mirror %s has caught up, but it %s", m.Name, cell(t.What))
+		}
+	}
+	return nil
 }
 
 func (r mirrorRow) print(w io.Writer) {

@@ -137,7 +137,7 @@ func (d *draft) endReshard(id uint64) {
 		}
 		// Children also start after the parent's last record, because a reader that
 		// starts at a timestamp reads only the shards that were open from then on.
-		opened = max(opened, (e.shard(n).GetCreatedMs()/1000+1)*1000, e.shard(n).GetLastArrivalMs()+1)
+		opened = max(opened, (max(CreatedSecond(e.shard(n)), e.shard(n).GetRenewedS())+1)*1000, e.shard(n).GetLastArrivalMs()+1)
 	}
 	// The shards that this reshard created are last in the list.
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())

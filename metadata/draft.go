@@ -183,7 +183,7 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		ReplicationFactor: s.GetReplicationFactor(), MinInSync: s.GetMinInSync(), Replicas: s.GetReplicas(),
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
-		LastCopies: s.GetLastCopies(), Mirrored: s.GetMirrored(), SourceEnd: s.GetSourceEnd(),
+		LastCopies: s.GetLastCopies(), Mirrored: s.GetMirrored(), SourceEnd: s.GetSourceEnd(), RenewedS: s.GetRenewedS(),
 		Archive: s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(),
 	}
 }

@@ -221,6 +221,10 @@ func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
 		}
 	case !MirrorRuns(s):
 		return wrongState(s)
+	case c.GetRenewed() != nil: // it precedes the records, so a promotion knows how late its shards must begin (M6)
+		if sh := d.Shard(s.GetId(), c.GetRenewed().GetNumber()); sh.GetMirrored() && sh.GetRenewedS() < c.GetRenewed().GetCreatedS() {
+			d.editShard(s.GetId(), sh.GetNumber()).RenewedS = c.GetRenewed().GetCreatedS()
+		}
 	case c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 || hours > maxRetentionHours:
 		return refuse(stream.Invalid, "the source's settings are not valid")
 	default:

@@ -12,30 +12,26 @@ import (
 //	  0    8  counter of the sequence number
 //	  8    8  arrival second of the sequence number
 //	 16    8  arrival time, Unix ms
+//	 24    8  creation second of the sequence number, or 0 for that of the shard
 //
 // The shard gives the other parts of the number. The batch's own arrival time is that of the copy, and
 // decides when the records expire.
-const originSize = 24
+const originSize = 32
 
-// Origin is what clients know a record by, besides its shard. In a shard, counters increase, and arrival
+// Origin is what clients know a record by, besides its shard. In a shard, numbers increase, and arrival
 // times never decrease.
 type Origin struct {
 	Counter   uint64
 	Second    int64 // the arrival time in the sequence number, Unix seconds
 	ArrivalMs int64
+	// Created replaces the shard's second of creation in the sequence number, unless it is 0. AWS renews
+	// that second about once a day, and the counter then starts again.
+	Created int64
 }
 
 // Sequence returns the record's sequence number in a shard that was created in this Unix second.
 func (o Origin) Sequence(shard uint32, created int64) SequenceNumber {
-	return SequenceNumber{Created: created, Shard: shard, Counter: o.Counter, Arrival: o.Second}
-}
-
-// Compare compares the record's sequence number with another number of its shard.
-func (o Origin) Compare(n SequenceNumber) int {
-	if n.Behind && o.Counter == n.Counter {
-		return -1
-	}
-	return cmp.Or(cmp.Compare(o.Counter, n.Counter), cmp.Compare(o.Second, n.Arrival))
+	return SequenceNumber{Created: cmp.Or(o.Created, created), Shard: shard, Counter: o.Counter, Arrival: o.Second}
 }
 
 // NewMirroredBatch returns the header of an unstamped batch that a leader stores only at the offset base (M3).
@@ -48,6 +44,7 @@ func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Or
 		b = binary.LittleEndian.AppendUint64(b, o.Counter)
 		b = binary.LittleEndian.AppendUint64(b, uint64(o.Second))
 		b = binary.LittleEndian.AppendUint64(b, uint64(o.ArrivalMs))
+		b = binary.LittleEndian.AppendUint64(b, uint64(o.Created))
 	}
 	return b
 }
@@ -72,6 +69,6 @@ func (b Batch) Origin(o Offset) Origin {
 	at := b[BatchHeaderSize+originSize*int(o-b.Base()):]
 	return Origin{
 		Counter: binary.LittleEndian.Uint64(at), Second: int64(binary.LittleEndian.Uint64(at[8:])),
-		ArrivalMs: int64(binary.LittleEndian.Uint64(at[16:])),
+		ArrivalMs: int64(binary.LittleEndian.Uint64(at[16:])), Created: int64(binary.LittleEndian.Uint64(at[24:])),
 	}
 }

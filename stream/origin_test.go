@@ -42,7 +42,7 @@ func TestOriginsCompareAsTheirNumbers(t *testing.T) {
 	for i := range 32 {
 		o := Origin{Counter: uint64(i & 1), Second: int64(i >> 1 & 1)}
 		n := SequenceNumber{Counter: uint64(i >> 2 & 1), Arrival: int64(i >> 3 & 1), Behind: i >= 16}
-		if got, want := o.Compare(n), strings.Compare(o.Sequence(0, 0).String(), n.String()); got != want {
+		if got, want := o.Sequence(0, 0).Compare(n), strings.Compare(o.Sequence(0, 0).String(), n.String()); got != want {
 			t.Errorf("%+v with %+v: got %d, want %d", o, n, got, want)
 		}
 	}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"math/big"
 	"math/bits"
 )
@@ -24,7 +25,7 @@ import (
 // so it alone determines the order in a shard. Counter 0 is the shard's start, and
 // MaxCounter its end.
 type SequenceNumber struct {
-	Created int64  // creation time of the shard, Unix seconds
+	Created int64  // creation time of the shard, Unix seconds; but see Origin.Created
 	Shard   uint32 // number of the shard
 	Counter uint64 // offset + 1
 	Arrival int64  // arrival time of the record, Unix seconds
@@ -73,6 +74,12 @@ func (s SequenceNumber) words() [3]uint64 {
 		w1 |= 1 << 8
 	}
 	return [3]uint64{w0, w1, s.Counter>>48 | uint64(s.Shard&0xf)<<16 | created<<20 | 2<<56}
+}
+
+// Compare compares two numbers as integers.
+func (s SequenceNumber) Compare(other SequenceNumber) int {
+	a, b := s.words(), other.words()
+	return cmp.Or(cmp.Compare(a[2], b[2]), cmp.Compare(a[1], b[1]), cmp.Compare(a[0], b[0]))
 }
 
 // ParseExactSequence is the inverse of Append. It accepts less than ParseSequence, and allocates nothing.

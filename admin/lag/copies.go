@@ -14,7 +14,7 @@ import (
 )
 
 // PrepareLeases removes the owners from the items of a source's table, so that workers take the leases at once. It fails
-// if the items name several streams, or if a checkpoint is not of the source. created returns 0 for an unknown shard.
+// if the items name several streams, or if a checkpoint is older than its shard. created returns 0 for an unknown shard.
 func PrepareLeases(t *pb.Table, items []*pb.Item, created func(shard uint32) int64) error {
 	l := layoutOf(t)
 	if l == nil {
@@ -28,7 +28,7 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, created func(shard uint32) int
 			return errors.New("its items name several streams, and a mirror copies the checkpoints of one")
 		}
 		for _, lease := range leases {
-			if second := created(lease.shard); lease.hasSequence() && second != 0 && second != lease.sequence.Created {
+			if second := created(lease.shard); lease.hasSequence() && lease.sequence.Created < second {
 				return fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
 			}
 		}

@@ -29,12 +29,12 @@ func (a *application) findStream(m *metadata.View, name string) {
 		a.problem = "no checkpoint identifies its stream yet" + remedy
 		return
 	}
-	var fitting, proven []string // a forgotten shard fits many checkpoints, so it proves nothing
+	var fitting, proven []string // a forgotten or mirrored shard fits many checkpoints, so only its own second proves it
 	for s := range m.StreamsAfter("") {
 		name := s.Name
 		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
 			fitting = append(fitting, name)
-			if slices.ContainsFunc(a.leases, func(l shardLease) bool { return l.hasSequence() && !s.Shard(l.shard).Forgotten }) {
+			if slices.ContainsFunc(a.leases, func(l shardLease) bool { return l.hasSequence() && l.sequence.Created == metadata.CreatedSecond(s.Shard(l.shard)) }) {
 				proven = append(proven, name)
 			}
 		}

@@ -33,8 +33,9 @@ func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after b
 	if err != nil {
 		return 0, &stream.Error{Kind: stream.Invalid, Op: "broker.Locate", Err: err}
 	}
+	created := h.metadataOf(s).GetCreatedMs() / 1000
 	return h.findOrigin(ctx, s, near, func(o stream.Origin) bool {
-		order := o.Compare(n.SequenceNumber)
+		order := o.Sequence(n.Shard, created).Compare(n.SequenceNumber)
 		return order > 0 || order == 0 && !after
 	})
 }
@@ -105,7 +106,8 @@ func (h *Host) numberBefore(ctx context.Context, s *hosted, o stream.Offset) (st
 		n = b.Origin(o-1).Sequence(n.Shard, n.Created)
 		n.Behind = true
 	case b.Origin(b.Base()).Counter > 0: // the previous record has expired, or is lost
-		n.Counter, n.Behind = b.Origin(b.Base()).Counter-1, true
+		next := b.Origin(b.Base()).Sequence(n.Shard, n.Created)
+		n.Created, n.Counter, n.Behind = next.Created, next.Counter-1, true
 	}
 	return n.String(), err
 }

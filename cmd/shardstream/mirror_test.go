@@ -146,7 +146,7 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 	startScript(t, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
 	startScript(t, `409{"code":"Conflict","message":"s0 takes records\u001b"}`).
 		expect(t, "mirror promote orders -y", exitFailure, `s0 takes records\\x1b`).got(t, post+"0}")
-	const release = `POST streams/orders/mirror/release {"sinceMs":%d,"table":"a"}`
+	const release = `POST streams/orders/mirror/release {"force":false,"sinceMs":%d,"table":"a"}`
 	startScript(t, `200{"sinceMs":7}`, `200{"done":true}`).expect(t, "mirror release orders a", exitOK, "released table a").
 		got(t, fmt.Sprintf(release, 0), fmt.Sprintf(release, 7))
 }

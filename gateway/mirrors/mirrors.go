@@ -3,12 +3,15 @@
 package mirrors
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
+	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
 	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
@@ -71,10 +74,31 @@ func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirr
 	if shown = []*lag.Mirror{}; len(streams) > 0 {
 		saved, err = leases.Checkpoints(c.Service).Mirrors(c.Context())
 	}
+	if err != nil && !c.IsUnrestricted() {
+		err = errors.New("the lease store does not answer")
+	}
 	for _, v := range streams {
-		shown = append(shown, lag.MirrorOf(v.Stream, saved[v.Mirror.Id], err, c.Clock.NowMs()))
+		status := saved[v.Mirror.Id]
+		if status.MirrorStatus != nil && !c.IsUnrestricted() {
+			hideNodes(status.MirrorStatus)
+		}
+		shown = append(shown, lag.MirrorOf(v.Stream, status, err, c.Clock.NowMs()))
 	}
 	return shown, saved
+}
+
+// hideNodes removes what can name the cluster's nodes, or the streams of others.
+func hideNodes(s *pb.MirrorStatus) {
+	s.Gateway = "a gateway"
+	all := []*pb.MirrorError{s.Error}
+	for _, t := range s.Tables {
+		all = append(all, t.Error)
+	}
+	for _, e := range all {
+		if what, _, found := strings.Cut(e.GetText(), copier.InCluster); found {
+			e.Text = what + copier.InCluster + "an operator can see the reason"
+		}
+	}
 }
 
 // propose commits a command for a stream, and explains a refusal.

@@ -1,13 +1,13 @@
 package mirrors
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
+	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/metadata"
@@ -29,7 +29,15 @@ const (
 type Wait struct {
 	SinceMs int64  `json:"sinceMs"` // 0 in the first call
 	Table   string `json:"table"`   // to release
-	Force   bool   `json:"force"`   // promote without the source
+	Force   bool   `json:"force"`   // do not wait for the source
+}
+
+// step begins again if the cluster's time was turned back.
+func (in Wait) step(c *operation.Call) *Step {
+	if nowMs := c.Clock.NowMs(); in.SinceMs <= 0 || in.SinceMs > nowMs+copier.AheadMs {
+		return &Step{SinceMs: nowMs}
+	}
+	return &Step{SinceMs: in.SinceMs}
 }
 
 // Step is the answer to a Wait.
@@ -49,13 +57,13 @@ type LastRecord struct {
 	Number string `json:"lastSequenceNumber"` // empty if the shard has no record
 }
 
-// Release stops the copy of a table after a scan that began after the first call, and lets clients write to the table.
+// Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began after the first call.
 func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, step := t.Stream.Mirror, &Step{SinceMs: cmp.Or(in.SinceMs, c.Clock.NowMs())}
+	mirror, step := t.Stream.Mirror, in.step(c)
 	if mirror == nil {
 		return nil, notAMirror(name)
 	}
@@ -66,9 +74,11 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		if !slices.Contains(mirror.Tables, in.Table) {
 			return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
 		}
-		shown, _ := describe(c, t.Stream)
-		if step.WaitsFor, failure = awaitTables(shown[0], step.SinceMs, in.Table); failure != nil || step.WaitsFor != "" {
-			return step, failure
+		if !in.Force {
+			shown, _ := describe(c, t.Stream)
+			if step.WaitsFor, failure = awaitTables(c, shown[0], step.SinceMs, in.Table); failure != nil || step.WaitsFor != "" {
+				return step, failure
+			}
 		}
 		follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
 		if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
@@ -92,9 +102,12 @@ func unlock(c *operation.Call, t operation.Target, table string) *kinesis.Error 
 }
 
 // awaitTables returns what a caller must wait for until tables show a scan since a time. It fails if that can't come.
-func awaitTables(m *lag.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
+func awaitTables(c *operation.Call, m *lag.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
 	refuse := func(problem string) (string, *kinesis.Error) {
 		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)
+	}
+	if m.State == lag.MirrorCopying && m.NowMs > c.Clock.NowMs()+copier.AheadMs {
+		return "a new status, because the cluster's time was turned back", nil
 	}
 	isOverdue := m.NowMs-sinceMs >= patienceMs
 	for _, trouble := range m.Troubles {
@@ -109,7 +122,8 @@ func awaitTables(m *lag.Mirror, sinceMs int64, tables ...string) (waitsFor strin
 		switch {
 		case !slices.Contains(tables, t.Name) || t.ScannedMs >= sinceMs:
 		case t.Error != "" && m.NowMs-sinceMs >= 2*patienceMs: // the error may be older than the last scan
-			return refuse("can't copy the table " + t.Name + ": " + t.Error)
+			return "", conflict("MirrorFails", "Nothing was changed, because the mirror can't copy the table %s: %s. "+
+				"To keep the table as it is, run: shardstream mirror release %[3]s %[1]s --force", t.Name, t.Error, m.Stream)
 		default:
 			return fmt.Sprintf("a last copy of the table %s; the mirror is %.0f s behind", t.Name, m.LagSeconds), nil
 		}
@@ -124,7 +138,7 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	mirror, step := t.Stream.Mirror, &Step{SinceMs: cmp.Or(in.SinceMs, c.Clock.NowMs())}
+	mirror, step := t.Stream.Mirror, in.step(c)
 	if mirror == nil {
 		return step, finish(c, t, step)
 	}
@@ -137,7 +151,7 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	}
 	shown, saved := describe(c, t.Stream)
 	if !in.Force {
-		if step.WaitsFor, failure = awaitQuiet(shown[0], saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables); failure != nil || step.WaitsFor != "" {
+		if step.WaitsFor, failure = awaitQuiet(c, shown[0], saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables); failure != nil || step.WaitsFor != "" {
 			return step, failure
 		}
 	}
@@ -161,11 +175,11 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 }
 
 // awaitQuiet returns what a promotion must wait for, or "".
-func awaitQuiet(m *lag.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
-	waitsFor, failure := awaitTables(m, sinceMs, tables...)
+func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
+	waitsFor, failure := awaitTables(c, m, sinceMs, tables...)
 	switch {
-	case failure != nil:
-		return "", failure
+	case failure != nil || m.NowMs > c.Clock.NowMs()+copier.AheadMs:
+		return waitsFor, failure
 	case saved.GetWrittenAfterMs() >= sinceMs:
 		return "", conflict("SourceIsWritten", "Nothing was changed, because %s of the source still gets records. Stop the producers, and try again.", stream.ShardName(saved.WrittenShard))
 	case saved.GetCompleteMs() == 0 || m.LagSeconds*1000 > float64(quietMs+m.PollMs):

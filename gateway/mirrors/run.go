@@ -16,14 +16,14 @@ import (
 	"shardstream/stream"
 )
 
+const ownAction = "shardstream:Mirror"
+
 // Run copies mirrors with a gateway's service, until ctx ends.
 func Run(ctx context.Context, s *operation.Service, roles func() *destination.Set) {
 	copier.Run(ctx, copier.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.Checkpoints(s),
 		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
-			ctx, cancel := context.WithTimeout(ctx, s.Config.RequestTimeout)
-			defer cancel()
-			return s.Metacache.Propose(ctx, c)
+			return follow(s.OwnCall(ctx, ownAction), c)
 		},
 		Source: func(m *pb.Mirror) (copier.Source, error) { return roles().Source(m.RoleArn, m.Source) },
 		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
@@ -39,13 +39,25 @@ func Run(ctx context.Context, s *operation.Service, roles func() *destination.Se
 	})
 }
 
+// follow is copier.Config.Propose. A tenant who owns the source must not get a longer retention that way.
+func follow(c *operation.Call, command *pb.Command) (*pb.CommandResult, error) {
+	defer c.StopWaiting()
+	f := command.GetFollowSource()
+	if v := c.Metacache.Load().Stream(f.GetStreamId()); v != nil && f.GetRetentionHours() > v.RetentionHours {
+		if failure := c.CheckRetentionQuota(v.Name, int32(f.RetentionHours)); failure != nil {
+			return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_LIMIT_EXCEEDED, Detail: failure.Message}, nil
+		}
+	}
+	return c.Metacache.Propose(c.Context(), command)
+}
+
 func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, operation.Target) error) error {
 	m := s.Metacache.Load()
 	v := m.Stream(uint64(id.Stream))
 	if v == nil || v.Shard(id.Number) == nil {
 		return stream.Errorf(stream.NotFound, "gateway.mirror", "no shard %s", id)
 	}
-	c := s.OwnCall(ctx, "shardstream:Mirror")
+	c := s.OwnCall(ctx, ownAction)
 	defer c.StopWaiting()
 	return f(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shard(id.Number)})
 }

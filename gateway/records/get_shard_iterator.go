@@ -161,7 +161,7 @@ func offsetOf(c *operation.Call, t operation.Target, text string, after bool) (s
 		return 0, kinesis.ForeignShardSequence(n.Shard64, shard)
 	case n.Version == 0:
 		return 0, kinesis.InternalFailure()
-	case n.Version != 2 || n.Created != metadata.CreatedSecond(t.Shard):
+	case n.Version != 2 || !metadata.MayBeCreatedAt(t.Stream.Stream, t.Shard, n.Created):
 		return 0, kinesis.ForeignStreamSequence(text, shard, t.Stream.Name, t.Account)
 	case t.Shard.Mirrored:
 		request := &pb.LocateRequest{Position: pb.Position_POSITION_AT_NUMBER, Number: text}

@@ -225,7 +225,7 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 		return nil
 	}
 	s := v.Shard(n.Shard)
-	if n.Version != 2 || s == nil || !metadata.IsListed(s) || n.Created != metadata.CreatedSecond(s) {
+	if n.Version != 2 || s == nil || !metadata.IsListed(s) || !metadata.MayBeCreatedAt(v.Stream, s, n.Created) {
 		return invalid
 	}
 	there, failure := hasRecordFrom(c, operation.Target{Metadata: m, Stream: v, Shard: s, Account: account}, n.Arrival*1000)

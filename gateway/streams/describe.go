@@ -123,7 +123,7 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 		shape.AdjacentParentShardId = new(stream.ShardName(s.Parents[1]))
 	}
 	if s.State == pb.ShardState_SHARD_STATE_CLOSED {
-		shape.SequenceNumberRange.EndingSequenceNumber = new(cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, created, closedSecond(s)).String()))
+		shape.SequenceNumberRange.EndingSequenceNumber = new(cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, max(created, s.RenewedS), closedSecond(s)).String()))
 	}
 	return shape
 }

@@ -118,9 +118,9 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 	return status, err
 }
 
-// Release copies a lease table a last time, and opens it for clients.
-func (m Mirror) Release(ctx context.Context, table string) error {
-	_, err := m.steps(ctx, "/release", map[string]any{"table": table})
+// Release copies a lease table a last time, and opens it for clients. With force, it omits that copy.
+func (m Mirror) Release(ctx context.Context, table string, force bool) error {
+	_, err := m.steps(ctx, "/release", map[string]any{"table": table, "force": force})
 	return err
 }
 

@@ -138,6 +138,7 @@ func (c *mirrorCreateCmd) settings() (s sdk.MirrorSettings, err error) {
 type mirrorReleaseCmd struct {
 	mirrorFlags
 	Table string `arg:"" help:"Name of the lease table."`
+	Force bool   `env:"-" help:"Keep the table as it is, without a last copy. Use this if the source's table is gone."`
 }
 
 func (mirrorReleaseCmd) Help() string {
@@ -154,7 +155,7 @@ func (c *mirrorReleaseCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if err := c.await(e, m, "has not confirmed the release", func(ctx context.Context, m sdk.Mirror) error {
-		return m.Release(ctx, c.Table)
+		return m.Release(ctx, c.Table, c.Force)
 	}); err != nil {
 		return err
 	}

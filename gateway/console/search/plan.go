@@ -131,7 +131,7 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	if sh.next >= end {
 		return notFound("Shard %d has no record at or after this sequence number.", n.Shard)
 	}
-	if listed.Mirrored && n.Counter != 0 && !n.Behind { // the leader leads a number without a record to the next record
+	if isStart := n.Counter == 0 && n.Created == metadata.CreatedSecond(listed); listed.Mirrored && !isStart && !n.Behind { // the leader leads a number without a record to the next record
 		after, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAfterSequenceNumber, &text, nil)
 		if failure != nil {
 			return failure

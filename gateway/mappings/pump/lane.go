@@ -130,7 +130,7 @@ func (s *shard) judge(b batch, answer *function.Result) result {
 	}
 	done, state, err := readResponse(s.settings, answer.Body, len(b.entries), func(sequence string) int {
 		n, _ := stream.ParseSequence(sequence)
-		i, found := slices.BinarySearchFunc(b.entries, n.Counter, func(e entry, counter uint64) int { return cmp.Compare(e.origin.Counter, counter) })
+		i, found := slices.BinarySearchFunc(b.entries, n.SequenceNumber, func(e entry, n stream.SequenceNumber) int { return s.sequence(e).Compare(n) })
 		if !found || s.sequence(b.entries[i]).String() != sequence {
 			return -1
 		}

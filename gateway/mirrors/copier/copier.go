@@ -20,6 +20,11 @@ import (
 const (
 	beatEvery    = 3 * time.Second
 	leaveTimeout = 2 * time.Second
+
+	// AheadMs is how far a time must be ahead to show that the cluster's time was turned back.
+	AheadMs = 2000
+	// InCluster precedes the part of an error that comes from the brokers, and can name them.
+	InCluster = " in this cluster: "
 )
 
 // Source is source.Stream.
@@ -123,7 +128,7 @@ func (c *copier) compete(ctx context.Context, wanted map[string]*metadata.Stream
 	}
 	for id, v := range wanted {
 		a, m := assignments[id], c.held[id]
-		if m != nil && m.epoch == a.Epoch {
+		if m != nil && m.epoch == a.Epoch && !m.isAhead() {
 			continue
 		}
 		if m != nil {

@@ -80,20 +80,18 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 	mayLack, wasLower := s.owedMs() < nowMs-safeAgeMs, false
 	switch {
 	case s.last == nil && s.end == 0:
-		mayLack = mayLack && (len(records) == 0 || records[0].Number.Counter > 1)
+		mayLack = mayLack && (len(records) == 0 || records[0].Number.Counter > 1 || records[0].Number.Created != s.created)
 	case s.last == nil:
 		// The last record has expired here, so only its age is known. The source can still have it.
 		for len(records) > 0 && records[0].ArrivalMs <= expiredMs+clockSlackMs {
 			records = records[1:]
 		}
-	case len(records) > 0 && records[0].Number.Counter <= s.last.Counter:
+	case len(records) > 0 && !s.last.precedes(records[0].Number):
 		r := records[0]
 		if there := copyOf(s.last.Origin, r.Key, r.Data); r.Number != s.last.Sequence(s.number, s.created) || *there != *s.last {
 			return nil, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
 		}
 		records, mayLack = records[1:], false
-	case len(records) > 0 && records[0].Number.Counter == s.last.Counter+1:
-		mayLack = false
 	case s.last.ArrivalMs >= nowMs-safeAgeMs:
 		return nil, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
 	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
@@ -104,9 +102,12 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 	default:
 		wasLower = true
 	}
+	if s.last != nil && len(records) > 0 && records[0].Number.Created == s.last.Created && records[0].Number.Counter == s.last.Counter+1 {
+		mayLack = false
+	}
 	if mayLack && !wasLower {
-		if err := s.awaitRetention(ctx, nowMs); err != nil {
-			return nil, err
+		if s.awaitSurvey(ctx, func() bool { return s.surveyed.describedMs >= nowMs }) != nil {
+			return nil, errors.New("cannot read the source's retention")
 		}
 		mayLack = s.owedMs() < s.horizonMs(expiredMs)
 	}
@@ -131,14 +132,12 @@ func (s *shard) horizonMs(expiredMs int64) int64 {
 	return max(s.NowMs()-s.surveyed.retentionMs, expiredMs) + 2*clockSlackMs
 }
 
-// awaitRetention waits for a description of the source that is newer than a time.
-func (s *shard) awaitRetention(ctx context.Context, sinceMs int64) error {
+// awaitSurvey asks for a survey, and waits until ok returns true under the mirror's lock.
+func (s *shard) awaitSurvey(ctx context.Context, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, longestPause) // the caller holds a page
 	defer cancel()
-	if wait.Wake(s.urge); s.await(ctx, func() bool { return s.surveyed.describedMs >= sinceMs }) != nil {
-		return errors.New("cannot read the source's retention")
-	}
-	return nil
+	wait.Wake(s.urge)
+	return s.await(ctx, ok)
 }
 
 // position returns where a new iterator begins.

@@ -55,7 +55,9 @@ func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStat
 		calls: make(chan struct{}, maxCalls), urge: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 		status: &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)}, shards: make(map[uint32]*shard), failures: make(map[*attempts]failure),
 	}
-	proto.Merge(m.status, saved)
+	if proto.Merge(m.status, saved); m.isAhead() {
+		m.status = &pb.MirrorStatus{Gaps: saved.Gaps, LastGaps: m.status.LastGaps, Error: m.status.Error, Tables: make(map[string]*pb.MirrorTable)}
+	}
 	return m
 }
 

@@ -2,6 +2,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,6 +33,7 @@ type shard struct {
 	attempts
 	number  uint32
 	created int64 // Unix seconds
+	renewed int64 // the latest second of creation that a record may have without a raft entry
 	isFirst bool  // the mirror has begun with this shard
 	stop    context.CancelFunc
 
@@ -58,14 +60,20 @@ type copied struct {
 	key, data uint64 // hashes
 }
 
+// precedes ignores the arrival second of a number, because two records never share the rest.
+func (c *copied) precedes(n stream.SequenceNumber) bool {
+	return c.Created < n.Created || c.Created == n.Created && c.Counter < n.Counter
+}
+
 func copyOf(o stream.Origin, key, data []byte) *copied {
 	return &copied{o, xxhash.Sum64(key), xxhash.Sum64(data)}
 }
 
 func (m *mirror) newShardLocked(v *metadata.Stream, sh *pb.Shard) *shard {
 	s := &shard{attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh), limit: firstPage}
+	s.renewed = max(s.created, sh.RenewedS)
 	s.isFirst = !slices.ContainsFunc(sh.Parents, func(p uint32) bool { return v.Shard(p).GetMirrored() })
-	s.throughMs = max(m.status.ThroughMs, m.stored.FromMs)
+	s.throughMs = max(m.status.ThroughMs, min(m.stored.FromMs, m.NowMs()))
 	return s
 }
 
@@ -171,7 +179,7 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 func (s *shard) findLast(ctx context.Context) error {
 	end, b, err := s.Last(ctx, s.shardID(s.number))
 	if err != nil {
-		return fmt.Errorf("cannot read %s in this cluster: %w", stream.ShardName(s.number), err)
+		return fmt.Errorf("cannot read %s"+InCluster+"%w", stream.ShardName(s.number), err)
 	}
 	if end != s.end {
 		s.end, s.last, s.dropped, s.nearMs = end, nil, nil, 0
@@ -186,7 +194,8 @@ func (s *shard) findLast(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.throughMs, s.status.CopiedMs = max(s.throughMs, min(b.Origin(end-1).ArrivalMs, b.Arrival())), max(s.status.CopiedMs, b.Arrival())
+	copiedMs := min(b.Arrival(), s.NowMs()) // a log keeps a time that was turned back
+	s.throughMs, s.status.CopiedMs = max(s.throughMs, min(b.Origin(end-1).ArrivalMs, copiedMs)), max(s.status.CopiedMs, copiedMs)
 	return nil
 }
 
@@ -197,11 +206,11 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 		previous, size := s.last, 0
 		var origins []stream.Origin
 		for _, r := range records[:min(len(records), maxBatchRecords)] {
-			o := stream.Origin{Counter: r.Number.Counter, Second: r.Number.Arrival, ArrivalMs: r.ArrivalMs}
+			o := stream.Origin{Counter: r.Number.Counter, Second: r.Number.Arrival, ArrivalMs: r.ArrivalMs, Created: r.Number.Created}
 			if size > 0 && size+len(r.Data) > maxBatchSize {
 				break
 			}
-			if r.Number.Shard != s.number || r.Number.Created != s.created || previous != nil && o.Counter <= previous.Counter {
+			if r.Number.Shard != s.number || o.Created < s.created || previous != nil && !previous.precedes(r.Number) {
 				return contradiction("the source has a record in " + stream.ShardName(s.number) + " whose number does not follow the copied ones")
 			}
 			if previous != nil {
@@ -210,13 +219,16 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			origins, previous, size = append(origins, o), &copied{Origin: o}, size+stream.RecordHeaderSize+len(r.Key)+len(r.Data)
 		}
 		n := len(origins)
+		if err := s.renew(ctx, origins[n-1].Created); err != nil {
+			return err
+		}
 		b := stream.NewMirroredBatch(s.shardID(s.number), uuid.New(), s.end, origins, size)
 		for i, r := range records[:n] {
 			b = b.AppendRecord(stream.Record{PartitionKey: r.Key, Data: r.Data, Ordinal: uint16(i)})
 		}
 		stream.FinishBatch(b, n)
 		if err := s.Append(ctx, b); err != nil {
-			return fmt.Errorf("cannot store records of %s in this cluster: %w", stream.ShardName(s.number), err)
+			return fmt.Errorf("cannot store records of %s"+InCluster+"%w", stream.ShardName(s.number), err)
 		}
 		s.end, s.last = s.end+stream.Offset(n), copyOf(origins[n-1], records[n-1].Key, records[n-1].Data)
 		records, total = records[n:], total+size
@@ -224,6 +236,23 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 	if all > 0 {
 		s.limit = int(min(max(int64(all)*pageBytes/int64(total), minPage), maxPage))
 	}
+	return nil
+}
+
+// renew prepares for records whose numbers have a later second of creation. A new stream of the same name has
+// such numbers too, so a later description must show that the source is still the same (M7).
+func (s *shard) renew(ctx context.Context, created int64) error {
+	if created <= s.renewed {
+		return nil
+	}
+	if sinceMs := s.NowMs(); s.awaitSurvey(ctx, func() bool { return s.surveyed.confirmedMs > sinceMs }) != nil {
+		return errors.New("cannot confirm that the source is still the same stream")
+	}
+	renewed := &pb.FollowSource{StreamId: s.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}
+	if err := s.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: renewed}}); err != nil {
+		return fmt.Errorf("cannot note the new numbers of %s"+InCluster+"%w", stream.ShardName(s.number), err)
+	}
+	s.renewed = created
 	return nil
 }
 

@@ -39,10 +39,22 @@ func (m *mirror) save(ctx context.Context) error {
 	if shown := m.shownLocked(); shown != nil || m.hasPolledLocked() {
 		m.status.Error = shown
 	}
-	m.status.Gateway, m.status.AtMs = m.Name, m.NowMs()
+	m.status.Gateway, m.status.AtMs = m.Name, max(m.status.AtMs, m.NowMs())
 	status := proto.CloneOf(m.status)
 	m.mu.Unlock()
 	return m.Store.SaveMirror(ctx, m.stored.Id, m.epoch, status)
+}
+
+// isAhead reports whether the cluster's time was turned back. The mirror's times only rise, so they would vouch for
+// records that have yet to come. The work must then begin again without them.
+func (m *mirror) isAhead() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	latestMs := max(m.status.AtMs, m.status.CompleteMs, m.status.ThroughMs, m.status.CopiedMs, m.surveyed.matchedMs)
+	for _, s := range m.shards {
+		latestMs = max(latestMs, s.throughMs)
+	}
+	return latestMs > m.NowMs()+AheadMs
 }
 
 func (m *mirror) hasPolledLocked() bool {

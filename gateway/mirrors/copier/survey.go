@@ -21,6 +21,7 @@ const surveyEvery, surveyPause = 5 * time.Second, time.Second
 // surveyed is what the last surveys have found.
 type surveyed struct {
 	describedMs, retentionMs int64
+	confirmedMs              int64          // the source was the mirror's stream after this time
 	listed                   []source.Shard // nil until the source has been the mirror's, and the shards may begin
 	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
 	matchedMs int64
@@ -70,6 +71,7 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 		return err
 	}
 	m.mu.Lock()
+	m.surveyed.confirmedMs = beganMs
 	if m.surveyed.listed = listed; matches {
 		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
 	}
@@ -79,13 +81,13 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	}
 	if r := nextReshard(v, listed, ended); r != nil {
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
-			return fmt.Errorf("cannot repeat the source's reshard: %w", err)
+			return fmt.Errorf("cannot repeat the source's reshard"+InCluster+"%w", err)
 		}
 	}
 	if s := described.Settings; s.Mode != v.Mode || s.MaxRecordKib != v.MaxRecordKib || s.AutoDistribution != v.AutoDistribution || s.RetentionHours > v.RetentionHours {
 		s.StreamId = m.id
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: s}}); err != nil {
-			return fmt.Errorf("cannot take the source's settings: %w", err)
+			return fmt.Errorf("cannot take the source's settings"+InCluster+"%w", err)
 		}
 	}
 	return nil

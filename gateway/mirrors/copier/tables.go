@@ -2,6 +2,8 @@ package copier
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -66,7 +68,7 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	v := m.Metadata.Load().Stream(m.id)
 	switch {
 	case err != nil:
-		return 0, err
+		return 0, fmt.Errorf("cannot read it"+InCluster+"%w", err)
 	case t == nil || v == nil:
 		return 0, mappingstate.ErrNotCopy
 	}
@@ -78,5 +80,8 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	}); err != nil {
 		return 0, err
 	}
-	return len(items), local.Replace(ctx, m.epoch, items)
+	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mappingstate.ErrNotCopy) {
+		err = fmt.Errorf("cannot write it"+InCluster+"%w", err)
+	}
+	return len(items), err
 }

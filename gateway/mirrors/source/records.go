@@ -40,6 +40,7 @@ func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserv
 // parsePage walks the answer itself, because encoding/json would be the largest cost of a copy.
 func parsePage(r request, body []byte) (p Page, err error) {
 	var records []byte
+	p.BehindMs = -1
 	for name, value := range jsonscan.Members(body) {
 		switch string(jsonscan.Text(name)) {
 		case "Records":
@@ -47,12 +48,14 @@ func parsePage(r request, body []byte) (p Page, err error) {
 		case "NextShardIterator":
 			p.Next = string(textOf(value))
 		case "MillisBehindLatest":
-			behind, _ := strconv.ParseFloat(string(value), 64)
-			p.BehindMs = int64(math.Ceil(behind))
+			if behind, err := strconv.ParseFloat(string(value), 64); err == nil {
+				p.BehindMs = int64(math.Ceil(behind))
+			}
 		}
 	}
-	// An answer without an iterator, such as {} from a proxy, must not pass for the shard's end (M4).
-	if !jsonscan.IsArray(records) || !jsonscan.Valid(body) {
+	// An answer without an iterator, such as {} from a proxy, must not pass for the shard's end (M4), or one without
+	// MillisBehindLatest for its newest record.
+	if !jsonscan.IsArray(records) || p.Next != "" && p.BehindMs < 0 || !jsonscan.Valid(body) {
 		return Page{}, r.misfit()
 	}
 	space := make([]byte, 0, len(records)/4*3)

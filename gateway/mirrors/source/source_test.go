@@ -73,7 +73,7 @@ func TestRefusalsNameTheirCauseInOwnWords(t *testing.T) {
 }
 
 func TestOtherServersAreNoSource_M4(t *testing.T) {
-	for _, body := range []string{"{}", "null", "<html>", `{"Records":[`, ""} {
+	for _, body := range []string{"{}", "null", "<html>", `{"Records":[`, `{"Records":[],"NextShardIterator":"i"}`, ""} {
 		s := always(t, 200, body)
 		_, errDescribe := s.Describe(t.Context())
 		_, errShards := s.Shards(t.Context())
@@ -106,7 +106,7 @@ func TestOnlyNumbersThatCanBeKept_M2(t *testing.T) {
 
 func FuzzPage(f *testing.F) {
 	const number = `"SequenceNumber":"49590338271490256608559692538361571095921575989136588898","ApproximateArrivalTimestamp":1.5e9`
-	f.Add(`{"Records":[{` + number + `,"Data":"aGk\/","PartitionKey":"\u00e9\n"},{` + number + `,"Data":"","PartitionKey":null}],"NextShardIterator":"a\/b"}`)
+	f.Add(`{"Records":[{` + number + `,"Data":"aGk\/","PartitionKey":"\u00e9\n"},{` + number + `,"Data":"","PartitionKey":null}],"NextShardIterator":"a\/b","MillisBehindLatest":0}`)
 	f.Add(` {"NextShardIterator":null, "Records" : [ {` + number + `,"Data":"aA==","PartitionKey":"k"} ], "MillisBehindLatest":7}`)
 	f.Fuzz(func(t *testing.T, body string) {
 		p, err := parsePage(request{}, []byte(strings.Trim(body, " ")))

@@ -953,7 +953,7 @@ type LagTotals struct {
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"` // why consumers are missing
 	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	HasTroubles   bool                   `protobuf:"varint,4,opt,name=has_troubles,json=hasTroubles,proto3" json:"has_troubles,omitempty"` // the node's release looks for the consumers' troubles
-	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`                           // only those with troubles
+	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`                           // only those with troubles, and likewise mirrors, by their ids
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

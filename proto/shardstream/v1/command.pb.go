@@ -1669,6 +1669,7 @@ type FollowSource struct {
 	MaxRecordKib     uint32                 `protobuf:"varint,5,opt,name=max_record_kib,json=maxRecordKib,proto3" json:"max_record_kib,omitempty"`
 	RetentionHours   uint32                 `protobuf:"varint,6,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"` // a mirror never lowers its retention (M7)
 	Release          string                 `protobuf:"bytes,7,opt,name=release,proto3" json:"release,omitempty"`                                      // the table; the settings do not count then
+	Renewed          *SourceShard           `protobuf:"bytes,8,opt,name=renewed,proto3" json:"renewed,omitempty"`                                      // raises that shard's renewed_s to created_s; the settings do not count then
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1750,6 +1751,13 @@ func (x *FollowSource) GetRelease() string {
 		return x.Release
 	}
 	return ""
+}
+
+func (x *FollowSource) GetRenewed() *SourceShard {
+	if x != nil {
+		return x.Renewed
+	}
+	return nil
 }
 
 // NewQueue is part of CreateStream. The result's field current is the queue's creation time.
@@ -6857,7 +6865,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +
 	"\aparents\x18\x03 \x03(\rR\aparents\x12\x1b\n" +
-	"\tcreated_s\x18\x04 \x01(\x03R\bcreatedS\"\x89\x02\n" +
+	"\tcreated_s\x18\x04 \x01(\x03R\bcreatedS\"\xc0\x02\n" +
 	"\fFollowSource\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06broken\x18\x02 \x01(\tR\x06broken\x12.\n" +
@@ -6865,7 +6873,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x11auto_distribution\x18\x04 \x01(\bR\x10autoDistribution\x12$\n" +
 	"\x0emax_record_kib\x18\x05 \x01(\rR\fmaxRecordKib\x12'\n" +
 	"\x0fretention_hours\x18\x06 \x01(\rR\x0eretentionHours\x12\x18\n" +
-	"\arelease\x18\a \x01(\tR\arelease\"\x9b\x01\n" +
+	"\arelease\x18\a \x01(\tR\arelease\x125\n" +
+	"\arenewed\x18\b \x01(\v2\x1b.shardstream.v1.SourceShardR\arenewed\"\x9b\x01\n" +
 	"\bNewQueue\x12+\n" +
 	"\x05queue\x18\x01 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12%\n" +
@@ -7487,64 +7496,65 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	33,  // 67: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
 	96,  // 68: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
 	94,  // 69: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	97,  // 70: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	12,  // 71: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	98,  // 72: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	85,  // 73: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	23,  // 74: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 75: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	86,  // 76: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	23,  // 77: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 78: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	30,  // 79: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	29,  // 80: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	31,  // 81: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	32,  // 82: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	33,  // 83: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	34,  // 84: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	94,  // 85: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	99,  // 86: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	100, // 87: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	12,  // 88: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	40,  // 89: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	12,  // 90: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	44,  // 91: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	101, // 92: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	101, // 93: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	48,  // 94: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	50,  // 95: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	48,  // 96: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	54,  // 97: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	56,  // 98: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 99: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	10,  // 100: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	58,  // 101: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 102: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	87,  // 103: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	60,  // 104: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	102, // 105: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	63,  // 106: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	66,  // 107: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	103, // 108: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	104, // 109: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	69,  // 110: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	105, // 111: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	40,  // 112: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	106, // 113: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	107, // 114: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	106, // 115: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 116: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	82,  // 117: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	108, // 118: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	109, // 119: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	93,  // 120: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	83,  // 121: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	110, // 122: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	7,   // 70: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	97,  // 71: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	12,  // 72: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	98,  // 73: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	85,  // 74: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	23,  // 75: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 76: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	86,  // 77: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	23,  // 78: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 79: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	30,  // 80: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	29,  // 81: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	31,  // 82: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	32,  // 83: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	33,  // 84: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	34,  // 85: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	94,  // 86: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	99,  // 87: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	100, // 88: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	12,  // 89: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	40,  // 90: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	12,  // 91: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	44,  // 92: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	101, // 93: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	101, // 94: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	48,  // 95: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	50,  // 96: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	48,  // 97: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	54,  // 98: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	56,  // 99: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 100: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	10,  // 101: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	58,  // 102: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 103: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	87,  // 104: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	60,  // 105: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	102, // 106: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	63,  // 107: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	66,  // 108: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	103, // 109: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	104, // 110: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	69,  // 111: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	105, // 112: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	40,  // 113: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	106, // 114: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	107, // 115: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	106, // 116: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 117: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	82,  // 118: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	108, // 119: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	109, // 120: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	93,  // 121: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	83,  // 122: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	110, // 123: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }

@@ -2597,6 +2597,7 @@ type Shard struct {
 	// millisecond of the source's second of creation, and closed_ms is this cluster's time. Feature level 12.
 	Mirrored      bool   `protobuf:"varint,31,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
 	SourceEnd     string `protobuf:"bytes,32,opt,name=source_end,json=sourceEnd,proto3" json:"source_end,omitempty"` // the EndingSequenceNumber at the source; empty unless the source has closed the shard
+	RenewedS      int64  `protobuf:"varint,33,opt,name=renewed_s,json=renewedS,proto3" json:"renewed_s,omitempty"`   // no record's origin has a later second of creation; 0 if all have the shard's own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2804,6 +2805,13 @@ func (x *Shard) GetSourceEnd() string {
 		return x.SourceEnd
 	}
 	return ""
+}
+
+func (x *Shard) GetRenewedS() int64 {
+	if x != nil {
+		return x.RenewedS
+	}
+	return 0
 }
 
 // LastCopy is a copy with committed records that its shard has lost. Its broker keeps it
@@ -3218,7 +3226,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xfb\x06\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x98\a\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -3251,7 +3259,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"lastCopies\x12\x1a\n" +
 	"\bmirrored\x18\x1f \x01(\bR\bmirrored\x12\x1d\n" +
 	"\n" +
-	"source_end\x18  \x01(\tR\tsourceEnd\"\xca\x01\n" +
+	"source_end\x18  \x01(\tR\tsourceEnd\x12\x1b\n" +
+	"\trenewed_s\x18! \x01(\x03R\brenewedS\"\xca\x01\n" +
 	"\bLastCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +

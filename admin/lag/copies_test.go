@@ -45,7 +45,11 @@ func TestPreparedLeasesLoseOnlyTheirOwners(t *testing.T) {
 		if err := PrepareLeases(tableWithKey(c.key...), items(got), createdAtSource); err != nil || !proto.Equal(got, want) {
 			t.Errorf("%s: got %v, %v", name, got, err)
 		}
-		err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, stream.RecordSequence(3, 2, 0, 2))), createdAtSource)
+		renewed := stream.RecordSequence(3, 2, 0, 2)
+		if err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), createdAtSource); err != nil {
+			t.Errorf("%s with a renewed second: %v", name, err)
+		}
+		err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), func(uint32) int64 { return 3 })
 		if !strings.Contains(fmt.Sprint(err), "belongs to another stream") {
 			t.Errorf("%s with a foreign checkpoint: %v", name, err)
 		}

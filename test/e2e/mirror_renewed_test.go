@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/stream"
+)
+
+// renewingSource serves one shard with these records. An iterator is an index.
+func renewingSource(t *testing.T, created int64, numbers []string) (endpoint string) {
+	arrival := time.Now().Unix() - 60
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var in struct{ StartingSequenceNumber, ShardIterator string }
+		_ = json.NewDecoder(r.Body).Decode(&in) // a wrong request finds no answer
+		switch _, op, _ := strings.Cut(r.Header.Get("X-Amz-Target"), "."); op {
+		case "DescribeStreamSummary":
+			fmt.Fprintf(w, `{"StreamDescriptionSummary":{"StreamStatus":"ACTIVE","StreamCreationTimestamp":%d,"RetentionPeriodHours":24}}`, created)
+		case "ListShards":
+			fmt.Fprintf(w, `{"Shards":[{"ShardId":%q,"HashKeyRange":{"StartingHashKey":"0","EndingHashKey":"%v"},
+				"SequenceNumberRange":{"StartingSequenceNumber":"%v"}}]}`, shard0, stream.MaxHashKey, stream.StartSequence(0, created))
+		case "GetShardIterator":
+			fmt.Fprintf(w, `{"ShardIterator":"%d"}`, max(0, slices.Index(numbers, in.StartingSequenceNumber)))
+		case "GetRecords":
+			from, _ := strconv.Atoi(in.ShardIterator)
+			var records []string
+			for _, n := range numbers[from:] {
+				records = append(records, fmt.Sprintf(`{"SequenceNumber":%q,"ApproximateArrivalTimestamp":%d,"PartitionKey":"k","Data":"eA=="}`, n, arrival))
+			}
+			fmt.Fprintf(w, `{"Records":[%s],"MillisBehindLatest":0,"NextShardIterator":"%d"}`, strings.Join(records, ","), len(numbers))
+		}
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// TestMirrorKeepsRenewedNumbers_M2 follows a shard whose numbers get a new second of creation, and start again with
+// their counter, as those of AWS do about once a day. The source's clock is ahead at the last renewal.
+func TestMirrorKeepsRenewedNumbers_M2(t *testing.T) {
+	t.Parallel()
+	now := time.Now().Unix()
+	created := now - 365*24*3600
+	var numbers []string
+	for _, renewed := range []int64{now - 25*3600, now - 3600, now + 240} {
+		for _, counter := range []uint64{0, 700, 701} {
+			numbers = append(numbers, stream.SequenceNumber{Created: renewed, Counter: counter, Arrival: renewed + 1}.String())
+		}
+	}
+	m := startMirrorSite(t, renewingSource(t, created, numbers))
+	m.mirror("orders")
+	m.catchUp("orders")
+	m.Kill(t)
+	m.StartAndWait(t)
+	for i, number := range numbers {
+		for kind, want := range map[types.ShardIteratorType][]string{"AT_SEQUENCE_NUMBER": numbers[i:], "AFTER_SEQUENCE_NUMBER": numbers[i+1:]} {
+			at, err := m.k.GetShardIterator(t.Context(), &kinesis.GetShardIteratorInput{
+				StreamName: new("orders"), ShardId: new(shard0), ShardIteratorType: kind, StartingSequenceNumber: &number,
+			})
+			must(t, err)
+			page, err := m.k.GetRecords(t.Context(), &kinesis.GetRecordsInput{ShardIterator: at.ShardIterator})
+			must(t, err)
+			if !slices.EqualFunc(page.Records, want, func(r types.Record, n string) bool { return *r.SequenceNumber == n }) {
+				t.Errorf("%s %s: got %d records, want %v", kind, number, len(page.Records), want)
+			}
+		}
+	}
+
+	last := numbers[len(numbers)-1]
+	must(t, lacks(m.run("mirror promote orders --force --yes"), last))
+	listed, err := m.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: new("orders")})
+	must(t, err)
+	end, next := aws.ToString(listed.Shards[0].SequenceNumberRange.EndingSequenceNumber), *m.put("orders", "new", 1)[0].SequenceNumber
+	if last >= end || end >= next {
+		t.Errorf("the last record, the shard's end and a new record have the numbers %s, %s and %s", last, end, next)
+	}
+}

@@ -134,7 +134,7 @@ func (w *world) checkCommand(c *pb.Command, before *pb.Stream) {
 		if there == nil || w.contradicts() && there.end() != end {
 			continue // the command is older than the source's restore
 		}
-		if w.checkHas("M4: a shard closes", math.MaxInt64, there); there.closedMs == 0 {
+		if w.checkHas("M1, M4: a shard closes", math.MaxInt64, there); there.closedMs == 0 {
 			w.T.Errorf("M4: shard %d closes, but is open at the source", number)
 		}
 		if w.isMissed(w.lastOf(number)) && there.end() == end {
@@ -199,12 +199,16 @@ func (w *world) checkLease(item *pb.Item) {
 
 func (w *world) checkStatus(s *pb.MirrorStatus) {
 	for _, g := range s.LastGaps {
-		if w.gaps[place{g.Shard, int(g.Offset)}] = g; !w.mayGap {
+		w.gaps[place{g.Shard, int(g.Offset)}] = g
+		if records := w.Logs[g.Shard].Records; !w.mayGap && (g.Offset == 0 || !records[g.Offset-1].lost) {
 			w.T.Errorf("M1: a healthy source has caused the gap %v", g)
 		}
 	}
 	// through_ms can be an arrival time, so it has the errors of the source's clock.
-	w.checkHas("M1: through_ms has passed a record", s.ThroughMs-max(0, w.source.skewMs), w.source.shards...)
+	// It also counts the polls of an empty shard whose number the source has used again, until the mirror breaks.
+	if !slices.ContainsFunc(w.State.Shards(w.ID), func(sh *pb.Shard) bool { return sh.Mirrored && w.original(sh) == nil }) {
+		w.checkHas("M1: through_ms has passed a record", s.ThroughMs-max(0, w.source.skewMs), w.source.shards...)
+	}
 	if s.ThroughMs > nowMs() {
 		w.T.Errorf("through_ms is %d ms in the future, and hides as much lag", s.ThroughMs-nowMs())
 	}

@@ -16,7 +16,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "old-backlog-trusted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", " || s.owedMs() < nowMs-safeAgeMs)", ")"}}},
 	{Name: "doubted-page-stored", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "	previous := s.dropped\n", "	if beganMs > 0 {\n		return &doubtedPage{beganMs: beganMs}\n	}\n	previous := s.dropped\n"}}},
 	{Name: "raised-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "max(s.NowMs()-s.surveyed.retentionMs, expiredMs)", "s.NowMs() - s.surveyed.retentionMs"}}},
-	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.surveyed.describedMs >= sinceMs", "true"}}},
+	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.surveyed.describedMs >= nowMs", "true"}}},
 	{Name: "expired-records-again", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "expiredMs+clockSlackMs", "0"}}},
 	{Name: "failed-append-skipped", Rule: "M1", Edits: []mutants.Edit{{dir + "shard.go", "s.reader, s.found, s.missed = reader{}, false, nil", "s.found = false"}}},
 	{Name: "append-at-any-offset", Rule: "M3", Edits: []mutants.Edit{{
@@ -25,7 +25,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "cursor-keeps-old-record", Rule: "M3", Edits: []mutants.Edit{{dir + "shard.go", "if o == end-1 {", "if o == b.Base() {"}}},
 	{Name: "listing-ends-shard", Rule: "M4", Edits: []mutants.Edit{{dir + "shard.go", "s.caughtUpMs); atEnd {", "s.caughtUpMs); true {"}}},
 	{Name: "one-parent-suffices", Rule: "M4", Edits: []mutants.Edit{
-		{dir + "survey.go", "slices.ContainsFunc(child.Parents, ", "slices.ContainsFunc(child.Parents[:1], "},
+		{dir + "survey.go", `return ended[p] == ""`, `return ended[child.Parents[0]] == ""`},
 		{dir + "survey.go", "r.SourceEnds[p] = ended[p]", "r.SourceEnds[p] = source.Find(listed, p).End"},
 	}},
 	{Name: "any-end-counts", Rule: "M4", Edits: []mutants.Edit{
@@ -42,7 +42,7 @@ var allMutants = []mutants.Mutant{
 	}},
 	{Name: "released-table-written", Rule: "M5", Edits: []mutants.Edit{{"internal/leasestore/store.go", `return invalid("The table %s is no longer a copy of this mirror", name)`, "return nil"}}},
 	{Name: "promotion-omits-a-shard", Rule: "M6", Edits: []mutants.Edit{{"metadata/mirror.go", "if e.shard(p.number).GetMirrored() {", "if len(plan.parents) == 0 {"}}},
-	{Name: "promotion-ignores-clock", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "(e.shard(n).GetCreatedMs()/1000+1)*1000, ", ""}}},
+	{Name: "promotion-ignores-clock", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "(max(CreatedSecond(e.shard(n)), e.shard(n).GetRenewedS())+1)*1000, ", ""}}},
 	{Name: "old-iterator-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "join.go", "nowMs-s.polledMs > trustMs || ", ""}}},
 	{Name: "slow-call-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "shard.go", "!s.joined, s.doubt()", "!s.joined, s.doubted"}}},
 	{Name: "missing-record-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "join.go", "s.last.ArrivalMs >= nowMs-safeAgeMs", "s.last.ArrivalMs >= s.horizonMs(expiredMs)"}}},
@@ -59,7 +59,7 @@ var rare = map[string]string{
 	"doubted-page-stored":         "backlog|recovered",
 	"raised-retention-hides-gap":  "expiry",
 	"lowered-retention-hides-gap": "backlog",
-	"expired-records-again":       "idle",
+	"expired-records-again":       "idle|expiry",
 	"any-end-counts":              "restored",
 	"released-table-written":      "promoted",
 	"promotion-omits-a-shard":     "promoted",
@@ -73,7 +73,10 @@ var rare = map[string]string{
 // The simulation has only a model of the leader, so a test with real brokers must catch these.
 var leaderMutants = []mutants.Mutant{
 	{Name: "leader-takes-any-offset", Rule: "M3", Edits: []mutants.Edit{{"broker/replica/leader.go", "b.HasOrigins() && b.Base() != r.log.End()", "false"}}},
-	{Name: "leader-takes-puts", Rule: "M3", Edits: []mutants.Edit{{"broker/replica/leader.go", "b.HasOrigins() != r.view.Mirrored", "b.HasOrigins() && !r.view.Mirrored"}}},
+	{Name: "leader-takes-puts", Rule: "M3", Edits: []mutants.Edit{
+		{"broker/replica/leader.go", "b.HasOrigins() != r.view.Mirrored", "b.HasOrigins() && !r.view.Mirrored"},
+		{"broker/shards/data.go", "m != nil && !b.HasOrigins()", "m != nil && false"},
+	}},
 }
 
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.

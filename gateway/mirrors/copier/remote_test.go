@@ -27,11 +27,12 @@ const (
 type remote struct {
 	w *world
 
-	dense   bool  // counters have no gaps, as in Shardstream
-	skewMs  int64 // of its clock
-	lazyMs  int64 // how long it keeps records beyond its retention
-	quirks  int   // how many of 100 calls meet a throttle, an empty or short page, or an old listing
-	endLate bool  // the last records of a shard come with an iterator, and only the next answer ends it
+	dense   bool   // counters have no gaps, as in Shardstream
+	spread  uint64 // otherwise, a gap has fewer counters than this
+	skewMs  int64  // of its clock
+	lazyMs  int64  // how long it keeps records beyond its retention
+	quirks  int    // how many of 100 calls meet a throttle, an empty or short page, or an old listing
+	endLate bool   // the last records of a shard come with an iterator, and only the next answer ends it
 
 	createdMs, expiredMs int64 // by its own clock
 	retentionHours       uint32
@@ -151,7 +152,7 @@ func (r *remote) put(n int) {
 				ArrivalMs: r.nowMs(), Key: fmt.Append(nil, r.w.Rand.IntN(9)), Data: fmt.Append(nil, len(r.written)),
 			}}
 			if !r.dense {
-				rec.Number.Counter += r.w.Rand.Uint64N(1000)
+				rec.Number.Counter += r.w.Rand.Uint64N(r.spread)
 				rec.ArrivalMs -= r.w.Rand.Int64N(maxFallMs)
 			}
 			if rec.raisedMs = rec.ArrivalMs; len(sh.records) > 0 {

@@ -65,7 +65,9 @@ func (w *world) begin() {
 		time.Sleep(pause)
 	}
 	w.createMirror(pick(w, 0, 0, 0, nowMs(), nowMs()-10*60_000), pick[uint32](w, 200, 1000, 1000, 1000, 4900, 12_000))
-	w.Do(func() { w.setFaults(pick(w, 0, 1, 3, 6)) })
+	if w.Faults = pick(w, 0, 1, 3, 6); w.Faults == 0 {
+		w.calmSinceMs = nowMs()
+	}
 }
 
 func (w *world) setFaults(faults int) {

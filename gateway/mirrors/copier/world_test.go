@@ -52,7 +52,7 @@ type place struct {
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{World: simworld.NewEmpty[*record](t, seed), leases: leasestore.NewStore(leasestore.DefaultLimits), gaps: map[place]*pb.MirrorGap{}}
 	w.source = &remote{
-		w: w, dense: w.Chance(50), endLate: w.Chance(50), hangs: w.Chance(50), quirks: pick(w, 0, 10, 25), retentionHours: pick[uint32](w, 24, 24, 168),
+		w: w, dense: w.Chance(50), spread: pick[uint64](w, 4, 1000), endLate: w.Chance(50), hangs: w.Chance(50), quirks: pick(w, 0, 10, 25), retentionHours: pick[uint32](w, 24, 24, 168),
 		skewMs: pick[int64](w, 0, 0, 240_000, -240_000), lazyMs: pick[int64](w, 0, 0, 300_000),
 		written: map[stream.SequenceNumber]*record{},
 	}

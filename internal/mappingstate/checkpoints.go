@@ -96,15 +96,20 @@ func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.Mappi
 			if err != nil {
 				return err
 			}
-			version := attribute("version", pb.Value_TYPE_N, strconv.FormatUint(c.Version, 10))
-			notOlder := or(absent("version"), compare(pb.Expression_KIND_LE, version))
-			writes = append(writes, put(mapping, strconv.Itoa(int(c.Shard)), notOlder, attribute("value", pb.Value_TYPE_B, string(encoded)), version))
+			writes = append(writes, putVersion(mapping, strconv.Itoa(int(c.Shard)), c.Version, encoded))
 		}
 		if err := s.write(ctx, writes...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// putVersion returns a write that fails if the stored value has a higher version.
+func putVersion(group, name string, number uint64, value []byte) *pb.WriteItem {
+	version := attribute("version", pb.Value_TYPE_N, strconv.FormatUint(number, 10))
+	notOlder := or(absent("version"), compare(pb.Expression_KIND_LE, version))
+	return put(group, name, notOlder, attribute("value", pb.Value_TYPE_B, string(value)), version)
 }
 
 // holds returns the part of a transaction that fails unless an assignment has this epoch.

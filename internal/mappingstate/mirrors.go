@@ -27,13 +27,14 @@ type SavedMirror struct {
 	Age time.Duration
 }
 
-// SaveMirror stores a mirror's status. It fails with ErrLost unless the assignment has this epoch.
+// SaveMirror stores a mirror's status. It fails with ErrLost unless the assignment has this epoch, or if
+// the stored status has more gaps, so that a late write hides none (M1).
 func (s Store) SaveMirror(ctx context.Context, mirror, epoch string, status *pb.MirrorStatus) error {
 	encoded, err := proto.Marshal(status)
 	if err != nil {
 		return err
 	}
-	return s.write(ctx, holds(mirror, epoch), put(mirrorsGroup, mirror, nil, attribute("value", pb.Value_TYPE_B, string(encoded))))
+	return s.write(ctx, holds(mirror, epoch), putVersion(mirrorsGroup, mirror, status.Gaps, encoded))
 }
 
 // Mirrors returns the status of each mirror that has saved one, by the mirror's id.

@@ -89,6 +89,8 @@ func (w *world) checkNext(rec *record, arrivalMs int64) {
 	switch {
 	case w.promoted:
 		w.T.Errorf("M6: shard %d takes a record after the promotion", shard)
+	case w.source.createdMs != w.stream().CreatedMs && rec.Number.Created >= w.source.createdMs/1000:
+		w.T.Errorf("M7: shard %d takes a record of a new stream", shard)
 	case before != last && w.isMissed(last):
 		w.T.Errorf("M7: shard %d continues after a record that the source has lost", shard)
 	case before != last && !last.lost:
@@ -159,7 +161,9 @@ func (w *world) checkShards() {
 		case sh.Mirrored && isOpen && w.promoted:
 			w.T.Errorf("M6: the mirrored shard %d is open after the promotion", sh.Number)
 		case sh.Mirrored:
-			newest = max(newest, metadata.CreatedSecond(sh))
+			if newest = max(newest, metadata.CreatedSecond(sh)); w.lastOf(sh.Number) != nil {
+				newest = max(newest, w.lastOf(sh.Number).Number.Created)
+			}
 		case isOpen && metadata.CreatedSecond(sh) <= newest:
 			w.T.Errorf("M6: the numbers of shard %d are not higher than all copied ones", sh.Number)
 		}
@@ -176,7 +180,7 @@ func (w *world) checkWrites(writes []*pb.WriteItem) {
 			w.T.Error("M5: the mirror writes to a released table")
 		case write.Table == leaseTable && write.Kind == pb.WriteItem_KIND_PUT:
 			w.checkLease(write.Item)
-		case get(write.Item, "group") == "mirrors":
+		case get(write.Item, "group") == "mirrors" && !w.mayBeAhead:
 			w.checkStatus(w.saved().MirrorStatus)
 		}
 	}
@@ -198,6 +202,10 @@ func (w *world) checkLease(item *pb.Item) {
 }
 
 func (w *world) checkStatus(s *pb.MirrorStatus) {
+	if s.Gaps < w.savedGaps {
+		w.T.Errorf("M1: the count of gaps falls from %d to %d", w.savedGaps, s.Gaps)
+	}
+	w.savedGaps = s.Gaps
 	for _, g := range s.LastGaps {
 		w.gaps[place{g.Shard, int(g.Offset)}] = g
 		if records := w.Logs[g.Shard].Records; !w.mayGap && (g.Offset == 0 || !records[g.Offset-1].lost) {
@@ -210,7 +218,7 @@ func (w *world) checkStatus(s *pb.MirrorStatus) {
 		w.checkHas("M1: through_ms has passed a record", s.ThroughMs-max(0, w.source.skewMs), w.source.shards...)
 	}
 	if s.ThroughMs > nowMs() {
-		w.T.Errorf("through_ms is %d ms in the future, and hides as much lag", s.ThroughMs-nowMs())
+		w.T.Errorf("M5: through_ms is %d ms in the future, and hides as much lag", s.ThroughMs-nowMs())
 	}
 	w.checkHas("M1, M5: complete_ms has passed a record", s.CompleteMs, w.source.shards...)
 	for _, sh := range w.source.shards {

@@ -29,6 +29,7 @@ type remote struct {
 
 	dense   bool   // counters have no gaps, as in Shardstream
 	spread  uint64 // otherwise, a gap has fewer counters than this
+	renews  bool   // numbers now and then get a new second of creation, and their counter starts again
 	skewMs  int64  // of its clock
 	lazyMs  int64  // how long it keeps records beyond its retention
 	quirks  int    // how many of 100 calls meet a throttle, an empty or short page, or an old listing
@@ -76,11 +77,16 @@ type listing struct {
 	shards  []source.Shard
 }
 
-// iterator stands before the first record whose counter is at least from.
+// iterator stands before the first record whose number is at least from.
 type iterator struct {
 	shard    *remoteShard
-	from     uint64
+	from     stream.SequenceNumber
 	issuedMs int64
+}
+
+func behind(n stream.SequenceNumber) stream.SequenceNumber {
+	n.Behind = true
+	return n
 }
 
 func nowMs() int64 { return time.Now().UnixMilli() }
@@ -158,6 +164,10 @@ func (r *remote) put(n int) {
 			if rec.raisedMs = rec.ArrivalMs; len(sh.records) > 0 {
 				rec.previous = sh.records[len(sh.records)-1]
 				rec.Number.Counter, rec.raisedMs = rec.Number.Counter+rec.previous.Number.Counter, max(rec.raisedMs, rec.previous.raisedMs)
+				rec.Number.Created = rec.previous.Number.Created
+			}
+			if r.renews && rec.Number.Arrival > rec.Number.Created && r.w.Rand.IntN(60) == 0 {
+				rec.Number.Created, rec.Number.Counter = rec.Number.Arrival, r.w.Rand.Uint64N(2)
 			}
 			sh.records, r.written[rec.Number], r.lastPutMs = append(sh.records, rec), rec, nowMs()
 		}
@@ -245,14 +255,14 @@ func text(name, value string) *pb.Attribute {
 	return &pb.Attribute{Name: name, Value: &pb.Value{Type: pb.Value_TYPE_S, Scalar: []byte(value)}}
 }
 
-func (r *remote) issue(sh *remoteShard, from uint64) string {
+func (r *remote) issue(sh *remoteShard, from stream.SequenceNumber) string {
 	r.iterators = append(r.iterators, iterator{sh, from, nowMs()})
 	return strconv.Itoa(len(r.iterators) - 1)
 }
 
 // page serves GetRecords. An iterator moves past expired records without an error.
 func (r *remote) page(it iterator, limit int) (p source.Page) {
-	left := slices.DeleteFunc(slices.Clone(it.shard.records), func(rec *record) bool { return rec.Number.Counter < it.from || r.hasExpired(rec) })
+	left := slices.DeleteFunc(slices.Clone(it.shard.records), func(rec *record) bool { return rec.Number.Compare(it.from) < 0 || r.hasExpired(rec) })
 	n := min(len(left), limit, 40)
 	if r.w.Chance(r.quirks) {
 		n = min(n, 1+r.w.Rand.IntN(2))
@@ -260,7 +270,7 @@ func (r *remote) page(it iterator, limit int) (p source.Page) {
 		return source.Page{Next: r.issue(it.shard, it.from), BehindMs: 1}
 	}
 	for _, rec := range left[:n] {
-		p.Records, it.from = append(p.Records, rec.Record), rec.Number.Counter+1
+		p.Records, it.from = append(p.Records, rec.Record), behind(rec.Number)
 	}
 	if n < len(left) { // whole seconds, so a page with records can have 0 although more follow
 		p.BehindMs = (nowMs() - left[n].writtenMs) / 1000 * 1000
@@ -316,15 +326,18 @@ func (p *process) Iterator(ctx context.Context, shard uint32, at source.Position
 	return ask(ctx, p, func(r *remote) (string, error) {
 		sh := r.shard(shard)
 		n, _ := stream.ParseSequence(at.Number)
-		if !r.isListed(sh) || at.Number != "" && n.Created != sh.CreatedS {
+		if !r.isListed(sh) || at.Number != "" && n.Created < sh.CreatedS {
 			return "", errRefused
 		}
 		for _, rec := range sh.records {
 			if at.Number == "" && rec.raisedMs < at.FromMs {
-				n.Counter = rec.Number.Counter + 1
+				n.SequenceNumber = behind(rec.Number)
 			}
 		}
-		return r.issue(sh, n.Counter), nil
+		if !n.Behind {
+			n.Arrival = 0 // a recovered source finds the record that has the counter now
+		}
+		return r.issue(sh, n.SequenceNumber), nil
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 	"shardstream/stream"
 )
 
-var runs = flag.Int("runs", 48, "how many random schedules TestSchedules runs")
+var runs = flag.Int("runs", 54, "how many random schedules TestSchedules runs")
 
 const tick = time.Second / 2
 
@@ -31,6 +31,7 @@ var stories = []struct {
 	}},
 	{"recovered", func(w *world) { w.disaster(func(r *remote) { pick(w, r.open()...).cut(w.lossMs()) }) }},
 	{"promoted", (*world).takeOver},
+	{"clock", (*world).wrongClock},
 }
 
 // TestSchedules runs gateways whose calls fail, come late, pause and kill them, while the source takes records,
@@ -167,6 +168,17 @@ func (w *world) outage() {
 		w.source.downUntilMs = nowMs() + int64(ticks)*tick.Milliseconds()
 	})
 	w.busy(ticks)
+}
+
+// wrongClock puts the cluster's time an hour ahead, and corrects it. The source is idle until the gateways have noticed.
+func (w *world) wrongClock() {
+	w.settle()
+	w.Do(func() { w.mayBeAhead = true })
+	for _, ahead := range []time.Duration{time.Hour, 0} {
+		w.aheadMs.Store(ahead.Milliseconds())
+		w.run(150, func() bool { return false })
+	}
+	w.Do(func() { w.mayBeAhead = false })
 }
 
 // idleDays lets the last records of idle shards expire at both sites, while the source's retention changes. The mirror

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,17 +31,20 @@ type world struct {
 	leases   *leasestore.Store
 	gateways [3]*process // the first one lacks the role
 
-	mirror   *pb.Mirror              // as it was created
-	first    []*pb.SourceShard       // with which it began
-	gaps     map[place]*pb.MirrorGap // those that a saved status has had
-	mayGap   bool                    // the copy has come close to the source's trim horizon
-	unlocked bool                    // clients have the table
-	promoted bool                    // the promotion has ended
-	onCopy   func()                  // runs once, when a write to the table has arrived at the lease store
-	commands int                     // that gateways have proposed
+	mirror    *pb.Mirror              // as it was created
+	first     []*pb.SourceShard       // with which it began
+	gaps      map[place]*pb.MirrorGap // those that a saved status has had
+	savedGaps uint64
+	mayGap    bool   // the copy has come close to the source's trim horizon
+	unlocked  bool   // clients have the table
+	promoted  bool   // the promotion has ended
+	onCopy    func() // runs once, when a write to the table has arrived at the lease store
+	commands  int    // that gateways have proposed
 
-	badSinceMs  int64 // since when the source is down or contradicts the copy, or 0
-	calmSinceMs int64 // from when on no gateway meets a fault or is paused, or 0
+	aheadMs     atomic.Int64 // by which the cluster's time is wrong; needs no lock
+	mayBeAhead  bool         // a status can still have such a time
+	badSinceMs  int64        // since when the source is down or contradicts the copy, or 0
+	calmSinceMs int64        // from when on no gateway meets a fault or is paused, or 0
 }
 
 // place lies before the record at an offset.
@@ -56,6 +60,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		skewMs: pick[int64](w, 0, 0, 240_000, -240_000), lazyMs: pick[int64](w, 0, 0, 300_000),
 		written: map[stream.SequenceNumber]*record{},
 	}
+	w.source.renews = !w.source.dense && w.Chance(70)
 	w.source.create()
 	return w
 }
@@ -141,7 +146,7 @@ type process struct {
 func (w *world) start(lacksRole bool) *process {
 	p := &process{w: w, Process: w.NewProcess(40, pick(w, 5, 5, 150)), lacksRole: lacksRole}
 	cfg := Config{
-		Name: fmt.Sprint(w.Rand.Uint64()), Log: slog.New(slog.DiscardHandler), NowMs: nowMs, Metadata: p,
+		Name: fmt.Sprint(w.Rand.Uint64()), Log: slog.New(slog.DiscardHandler), NowMs: func() int64 { return nowMs() + w.aheadMs.Load() }, Metadata: p,
 		Propose: p.propose, Store: p.lease, Last: p.last, Append: p.append,
 		Source: func(*pb.Mirror) (Source, error) {
 			if lacksRole {

@@ -1,5 +1,6 @@
 // Package oracles sends generated requests to the lease store and to two imitations of DynamoDB,
-// dynalite and moto. A difference fails the test unless a rule explains it. Run `make test-outside ONLY=oracles`.
+// dynalite and moto. A difference fails the test unless a rule explains it. The package also mirrors a
+// stream of kinesalite, an imitation of Kinesis. Run `make test-outside ONLY=oracles`.
 package oracles
 
 import (

@@ -15,9 +15,10 @@ test-outside.clients: clients
 	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 90m -run '$(RUN)' ./test/realclients
 
 ORACLES := $(CACHE)/oracles
-## Compare the lease store with dynalite and moto on generated requests (two minutes).
+## Compare the lease store with dynalite and moto on generated requests, and a mirror with kinesalite (four minutes).
 test-outside.oracles: $(ORACLES)/installed
-	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(GO) test -v -count=1 -timeout 60m ./test/oracles
+	$(GO) vet ./cmd/shardstream ./test/oracles # downloads the modules
+	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/oracles
 
 $(ORACLES)/installed: test/oracles/package-lock.json test/oracles/requirements.txt
 	mkdir -p $(@D) && cp test/oracles/package*.json $(@D) && cd $(@D) && npm ci --no-audit --no-fund --silent

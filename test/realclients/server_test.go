@@ -33,9 +33,15 @@ type server struct {
 // must be signed with the credentials in clientEnv. Streams stay CREATING or UPDATING for 100 ms.
 func startServer(t *testing.T, args ...string) *server {
 	t.Helper()
+	return startNamedServer(t, "shardstream", args...)
+}
+
+// startNamedServer works like startServer, for a test that needs the logs of several servers.
+func startNamedServer(t *testing.T, name string, args ...string) *server {
+	t.Helper()
 	admin := proctest.Addresses(t, 1)[0]
 	args = append([]string{program, "dev", "--http-listen", admin, "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
-	p := launch(t, "shardstream", clientEnv(), nil, args...)
+	p := launch(t, name, clientEnv(), nil, args...)
 	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust"), admin: admin}
 }
 
@@ -125,13 +131,18 @@ func startLoad(t *testing.T, c *kinesis.Client, stream string) *history.Load {
 // startLoadEvery works like startLoad, with another interval between batches.
 func startLoadEvery(t *testing.T, c *kinesis.Client, stream string, interval time.Duration) *history.Load {
 	l := history.New().StartLoad(t, c, stream, "", 0)
+	putBatches(l, "value", interval)
+	return l
+}
+
+// putBatches adds the writer of startLoad to a load. Its values begin with prefix.
+func putBatches(l *history.Load, prefix string, interval time.Duration) {
 	l.Every(interval, func(batch int) {
 		entries := make([]types.PutRecordsRequestEntry, batchSize)
 		for i := range entries {
 			key := fmt.Sprintf("key-%d-%d", batch%5, i)
-			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: fmt.Appendf(nil, "value-%d-%d", batch, i)}
+			entries[i] = types.PutRecordsRequestEntry{PartitionKey: &key, Data: fmt.Appendf(nil, "%s-%d-%d", prefix, batch, i)}
 		}
 		_ = l.Put(entries...) // NoErrors reports the error
 	})
-	return l
 }

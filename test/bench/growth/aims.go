@@ -39,7 +39,15 @@ func (c check) meets(v float64) bool { return c.atLeast && v >= c.limit || !c.at
 func verdicts(tables map[string]*table) string {
 	shards, release, streams, queues := tables["shards"], tables["release"], tables["streams"], tables["queues"]
 	age, stored := tables["age"], tables["stored"]
-	handler := tables["handler"]
+	handler, mirror := tables["handler"], tables["mirror"]
+	ofMirror := func(shards int) []check {
+		return []check{
+			{name: "backlog", value: median(mirror.values(rowCopyShare, shards)), unit: " × puts", limit: 0.5, atLeast: true},
+			atMost("p99", median(mirror.values(rowCopyP99, shards)), " ms", 2000),
+			atMost("memory", median(mirror.values(rowCopierMemory, shards)), " MiB", 256),
+			{name: "other puts", value: median(mirror.values(rowBesideMirror, shards)), unit: " ×", limit: 0.97, atLeast: true},
+		}
+	}
 	idleMappings := median(tables["mappings"].values(rowIdleAll, 1000)) - median(tables["mappings"].values(rowIdleAll, 10))
 	refused := math.NaN()
 	if all := shards.values(rowRefused, 10_000); len(all) > 0 {
@@ -69,6 +77,7 @@ func verdicts(tables map[string]*table) string {
 		verdict("a mapping with the default BatchSize on one node",
 			check{name: "backlog", value: median(handler.values(rowMapped, 100)), unit: " records/s", limit: 50_000, atLeast: true},
 			atMost("p99", median(handler.values(rowMappedP99, 100)), " ms", 20)) +
+		verdict("a mirror of 4 shards", ofMirror(4)...) + verdict("a mirror of 1,000 shards", ofMirror(1000)...) +
 		verdict(fmt.Sprintf("a record with %d brokers, beside 3", *most), brokers) +
 		verdict("puts in a new broker's first ten seconds, beside a warm broker", tables["start"].ratio("p99", rowP99, newBroker, warmBroker, 2))
 }

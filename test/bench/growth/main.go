@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, mappings,
+// Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, mappings, mirrors,
 // stored bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench ONLY=growth`
 // runs this command. It needs Linux.
 //
@@ -26,7 +26,7 @@ import (
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
-	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,stored,age,brokers,start (default: all)")
+	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,stored,age,brokers,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
@@ -52,7 +52,7 @@ func main() {
 	brokersDimension.sizes = []int{3, *most}
 	dimensions := []dimension{
 		shardsDimension, releaseDimension, streamsDimension, queuesDimension, channelsDimension, mappingsDimension, handlerDimension,
-		storedDimension, ageDimension, brokersDimension, startDimension,
+		mirrorDimension, storedDimension, ageDimension, brokersDimension, startDimension,
 	}
 	var names []string
 	for _, d := range dimensions {

@@ -38,8 +38,10 @@ func TestStateOfMirror(t *testing.T) {
 	}{
 		{"the pause between two saves is no lag", plain, well, 2 * s, nil, `COPYING by "g", 0.5s []`},
 		{"a missed save is lag", plain, well, 19 * s, nil, `COPYING by "g", 14.5s []`},
-		{"a silent gateway's errors are void", tables, well + fails + table + `scanned_ms: 4990000 error {text: "denied"}}}`, 20 * s, nil,
-			`COPYING by "", 20.5s [unattended] billing 30s, audit released`},
+		{
+			"a silent gateway's errors are void", tables, well + fails + table + `scanned_ms: 4990000 error {text: "denied"}}}`, 20 * s, nil,
+			`COPYING by "", 20.5s [unattended] billing 30s, audit released`,
+		},
 		{"a new mirror has time to start", plain, "", 19 * s, nil, `COPYING by "", 19s []`},
 		{"no gateway has ever started", tables, "", 20 * s, nil, `COPYING by "", 20s [unattended] billing 20s, audit released`},
 		{"no shard has caught up yet", plain, saved, 0, nil, `COPYING by "g", 4900s [behind]`},
@@ -52,10 +54,14 @@ func TestStateOfMirror(t *testing.T) {
 		{"the status is unreadable", plain, "", s, errors.New("down"), `COPYING by "", 1s [unattended] down`},
 		{"a table is fresh", tables, well + table + `scanned_ms: 4990000}}`, 0, nil, `COPYING by "g", 0.5s [] billing 10s, audit released`},
 		{"a table is old", tables, well + table + `scanned_ms: 4900000}}`, 0, nil, `COPYING by "g", 0.5s [behind] billing 100s, audit released`},
-		{"a table's error explains its age", tables, well + table + `error {text: "denied"}}}`, 0, nil,
-			`COPYING by "g", 0.5s [failing] billing 4900s denied, audit released`},
-		{"a table's error does not hide the lag", tables, late + table + `error {text: "denied"}}}`, 0, nil,
-			`COPYING by "g", 63s [failing behind] billing 4900s denied, audit released`},
+		{
+			"a table's error explains its age", tables, well + table + `error {text: "denied"}}}`, 0, nil,
+			`COPYING by "g", 0.5s [failing] billing 4900s denied, audit released`,
+		},
+		{
+			"a table's error does not hide the lag", tables, late + table + `error {text: "denied"}}}`, 0, nil,
+			`COPYING by "g", 63s [failing behind] billing 4900s denied, audit released`,
+		},
 		{"a gap is recent", plain, well + `last_gaps {at_ms: 1} last_gaps {at_ms: 1400001}`, 0, nil, `COPYING by "g", 0.5s [expired]`},
 		{"a gap is an hour old", plain, well + `last_gaps {at_ms: 1400000}`, 0, nil, `COPYING by "g", 0.5s []`},
 		{"the creation needs no gateway", plain + ` status: STREAM_STATUS_CREATING`, "", 30 * s, nil, `CREATING by "", 30s []`},

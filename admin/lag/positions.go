@@ -34,7 +34,9 @@ func (a *application) findStream(m *metadata.View, name string) {
 		name := s.Name
 		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
 			fitting = append(fitting, name)
-			if slices.ContainsFunc(a.leases, func(l shardLease) bool { return l.hasSequence() && l.sequence.Created == metadata.CreatedSecond(s.Shard(l.shard)) }) {
+			if slices.ContainsFunc(a.leases, func(l shardLease) bool {
+				return l.hasSequence() && l.sequence.Created == metadata.CreatedSecond(s.Shard(l.shard))
+			}) {
 				proven = append(proven, name)
 			}
 		}

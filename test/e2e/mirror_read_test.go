@@ -143,7 +143,9 @@ func compareFilters(source, m *site, times []time.Time) {
 		return ids
 	}
 	filters := []types.ShardFilter{
-		{Type: types.ShardFilterTypeAtTrimHorizon}, {Type: types.ShardFilterTypeFromTrimHorizon}, {Type: types.ShardFilterTypeAtLatest},
+		{Type: types.ShardFilterTypeAtTrimHorizon},
+		{Type: types.ShardFilterTypeFromTrimHorizon},
+		{Type: types.ShardFilterTypeAtLatest},
 		{Type: types.ShardFilterTypeAfterShardId, ShardId: new(stream.ShardName(1))},
 	}
 	for _, at := range append(times, times[0].Add(-time.Hour)) {

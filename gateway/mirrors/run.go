@@ -93,8 +93,10 @@ func store(c *operation.Call, t operation.Target, b stream.Batch) error {
 	v := t.Stream
 	if codec := metadata.CodecOf(v.Stream, t.Metadata.Brokers, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
 		space := transport.GetBuffer(b.CompressSpace())
-		defer transport.PutBuffer(space)
-		b = b.Compress(space, codec)
+		if packed := b.Compress(space, codec); packed.Compressed() {
+			b = bytes.Clone(packed)
+		}
+		transport.PutBuffer(space)
 	}
 	if v.DataKey != 0 {
 		key, err := c.OpenKey(c.Context, t.Metadata, v, v.FindDataKey(v.DataKey))

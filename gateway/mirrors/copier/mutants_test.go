@@ -40,7 +40,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "complete-ignores-a-shard", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "range m.surveyed.open {", "range m.surveyed.open[:min(1, len(m.surveyed.open))] {"}}},
 	{Name: "complete-ignores-children", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "completeMs = 0", "continue"}}},
 	{Name: "any-page-catches-up", Rule: "M5", Edits: []mutants.Edit{
-		{dir + "shard.go", "atTip && len(page.Records) == 0", "atTip"},
+		{dir + "shard.go", "s.note(len(records) > 0, hasCaughtUp,", "s.note(len(records) > 0, hasCaughtUp || atTip && !isFirst,"},
 		{dir + "shard.go", "max(s.throughMs, s.caughtUpMs); atEnd", "max(s.throughMs, s.caughtUpMs-60_000); atEnd"},
 	}},
 	{Name: "released-table-written", Rule: "M5", Edits: []mutants.Edit{{"internal/leasestore/store.go", `return invalid("The table %s is no longer a copy of this mirror", name)`, "return nil"}}},

@@ -22,6 +22,8 @@ const (
 	pageBytes                     = 2 << 20
 	minPage, firstPage, maxPage   = 10, 500, 10_000
 	maxBatchRecords, maxBatchSize = 500, 1 << 20
+	// answerCopies weighs an answer in the budget, because its records are copied several times until they are stored.
+	answerCopies = 2
 	// callPause keeps a reader below AWS's five calls a second, unless its pages are full.
 	callPause = 200 * time.Millisecond
 	// behindSlackMs is the age that an unread record can have although a page with records is not behind.
@@ -125,6 +127,7 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	share, reserved := s.answers.For(s.stored.Id), int64(0)
 	defer func() { share.Release(reserved) }()
 	page, err := from.Records(ctx, s.iterator, s.limit, func(ctx context.Context, n int64) (err error) {
+		n = min(answerCopies*n, source.MaxAnswer)
 		if err = share.Acquire(ctx, n); err == nil {
 			reserved += n
 		}

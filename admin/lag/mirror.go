@@ -176,7 +176,8 @@ func (m *Mirror) findTroubles(attended bool) {
 			"fails: %s", m.Error)
 	default:
 		if failing >= 0 {
-			add(Failing, "remove the cause, and the copy continues", "can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
+			add(Failing, "remove the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
+				"can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
 		}
 		if m.LagSeconds > limit {
 			add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))

@@ -124,6 +124,9 @@ func TestMirrorWaitEndsWhenTheMirrorHasCaughtUpWithTheFirstAnswer(t *testing.T) 
 		expect(t, wait, exitFailure, "is broken.*the source is new").got(t, getMirror)
 	startScript(t, copyingMirror+`"nowMs":1,"caughtUpMs":1,"troubles":[{"reason":"expired","what":"may lack records"}]}`).
 		expect(t, wait, exitFailure, "has caught up, but it may lack records")
+	const withTable = copyingMirror + `"nowMs":1,"caughtUpMs":1,"tables":[{"released":true},{`
+	startScript(t, withTable+`}]}`, withTable+`"scannedMs":1,"error":"refused"}]}`, withTable+`"scannedMs":1}]}`).
+		expect(t, wait, exitOK).got(t, getMirror, getMirror, getMirror)
 	startScript(t, copyingMirror+`"nowMs":1}`, `404{"code":"ResourceNotFoundException","message":"Gone."}`).
 		expect(t, wait, exitFailure, "Gone")
 	startScript(t, "200"+failingMirror).expect(t, wait+" --timeout 1ms", exitFailure, "has not caught up")
@@ -143,6 +146,7 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 		expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
 	// The command has not seen the promotion begin, and must not claim that there is no gap.
 	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"sinceMs":0}`)
+	startScript(t, done).expect(t, "mirror promote orders -y", exitOK, "an earlier request has promoted it")
 	startScript(t, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
 	startScript(t, `409{"code":"Conflict","message":"s0 takes records\u001b"}`).
 		expect(t, "mirror promote orders -y", exitFailure, `s0 takes records\\x1b`).got(t, post+"0}")

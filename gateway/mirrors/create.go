@@ -206,7 +206,7 @@ func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s o
 		t.Tags = map[string]string{lag.StreamTag: s.Name}
 		switch err := createCopy(c, store, id, t); {
 		case errors.Is(err, mappingstate.ErrNotCopy):
-			return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so delete that one, or leave it out.", t.Name)
+			return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it, unless another mirror copies it.", t.Name)
 		case err != nil:
 			return cannotMirror(c, http.StatusServiceUnavailable, fmt.Errorf("table %s: %w", t.Name, err))
 		}

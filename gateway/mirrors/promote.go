@@ -86,8 +86,17 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		}
 	}
 	c.AuditResources("stream", []string{name + "/released/" + in.Table})
+	if failure := unlock(c, t, in.Table); failure != nil {
+		return nil, failure
+	}
+	switch table, err := leases.Checkpoints(c.Service).Copy(mirror.Id, in.Table).Describe(c.Context()); {
+	case err != nil:
+		return nil, c.Fail(err, subjectOf(t))
+	case table == nil:
+		return nil, conflict("TableIsGone", "The mirror no longer copies the table %s, but a client has deleted it. Its application has no checkpoints here.", in.Table)
+	}
 	step.Done = true
-	return step, unlock(c, t, in.Table)
+	return step, nil
 }
 
 func subjectOf(t operation.Target) operation.Subject {
@@ -124,6 +133,8 @@ func awaitTables(c *operation.Call, m *lag.Mirror, sinceMs int64, tables ...stri
 		case t.Error != "" && m.NowMs-sinceMs >= 2*patienceMs: // the error may be older than the last scan
 			return "", conflict("MirrorFails", "Nothing was changed, because the mirror can't copy the table %s: %s. "+
 				"To keep the table as it is, run: shardstream mirror release %[3]s %[1]s --force", t.Name, t.Error, m.Stream)
+		case t.Error != "":
+			return "the table " + t.Name + ", which fails: " + t.Error, nil
 		default:
 			return fmt.Sprintf("a last copy of the table %s; the mirror is %.0f s behind", t.Name, m.LagSeconds), nil
 		}

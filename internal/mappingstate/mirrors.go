@@ -75,7 +75,7 @@ func (c Copy) Describe(ctx context.Context) (*pb.Table, error) {
 }
 
 // ErrNotCopy means that a table is missing, or belongs to somebody else.
-var ErrNotCopy = errors.New("the table in this cluster is not the mirror's copy")
+var ErrNotCopy = errors.New("a client has deleted or taken over the mirror's copy")
 
 // Create creates the locked table. It fails with ErrNotCopy if somebody else has a table of that name.
 func (c Copy) Create(ctx context.Context, t *pb.Table) error {

@@ -199,3 +199,21 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 		t.Errorf("the mirrors have called %v", ops)
 	}
 }
+
+// TestMirrorKeepsATableThatTheSourceLoses_M5 empties a table at the source, as an operator who creates it again does.
+func TestMirrorKeepsATableThatTheSourceLoses_M5(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "--stream", "orders")
+	source.createLeaseTables("billing")
+	key := `"leaseKey":{"S":"` + shard0 + `"}`
+	must(t, lacks(source.dynamo("PutItem", `{"TableName":"billing","Item":{`+key+`,"checkpoint":{"S":"LATEST"}}}`), "200 "))
+	m := startMirrorSite(t, source.Endpoint())
+	m.mirror("orders", "--leases billing")
+	m.catchUp("orders")
+	must(t, lacks(source.dynamo("DeleteItem", `{"TableName":"billing","Key":{`+key+`}}`), "200 "))
+	m.awaitOutput("mirror status orders", "PROBLEM", "has become empty", "mirror release orders billing --force")
+	m.run("mirror release orders billing --force")
+	must(t, lacks(m.dynamo("Scan", `{"TableName":"billing"}`), "LATEST"))
+	must(t, lacks(m.dynamo("DeleteTable", `{"TableName":"billing"}`), "200 "))
+	m.fails("mirror release orders billing --force", "a client has deleted it")
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -92,7 +93,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (*lag.Mirro
 	return made, err
 }
 
-// AwaitCaughtUp waits until the mirror has all records that its source had at the start of the wait.
+// AwaitCaughtUp waits until the mirror has all records that its source had at the start of the wait, and a copy of each table.
 func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err error) {
 	var targetMs int64
 	err = m.repeat(ctx, func() (done bool, err error) {
@@ -110,7 +111,8 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 		} else {
 			m.WaitsFor(fmt.Sprintf("its lag is %.0f s", status.LagSeconds))
 		}
-		return status.CaughtUpMs >= max(1, targetMs), nil
+		isMissing := func(t lag.MirrorTable) bool { return !t.Released && (t.ScannedMs == 0 || t.Error != "") }
+		return status.CaughtUpMs >= max(1, targetMs) && !slices.ContainsFunc(status.Tables, isMissing), nil
 	})
 	if err == nil && status.State == lag.MirrorBroken {
 		err = fmt.Errorf("mirror %s is broken, and will never catch up: %s", m.Name, text.Printable([]byte(status.Broken)))

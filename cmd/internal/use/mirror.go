@@ -225,7 +225,11 @@ type promotionRow struct {
 }
 
 func (r promotionRow) print(w io.Writer) {
-	fmt.Fprintf(w, "stream %s is promoted, and takes puts\n\nSHARD\tLAST COPIED SEQUENCE NUMBER\n", r.Stream)
+	fmt.Fprintf(w, "stream %s is promoted, and takes puts\n", r.Stream)
+	if r.Released == nil {
+		fmt.Fprintln(w, "note: an earlier request has promoted it; if you did not expect that, check --endpoint")
+	}
+	fmt.Fprint(w, "\nSHARD\tLAST COPIED SEQUENCE NUMBER\n")
 	for _, s := range r.Shards {
 		fmt.Fprintf(w, "%s\t%s\n", cell(s.Shard), cell(s.LastSequenceNumber))
 	}

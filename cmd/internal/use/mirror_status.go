@@ -61,7 +61,7 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 
 type mirrorStatusCmd struct {
 	mirrorFlags
-	Wait bool `env:"-" help:"First wait until the mirror has all records that the source took before this command."`
+	Wait bool `env:"-" help:"First wait until the mirror has all records that the source took before this command, and a copy of each table."`
 }
 
 func (mirrorStatusCmd) Help() string {

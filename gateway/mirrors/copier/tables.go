@@ -71,6 +71,8 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 		return 0, fmt.Errorf("cannot read it"+InCluster+"%w", err)
 	case t == nil || v == nil:
 		return 0, mappingstate.ErrNotCopy
+	case len(items) == 0 && t.Items > 0: // a running application always has a lease
+		return 0, errors.New("the source's table has become empty, so the mirror keeps its last copy")
 	}
 	if err := lag.PrepareLeases(t, items, func(shard uint32) int64 {
 		if sh := v.Shard(shard); sh.GetMirrored() {

@@ -149,7 +149,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "recovery-unnoticed", Rule: "E1", Edits: []mutants.Edit{{"metadata/mapping.go", "surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())", "cursor.GetOffset()"}}},
 	{Name: "failure-record-tried-once", Rule: "E2", Edits: []mutants.Edit{{dir + "discard.go", "return s.PutRecord(s.finishing, failures, s.id+\"/\"+shard, plain)", "_ = s.PutRecord(s.finishing, failures, s.id, plain)"}}},
 	{Name: "epoch-unchecked", Rule: "E3", Edits: []mutants.Edit{{"internal/mappingstate/checkpoints.go", "writes := []*pb.WriteItem{holds(mapping, epoch)}", "var writes []*pb.WriteItem"}}},
-	{Name: "late-write-counts", Rule: "E3", Edits: []mutants.Edit{{"internal/mappingstate/checkpoints.go", "strconv.FormatUint(c.Version, 10)", `"1"`}}},
+	{Name: "late-write-counts", Rule: "E3", Edits: []mutants.Edit{{"internal/mappingstate/checkpoints.go", "strconv.FormatUint(number, 10)", `"1"`}}},
 	{Name: "child-does-not-wait", Rule: "E4", Edits: []mutants.Edit{{dir + "shard.go", "range s.parents {", "range s.parents[:0] {"}}},
 	{Name: "lanes-ignore-keys", Rule: "E4", Edits: []mutants.Edit{{dir + "scan.go", "len(record.PartitionKey) > 0", "false"}}},
 	{Name: "update-does-not-wait", Rule: "E9", Edits: []mutants.Edit{{dir + "worker.go", "<-previous", ""}}},

@@ -25,6 +25,8 @@ component() {
     return
   fi
   sum=$(find $sources \( -name node_modules -o -name target -o -name bin \) -prune -o -type f -print0 | sort -z | xargs -0 cat | sha256sum)
+  # These commands install into the tree, and several trees can share one .cache.
+  case $1 in maven | npm_ci | go_build) sum+=" $PWD" ;; esac
   if [ "$(cat "$state/$name.installed" 2>/dev/null)" = "$sum" ]; then
     return
   fi

@@ -1,6 +1,6 @@
 # The long forms of the tests.
 
-.PHONY: test-long fuzz
+.PHONY: test-long mutant-names fuzz fuzz-targets
 ## * Run the repetitions that `make test` leaves out. The parts that take hours or need root run only on request.
 test-long:
 	@$(MAKE) -k -j1 $(call parts,repeats e2e)
@@ -16,7 +16,9 @@ test-long.e2e: clients
 ROUNDS ?= 5
 ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
 test-long.disasters:
-	SHARDSTREAM_ROUNDS=$(ROUNDS) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
+	$(GO) list -deps -test ./cmd/shardstream ./internal/bucket ./test/cluster >/dev/null # downloads the modules
+	SHARDSTREAM_ROUNDS=$(ROUNDS) $(OWN_NETWORK) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m \
+	  -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 ## Flood the API without a key, and print memory and the latency of good clients (two minutes).
@@ -27,12 +29,28 @@ test-long.floods:
 # CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.
 HOURS ?= 0.5
 ## Break clusters in every way for HOURS (half an hour), and check what clients saw. Report: chaos.html.
-test-long.chaos:
-	$(GO) run ./test/chaos/cmd/shardstream-chaos --hours $(HOURS) --report chaos.html $(CHAOS)
+test-long.chaos: $(if $(UNKNOWN),,$(lastword $(BINARIES)))
+	$(GO) run ./test/chaos/cmd/shardstream-chaos --hours $(HOURS) --report chaos.html $(if $<,--before $<) $(CHAOS)
 
 ## Check that the part chaos detects builds that lack one protection each (under an hour).
 test-long.saboteurs:
 	$(GO) run ./test/chaos/cmd/shardstream-chaos --saboteurs all $(CHAOS)
+
+# MUTANTS selects tests, and MUTATED their packages.
+MUTANTS := Mutant
+MUTATED  = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '^func Test.*Mutant' -- '*_test.go'))))
+## Check that the tests catch each build that lacks one rule (hours).
+test-long.mutants:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -vet=off -p 1 -timeout 180m -run '$(MUTANTS)' $(MUTATED)
+
+# With -short, the tests only check that each mutant fits the code.
+mutant-names:
+	@$(GO) test -v -short -vet=off -run '$(MUTANTS)' $(MUTATED)
+
+AGE ?= 1h
+## Run one cluster with all features for AGE (an hour), and check that nothing grows without a reason.
+test-long.aging:
+	SHARDSTREAM_AGING=$(AGE) $(GO) test -v -count=1 -timeout 0 ./test/aging
 
 ## 20 rounds per fault in both modes, 20,000 schedules, the model test, all mutants (about four hours).
 test-long.soak: build
@@ -51,10 +69,12 @@ test-long.soak: build
 	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
 
 FUZZTIME ?= 20s
-## Run each fuzz target for FUZZTIME (20s).
+FUZZ      = $(shell git grep --no-index --exclude-standard -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|/[^/]*:.*func |:|')
+## Run each fuzz target for FUZZTIME (20s). FUZZ=stream:FuzzBatch selects one.
 fuzz:
-	@set -e; for pkg in $$($(GO) list ./...); do \
-	  for target in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz' || true); do \
-	    echo "$$pkg $$target"; $(GO) test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) $$pkg; \
-	  done; \
+	@set -e; for target in $(FUZZ); do \
+	  echo "$$target"; $(GO) test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) "./$${target%:*}"; \
 	done
+
+fuzz-targets:
+	@printf '%s\n' $(FUZZ)

@@ -277,7 +277,7 @@ func FuzzCondition(f *testing.F) {
 	f.Add(` { "IpAddress" : { "aws:SourceIp" : [ "::1" , 1e3, null ] } } `)
 	f.Fuzz(func(t *testing.T, condition string) {
 		if json.Unmarshal([]byte(condition), new(map[string]map[string]any)) != nil || strings.Count(condition, "[")+strings.Count(condition, "{") > 1000 {
-			t.Skip()
+			return
 		}
 		if got, warnings := outcome(t, condition, byUser()); got == "unknown" && warnings == nil {
 			t.Error("no warning")

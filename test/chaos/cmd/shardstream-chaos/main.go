@@ -64,7 +64,7 @@ func command(args []string) int {
 	f.IntVar(&o.shards, "shards", 4, "number of shards that the stream has at first")
 	f.IntVar(&o.writers, "writers", 4, "number of writers")
 	f.BoolVar(&o.once, "once", false, "run each nemesis once, whatever --hours is")
-	f.StringVar(&o.saboteurs, "saboteurs", "", "check that the run detects builds that lack one protection each: \"all\", or names separated by commas")
+	f.StringVar(&o.saboteurs, "saboteurs", "", "check that the run detects builds that lack one protection each: \"all\", or names separated by commas; \"list\" prints all")
 	f.DurationVar(&o.probe, "probe", 500*time.Millisecond, "time between two puts to each shard through each gateway, which measure how long shards accept no writes")
 	f.StringVar(&o.before, "before", "", "binary of the previous release, for nemeses that update the cluster")
 	f.BoolVar(&o.insecure, "insecure", false, "run without TLS between the nodes")
@@ -96,6 +96,10 @@ func command(args []string) int {
 }
 
 func (o options) run(ctx context.Context) (failed bool, err error) {
+	if o.saboteurs == "list" {
+		listSaboteurs()
+		return false, nil
+	}
 	chosen, err := o.choose()
 	if err != nil || chosen == nil {
 		return false, err

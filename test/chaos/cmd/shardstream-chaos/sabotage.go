@@ -20,6 +20,12 @@ import (
 // maxUndetected is how long a saboteur may stay undetected.
 const maxUndetected = 15 * time.Minute
 
+func listSaboteurs() {
+	for _, s := range saboteur.All() {
+		fmt.Printf("%-28s %s\n", s.Name, s.Rule)
+	}
+}
+
 // sabotage runs the nemeses of each saboteur until an episode fails. failed is true if a saboteur
 // stays undetected.
 func (o options) sabotage(ctx context.Context, cfg run.Config) (failed bool, err error) {

@@ -202,6 +202,7 @@ var arrows = map[string][]string{
 	"test/kubernetes":                  {},
 	"test/model":                       {},
 	"test/oracles":                     {},
+	"test/qualify":                     {},
 	"test/realclients":                 {},
 	"test/recipes":                     {},
 	"test/sim":                         {"broker/queues/dispatch", "broker/recordlog", "broker/replica", "broker/shards", "metadata", "proto/shardstream/v1", "stream"},

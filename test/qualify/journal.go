@@ -1,0 +1,86 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+type outcome string
+
+const (
+	passed  outcome = "pass"
+	failed  outcome = "FAIL"
+	skipped outcome = "SKIPPED" // the step succeeded, but left something out
+	void    outcome = "VOID"    // the tree changed during the step
+
+	// Only rows have these outcomes.
+	notRun     outcome = "not run"
+	unfinished outcome = "unfinished"
+)
+
+// listing is the name of the step that finds a suite's other steps.
+const listing = "(list)"
+
+// result is one line of a journal.
+type result struct {
+	Commit, Step string
+	Outcome      outcome
+	Why          string `json:",omitempty"`
+	Duration     time.Duration
+	Log          string
+	Steps        []string `json:",omitempty"` // what the listing found
+}
+
+// journal has the results of each step on the nearest commit on which the step ran, the oldest first.
+type journal map[string][]result
+
+func (s suite) dir() string         { return filepath.Join(".cache", "qualify", s.name) }
+func (s suite) journalFile() string { return filepath.Join(s.dir(), "journal") }
+
+// readJournal ignores the commits that are not in the tree's history.
+func readJournal(s suite, t tree) (journal, error) {
+	text, err := os.ReadFile(s.journalFile())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	j := make(journal)
+	for line := range bytes.Lines(text) {
+		var r result
+		if json.Unmarshal(line, &r) != nil {
+			continue // a crash has cut the line, and its step runs again
+		}
+		distance, nearest := slices.Index(t.history, r.Commit), slices.Index(t.history, j.last(r.Step).Commit)
+		switch {
+		case distance < 0:
+		case distance == nearest:
+			j[r.Step] = append(j[r.Step], r)
+		case nearest < 0 || distance < nearest:
+			j[r.Step] = []result{r}
+		}
+	}
+	return j, nil
+}
+
+// last returns the result that counts for a step, or the zero value.
+func (j journal) last(step string) result {
+	if n := len(j[step]); n > 0 {
+		return j[step][n-1]
+	}
+	return result{}
+}
+
+// appendTo begins with the line break, so that a cut line does not spoil the next one.
+func (r result) appendTo(file *os.File) error {
+	line, err := json.Marshal(r)
+	if err == nil {
+		_, err = fmt.Fprintf(file, "\n%s", line)
+	}
+	return errors.Join(err, file.Sync())
+}

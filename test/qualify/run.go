@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// runSuite runs the steps that have not passed. It returns an error only if no other suite should run.
+func (q qualifier) runSuite(ctx context.Context, s suite) error {
+	if err := os.MkdirAll(s.dir(), 0o755); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(s.journalFile(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := q.lock(ctx, s, file); err != nil {
+		return err
+	}
+	j, err := readJournal(s, q.tree)
+	if err != nil {
+		return err
+	}
+	steps := []string{""}
+	if s.list != "" {
+		r := j.last(listing)
+		if r.Outcome != passed || r.Commit != q.tree.head() {
+			if r, err = q.runStep(ctx, s, listing, s.name+" "+listing, file); err != nil {
+				return err
+			}
+		}
+		steps = r.Steps
+	}
+	for i, step := range steps {
+		if r := j.last(step); r.Outcome == passed && (q.keep || r.Commit == q.tree.head()) {
+			continue
+		}
+		title := s.name
+		if step != "" {
+			title = fmt.Sprintf("%s %d/%d %s", s.name, i+1, len(steps), step)
+		}
+		if _, err := q.runStep(ctx, s, step, title, file); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lock waits until no other process runs the suite. The lock ends when all copies of the file are closed.
+func (q qualifier) lock(ctx context.Context, s suite, journalFile *os.File) error {
+	for first := true; ; first = false {
+		if err := syscall.Flock(int(journalFile.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
+			return err
+		}
+		if first {
+			q.progress("%s: waiting for another run of this suite", s.name)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// runStep runs one step, and adds its result to the journal. An interrupted step has no result.
+func (q qualifier) runStep(ctx context.Context, s suite, step, title string, journalFile *os.File) (result, error) {
+	log, err := os.CreateTemp(s.dir(), fmt.Sprintf("%.8s-*.log", q.tree.head()))
+	if err != nil {
+		return result{}, err
+	}
+	defer log.Close()
+	q.progress("%s: running, see %s", title, log.Name())
+	command := s.command
+	if step == listing {
+		command = s.list
+	}
+	began := time.Now()
+	failure := q.execute(ctx, command, strings.Fields(step), log, journalFile)
+	r := result{Commit: q.tree.head(), Step: step, Outcome: passed, Duration: time.Since(began), Log: log.Name()}
+	changed := q.tree.unchanged(ctx)
+	output, err := os.ReadFile(log.Name())
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return result{}, err
+	}
+	switch {
+	case changed != nil && failure != nil: // a fuzz target writes its failing input into the tree
+		r.Outcome, r.Why = void, fmt.Sprintf("%v, and %v", failure, changed)
+	case changed != nil:
+		r.Outcome, r.Why = void, changed.Error()
+	case failure != nil:
+		r.Outcome, r.Why = failed, failure.Error()
+	case step == listing:
+		if r.Steps = s.steps(string(output)); len(r.Steps) == 0 {
+			r.Outcome, r.Why = skipped, "it has no steps"
+		}
+	default:
+		if r.Why = s.omission(string(output)); r.Why != "" {
+			r.Outcome = skipped
+		}
+	}
+	q.progress("%s: %s after %s", title, r.Outcome, r.Duration.Round(time.Second))
+	return r, errors.Join(r.appendTo(journalFile), changed)
+}
+
+func (q qualifier) progress(format string, args ...any) {
+	fmt.Fprintln(q.out, time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}

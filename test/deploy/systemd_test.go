@@ -69,8 +69,8 @@ func checkUnit(t *testing.T, name, text, settings string) (problems []string) {
 		bad("want Type=exec and LimitNOFILE")
 	}
 	// A server ends unasked with 0 (a stray SIGTERM or SIGHUP), 1 (a failed disk), 2 (a panic, no memory,
-	// SIGABRT, SIGQUIT) or by SIGKILL, and can do so any number of times.
-	if service["Restart"] != "always" || service["RestartPreventExitStatus"] != "" || u["Unit"]["StartLimitIntervalSec"] != "0" {
+	// SIGABRT, SIGQUIT) or by SIGKILL, and can do so any number of times. Only a wrong setting ends it with 78.
+	if service["Restart"] != "always" || service["RestartPreventExitStatus"] != "78" || u["Unit"]["StartLimitIntervalSec"] != "0" {
 		bad("can stay down")
 	}
 	if dir := cmd.flags["data-dir"]; name == "broker" && !strings.HasPrefix(dir, "/var/lib/"+service["StateDirectory"]+"/") {
@@ -79,7 +79,7 @@ func checkUnit(t *testing.T, name, text, settings string) (problems []string) {
 	if service["UMask"] != "0077" || name == "broker" && service["StateDirectoryMode"] != "0700" {
 		bad("other users can read its files")
 	}
-	if service["Environment"]+service["EnvironmentFile"] != "" {
+	if service["Environment"]+service["EnvironmentFile"] != "SHARDSTREAM_WRONG_SETTING_STATUS=78" {
 		bad("its environment can override the settings")
 	}
 	var config map[string]map[string]any
@@ -105,9 +105,9 @@ func TestSystemd(t *testing.T) {
 			{"killed during the shutdown", "TimeoutStopSec=45s", "TimeoutStopSec=30s", "not above"},
 			{"another settings file", "/etc/shardstream/" + name, "/etc/shardstream/x", "reads /etc/shardstream/x"},
 			{"files for the group", "UMask=0077", "UMask=0027", "other users"},
-			{"insecure by a variable", "Type=exec", "Type=exec\nEnvironment=SHARDSTREAM_INSECURE=true", "can override"},
+			{"insecure by a variable", "Environment=", "Environment=SHARDSTREAM_INSECURE=true ", "can override"},
 			{"a repeated setting", "Type=exec", "Type=exec\nType=exec", "twice"},
-			{"no restart after a panic", "Type=exec", "Type=exec\nRestartPreventExitStatus=2", "stay down"},
+			{"no restart after a panic", "ExitStatus=78", "ExitStatus=78 2", "stay down"},
 			{"no restart after a stray signal", "Restart=always", "Restart=on-failure", "stay down"},
 			{"a limit of restarts", "StartLimitIntervalSec=0\n", "", "stay down"},
 		})

@@ -16,22 +16,6 @@ import (
 	"shardstream/internal/foreign"
 )
 
-// Exit statuses, part of the command line's contract.
-const (
-	ExitOK      = 0
-	ExitFailure = 1
-	ExitUsage   = 2
-)
-
-// usageError is a mistake in the command line. Its exit status is 2.
-type usageError struct{ err error }
-
-func (e usageError) Error() string { return e.err.Error() }
-func (e usageError) Unwrap() error { return e.err }
-
-// Usagef is like fmt.Errorf, for a mistake in the command line.
-func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
-
 // ErrSaid ends a command with exit status 1 if its output already says why.
 var ErrSaid = errors.New("not healthy")
 
@@ -69,7 +53,7 @@ func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
 		return nil, ExitOK
 	case p.file.err != nil:
 		fmt.Fprintf(p.Stderr, "shardstream: %v\n", p.file.err)
-		return nil, ExitUsage
+		return nil, usageStatus(p.file.err)
 	case err != nil:
 		return nil, failParse(p.Kong, err)
 	}
@@ -99,7 +83,7 @@ func (p *Parser) Finish(ctx context.Context, command *kong.Context, err error) (
 func failUsage(stderr io.Writer, err error, path string) int {
 	name := strings.TrimSpace("shardstream " + path)
 	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
-	return ExitUsage
+	return usageStatus(err)
 }
 
 // CommandPath returns a command's full name, such as "log verify".

@@ -202,13 +202,16 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 			return cfg, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", j)
 		}
 	}
+	if _, _, err := net.SplitHostPort(c.Advertise); err == nil {
+		return cfg, fmt.Errorf("--advertise %s: want a host without a port; the ports are those that the node listens on", c.Advertise)
+	}
 	cfg.KeepDeleted, cfg.AcknowledgeTwo = c.KeepDeleted, c.Acknowledge == "two"
 	if c.BootstrapExpect < 0 {
 		return cfg, fmt.Errorf("--bootstrap-expect %d: want the number of nodes that form the cluster together", c.BootstrapExpect)
 	}
 	if len(c.Join) == 0 && c.BootstrapExpect == 0 {
 		if _, err := os.Stat(c.DataDir); errors.Is(err, os.ErrNotExist) {
-			return cfg, errors.New("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
+			return cfg, cli.Unusablef("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
 				"on one machine, try 'shardstream playground'")
 		}
 	}
@@ -251,7 +254,7 @@ func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
 	}
 	keys, err := member.OpenKeys(path, mode)
 	if err != nil {
-		return cli.Usagef("all brokers need the same gossip key in %s: %w", path, err)
+		return cli.Unusablef("all brokers need the same gossip key in %s: %w", path, err)
 	}
 	cfg.GossipKeys = keys
 	e.Background(func(ctx context.Context) { keys.Watch(ctx, e.Log) })
@@ -334,7 +337,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 	}
 	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
 	if cfg.Bucket, err = f.OpenArchive(context.Background(), f.Archive); err != nil {
-		return cfg, fmt.Errorf("--archive: %w", err)
+		return cfg, cli.Unusablef("--archive: %w", err)
 	}
 	return cfg, nil
 }

@@ -15,10 +15,15 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// program is the path of the shardstream program, which TestMain builds.
-var program string
+// program is the path of the shardstream program. TestMain builds it, unless the variable names one.
+var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
-func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
+func TestMain(m *testing.M) {
+	if program != "" {
+		os.Exit(m.Run())
+	}
+	os.Exit(proctest.Run(&program, m.Run))
+}
 
 // node is a running `shardstream dev`.
 type node struct {

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bufio"
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -52,7 +51,7 @@ func TestMeasureStart(t *testing.T) {
 		output, pipe, err := os.Pipe()
 		must(t, err)
 		t.Cleanup(func() { output.Close() })
-		cmd := exec.Command(cmp.Or(os.Getenv("SHARDSTREAM_PROGRAM"), program), append([]string{"dev", "--ephemeral", "--transition-delay=0s"}, freePorts...)...)
+		cmd := exec.Command(program, append([]string{"dev", "--ephemeral", "--transition-delay=0s"}, freePorts...)...)
 		cmd.Stdout = pipe
 		log, began := filepath.Join(t.TempDir(), "log"), time.Now()
 		p = proctest.Start(t, "dev", log, cmd)

@@ -200,6 +200,7 @@ var arrows = map[string][]string{
 	"test/harness/testkit":             {},
 	"test/harness/verdict":             {"internal/wait"},
 	"test/kubernetes":                  {},
+	"test/hosts":                       {},
 	"test/model":                       {},
 	"test/oracles":                     {},
 	"test/qualify":                     {},

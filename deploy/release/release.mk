@@ -1,6 +1,6 @@
 # The targets that install the program and make a release. The Makefile includes this file.
 
-.PHONY: install uninstall dist
+.PHONY: install uninstall dist deb
 
 # Only some shells expand the ~ in PREFIX=~/.local.
 PREFIX ?= /usr/local
@@ -39,11 +39,11 @@ uninstall:
 
 # The settings of a release, which have no defaults. The packages name HOMEPAGE and MAINTAINER. The
 # image and the chart use the name REGISTRY/shardstream.
-dist: export HOMEPAGE   ?=
-dist: export MAINTAINER ?=
-dist: export REGISTRY   ?=
-dist: export VERSION    := $(shell cat cmd/shardstream/VERSION)
-dist: export COMMIT      = $(shell test -e .git && git rev-parse HEAD)
+dist deb: export HOMEPAGE   ?=
+dist deb: export MAINTAINER ?=
+dist deb: export REGISTRY   ?=
+dist deb: export VERSION    := $(shell cat cmd/shardstream/VERSION)
+dist deb: export COMMIT      = $(shell test -e .git && git rev-parse HEAD)
 
 RELEASE_PACKAGES := goreleaser=2.11.2 syft=1.44.0 kubernetes-helm=4.2.0 ca-certificates=2026.10.18
 RELEASE_TOOLS    := $(CACHE)/release-$(firstword $(shell echo $(RELEASE_PACKAGES) | cksum))
@@ -59,17 +59,24 @@ $(RELEASE_TOOLS)/installed:
 	$(MICROMAMBA) --prefix $(abspath $(@D)) $(RELEASE_PACKAGES)
 	touch $@
 
+GORELEASER := umask 022 && $(RELEASE_TOOLS)/bin/goreleaser release --snapshot --timeout 2h
+
+# package_files writes the generated files that the packages contain.
+define package_files
+@$(call stage,$(FILES))
+gzip -9n $(FILES)/$(MAN_FILE)
+umask 022 && GO=$(GO) tools/notices.sh >$(FILES)/THIRD-PARTY-LICENSES
+umask 022 && for unit in deploy/systemd/*.service; do sed 's|=/usr/local/bin/|=/usr/bin/|' $$unit >$(FILES)/$${unit##*/} || exit; done
+endef
+
 ## Write archives, debs, rpms, the image, the chart, wheels and npm packages to dist/. It publishes nothing.
 dist: $(RELEASE_TOOLS)/installed
 	@for tool in python3 npm sha256sum; do command -v $$tool >/dev/null || { echo "make dist needs $$tool, which is not on your PATH."; exit 1; }; done
 	rm -rf dist $(WORK) && mkdir -p $(READY)
 	@echo "== Completions, the man page, licences and units"
-	@$(call stage,$(FILES))
-	gzip -9n $(FILES)/$(MAN_FILE)
-	umask 022 && GO=$(GO) tools/notices.sh >$(FILES)/THIRD-PARTY-LICENSES
-	umask 022 && for unit in deploy/systemd/*.service; do sed 's|=/usr/local/bin/|=/usr/bin/|' $$unit >$(FILES)/$${unit##*/} || exit; done
+	$(package_files)
 	@echo "== Archives, debs and rpms. The first build of each platform takes a few minutes."
-	umask 022 && $(RELEASE_TOOLS)/bin/goreleaser release --snapshot --timeout 2h --config deploy/release/goreleaser.yaml
+	$(GORELEASER) --config deploy/release/goreleaser.yaml
 	mv $(BUILT)/*.tar.gz $(BUILT)/*.deb $(BUILT)/*.rpm $(READY)
 	for platform in $(PLATFORMS); do mkdir $(BUILT)/$$platform && mv $(BUILT)/*_$${platform}_*/* $(BUILT)/$$platform || exit; done
 	@echo "== The image"
@@ -103,3 +110,48 @@ dist: $(RELEASE_TOOLS)/installed
 ## Install each package of dist/ and a clone, and put and read a record with each (root, Debian).
 test-outside.dist: dist
 	SHARDSTREAM_DIST=$(abspath dist) $(GO) test -v -count=1 -timeout 30m -exec 'unshare --mount --net --pid --kill-child --mount-proc' ./test/dist
+
+# deb writes only the deb for this machine's processor, to $(WORK)/shardstream.deb.
+deb: $(RELEASE_TOOLS)/installed
+	$(package_files)
+	sed -e 's/goos: .*/goos: [linux]/' -e "s/goarch: .*/goarch: [$$($(GO) env GOHOSTARCH)]/" -e 's/formats: .deb, rpm./formats: [deb]/' \
+	  deploy/release/goreleaser.yaml >$(WORK)/deb.yaml
+	$(GORELEASER) --clean --skip archive --config $(WORK)/deb.yaml
+	mv $(BUILT)/*.deb $(WORK)/shardstream.deb
+
+# A release's deb has that release's program, units, scripts and goreleaser.yaml.
+PREVIOUS_DEB := $(RELEASED)/$(lastword $(NAMES)).deb
+$(RELEASED)/%.deb: | $(RELEASE_TOOLS)/installed
+	rm -rf $@.tree && git clone --quiet --shared --no-checkout . $@.tree && git -C $@.tree checkout --quiet $(filter $*%,$(RELEASES))
+	cd $@.tree && make -f $(CURDIR)/deploy/release/release.mk deb GO=$(GO) CACHE=$(abspath $(CACHE))
+	mv $@.tree/$(WORK)/shardstream.deb $@ && rm -rf $@.tree
+
+# The system that test/hosts boots. It comes from apt's mirror, or else from debootstrap's default.
+DEBIAN        ?= bookworm
+DEBIAN_MIRROR ?= $(firstword $(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian' 2>/dev/null))
+$(CACHE)/debian-$(DEBIAN).tar:
+	@test "$$(id -u)" = 0 && command -v debootstrap >/dev/null \
+	  || { echo "This needs root, and: apt-get install --no-install-recommends debootstrap systemd-container iproute2"; exit 1; }
+	rm -rf $@.root && mkdir -p $@.root
+	unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus $(DEBIAN) $@.root $(DEBIAN_MIRROR)
+	tar -c -f $@.part -C $@.root --numeric-owner --exclude '*.deb' --exclude './var/lib/apt/lists/*_*' . && mv $@.part $@ && rm -rf $@.root
+
+## Boot three Debian machines with systemd, follow the manual with the deb, and crash, reboot and update them (root, Debian).
+test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients
+	SHARDSTREAM_DEBIAN=$(abspath $<) SHARDSTREAM_DEB=$(abspath $(WORK))/shardstream.deb SHARDSTREAM_PREVIOUS_DEB=$(PREVIOUS_DEB) \
+	  $(GO) test -v -short -count=1 -timeout 40m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/hosts
+
+# A script starts qemu, so the machine needs no binfmt_misc. The tests of readers and encryption run the assembly of libraries.
+QEMU     ?= qemu-aarch64-static
+ARM64    := $(abspath bin/arm64)
+ASSEMBLY  = $(sort $(dir $(shell git ls-files '*.s')))
+## Run the arm64 build under qemu: the README, the guides, and the tests of the record log and of packages with assembly (Linux).
+test-outside.arm64: clients
+	@command -v $(QEMU) >/dev/null || { echo "This needs $(QEMU): apt-get install --no-install-recommends qemu-user-static"; exit 1; }
+	GOARCH=arm64 $(GO) build -trimpath -ldflags '-s -w' -o $(ARM64)/program ./cmd/shardstream
+	printf '#!/bin/sh\nexec $(QEMU) "$(ARM64)/program" "$$@"\n' >$(ARM64)/shardstream && chmod +x $(ARM64)/shardstream
+	$(ARM64)/shardstream version
+	$(GO) list -deps -test ./test/e2e >/dev/null # downloads the modules
+	CI=1 SHARDSTREAM_PROGRAM=$(ARM64)/shardstream $(OWN_NETWORK) $(GO) test -v -short -count=1 -timeout 30m \
+	  -run '^Test(Guides|EveryReaderOfEveryForm|EncryptionAtRest|KillUnderLoad)$$' ./test/e2e
+	GOARCH=arm64 $(GO) test -trimpath -vet=off -short -count=1 -timeout 60m -exec $(QEMU) ./broker/recordlog/... $(ASSEMBLY:%=./%)

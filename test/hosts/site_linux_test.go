@@ -1,0 +1,116 @@
+package hosts
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"net/http"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+const (
+	broker  = "shardstream-broker"
+	gateway = "shardstream-gateway"
+	stream  = "orders"
+)
+
+// site is three machines, their operator, and a client of the first machine's gateway.
+type site struct {
+	machines []*machine
+	operator shell
+	dir      string // the operator's
+	client   *kinesis.Client
+	history  *history.History
+}
+
+// ssh stands in for the manual's "ssh [-t] MACHINE sudo COMMAND".
+const ssh = `#!/bin/sh
+[ "$1" = -t ] && shift
+machine=$1 && shift 2 && exec "./$machine.enter" "$@"`
+
+// newSite takes steps 1 and 2 of docs/cluster.md. The shipped settings already have the machines' addresses.
+func newSite(t *testing.T, deb string) *site {
+	if debian == "" {
+		t.Skip("needs root and a Debian system to boot: run make test-outside ONLY=hosts")
+	}
+	must(t, prepare())
+	s := &site{dir: t.TempDir(), history: history.New()}
+	path := s.dir + "/usr/bin:" + proctest.Repository(".cache/venv/bin") + ":" + systemPath
+	s.operator = shell{"env", "-C", s.dir, "HOME=" + s.dir, "PATH=" + path, "AWS_EC2_METADATA_DISABLED=true"}
+	s.operator.run(t, `dpkg-deb --extract "$1" .; ln -s usr/share/shardstream deploy; echo "$2" >usr/bin/ssh; chmod +x usr/bin/ssh`, deb, ssh)
+	s.operator.run(t, listing(t, "docs/cluster.md", "deploy/setup.sh"))
+	for n := 1; n <= 3; n++ {
+		m := newMachine(t, s.dir, n)
+		m.upload(t, deb, "shardstream.deb")
+		m.run(t, `apt install ./shardstream.deb; sed -i "s/zone: a/zone: rack-$1/" /etc/shardstream/broker.yaml`, m.name)
+		m.expect(t, broker, "ActiveState", "inactive")
+		s.machines = append(s.machines, m)
+	}
+	s.uploadSecrets(t)
+	return s
+}
+
+func (s *site) uploadSecrets(t *testing.T) {
+	for _, m := range s.machines {
+		for _, folder := range []string{"certs/broker", "certs/gateway", "certs/keys"} {
+			m.upload(t, filepath.Join(s.dir, folder), folder)
+		}
+	}
+}
+
+// startCommands returns step 3 of docs/cluster.md.
+func startCommands(t *testing.T) string { return listing(t, "docs/cluster.md", "systemctl enable --now") }
+
+// start runs the commands on each machine, waits for the cluster, and creates the stream. port is the gRPC port of brokers.
+func (s *site) start(t *testing.T, commands, port string) {
+	for _, m := range s.machines {
+		m.run(t, commands)
+	}
+	s.operator = append(s.operator, "SHARDSTREAM_CERTS=certs/operator", "SHARDSTREAM_BROKER=10.0.0.1:"+port+",10.0.0.2:"+port)
+	s.awaitHealthy(t)
+
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(s.operator.run(t, "cat certs/ca.crt")))
+	secret := s.operator.run(t, ". certs/admin.env; echo $AWS_SECRET_ACCESS_KEY")
+	https := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	t.Cleanup(https.CloseIdleConnections)
+	s.client = proctest.Client("https://10.0.0.1:4567", https, func(o *kinesis.Options) {
+		o.Credentials = credentials.NewStaticCredentialsProvider("admin", secret, "")
+	})
+	proctest.CreateStream(t, s.client, stream, 6)
+}
+
+// awaitHealthy waits until all gateways serve, and all brokers are live and in sync.
+func (s *site) awaitHealthy(t *testing.T) {
+	t.Helper()
+	for _, m := range s.machines {
+		m.awaitServing(t, gateway)
+	}
+	s.operator.await(t, "shardstream cluster status")
+}
+
+// step runs a subtest while clients put records without retries. The cluster must then become healthy, and have each acknowledged
+// record of all steps exactly once. A failed step ends the test.
+func (s *site) step(t *testing.T, name string, act func(*testing.T)) {
+	passed := t.Run(name, func(t *testing.T) {
+		load := s.history.StartLoad(t, s.client, stream, name, 2)
+		s.history.AwaitMore(t, 100)
+		act(t)
+		s.awaitHealthy(t)
+		s.history.AwaitMore(t, 100)
+		load.Stop()
+		s.history.VerifyAsConsumer(t, proctest.Retrying(s.client), stream)
+		acknowledged, _ := s.history.Counts()
+		t.Logf("%d records acknowledged so far; %s", acknowledged, load.Phase())
+	})
+	if !passed {
+		t.FailNow()
+	}
+}

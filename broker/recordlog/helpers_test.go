@@ -201,6 +201,9 @@ func spilledReplica(t *testing.T, l *Log, n int) *Replica {
 	r := create(t, l, key(1))
 	for i := range n {
 		add(t, r, int64(1000+i), 500)
+		if i%25 == 24 { // a late flusher would write all batches at once, to one segment of any size
+			onlyOnDisk(t, r)
+		}
 	}
 	onlyOnDisk(t, r)
 	return r

@@ -131,6 +131,7 @@ func TestRoles_I23(t *testing.T) {
 			{Op: &pb.Command_RecoverShard{}},
 			{Op: &pb.Command_GiveUpChunks{}},
 			{Op: &pb.Command_ReleaseCopy{}},
+			{Op: &pb.Command_FinishUpgrade{}},
 			{Op: &pb.Command_ProtectStream{}},
 			{Op: &pb.Command_UndeleteStream{}},
 			{Op: &pb.Command_PurgeStream{}},

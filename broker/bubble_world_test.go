@@ -44,6 +44,7 @@ type bubbleCluster struct {
 	catchUpRate        int64
 	diskReserve        int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
+	holdUpgrade        bool
 	leadersByLoad      bool // otherwise the leaders are spread, so that a fault of any node meets leaders and followers
 	spares             int  // machines that do not form the cluster, but can join it later
 	killsWhileFounding bool // inBubbleCluster must not wait until the nodes are up
@@ -161,7 +162,7 @@ func (n *bubbleNode) config() Config {
 		wall:   func() int64 { return time.Now().UnixMilli() + time.Duration(n.clockAhead.Load()).Milliseconds() },
 		gossip: func(m *member.Config) { m.Transport = c.gossip.Transport(n.machine + ":7072") },
 	}
-	cfg.AcknowledgeTwo = c.acknowledgeTwo
+	cfg.AcknowledgeTwo, cfg.HoldUpgrade = c.acknowledgeTwo, c.holdUpgrade
 	if c.archive != nil {
 		cfg.Archive = c.archive(n.name)
 	}

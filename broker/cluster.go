@@ -67,6 +67,7 @@ type clusterService struct {
 	comparer   *comparer // nil on a lone node
 
 	acknowledgeTwo bool
+	heldSinceMs    int64
 }
 
 // maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
@@ -321,6 +322,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
+		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

@@ -90,6 +90,9 @@ type Config struct {
 	AcknowledgeTwo bool
 	OnDemand       ondemand.Rules // for scaling on-demand streams while this node is the controller
 
+	// HoldUpgrade keeps the stored forms of the previous release, until an operator finishes the update.
+	HoldUpgrade bool
+
 	Archive archive.Config
 
 	JournalBudget int64         // bytes of journal before a checkpoint; default 2 GiB

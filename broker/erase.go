@@ -18,7 +18,7 @@ func (b *Broker) erase() error {
 	dir := b.cfg.DataDir
 	if b.cfg.Erase {
 		b.identity = identity{
-			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: formatVersion,
+			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: b.identity.FormatVersion,
 			Erasing: true, Account: b.cfg.Account,
 		}
 		if err := b.identity.save(dir); err != nil {

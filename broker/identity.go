@@ -87,8 +87,8 @@ func newIdentity(dir, path string, explicit, fallback stream.NodeID, lone bool) 
 		}
 	}
 	id := identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: plainFormat}
-	if lone { // a node with peers gets its cluster id later, and its peers may run an earlier release
-		id.ClusterID, id.FormatVersion = uuid.NewString(), formatVersion
+	if lone { // a node with peers gets its cluster id later
+		id.ClusterID = uuid.NewString()
 	}
 	if explicit != "" {
 		id.NodeID = explicit

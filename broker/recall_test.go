@@ -23,7 +23,7 @@ func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
 		{"it remembers an older state", &pb.RecallResponse{DiskId: "d", Incarnation: 3, JournalFrame: 900}, mark, 10, false},
 		{"a later incarnation", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 1}, mark, 10, true},
 		{"the same incarnation, a later frame", &pb.RecallResponse{DiskId: "d", Incarnation: 4, JournalFrame: 11}, mark, 10, true},
-		{"the incarnation of the last attempt", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 10}, incarnationMark{4, 5}, 10, false},
+		{"the incarnation of the last attempt", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 10}, incarnationMark{Confirmed: 4, Attempted: 5}, 10, false},
 		{"another disk, registered later", &pb.RecallResponse{DiskId: "e", Incarnation: 5}, mark, 10, true},
 		{"another disk, registered earlier", &pb.RecallResponse{DiskId: "e", Incarnation: 3}, mark, 10, false},
 	} {

@@ -165,7 +165,7 @@ func (b *Broker) seedSuccessor(dir string, next identity) error {
 		return fmt.Errorf("the metadata on this disk does not know node %s: delete %s, and recover without this node", node, refoundFile)
 	}
 	state = state.Refound(metadata.Refounding{
-		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: metadata.FeatureLevel, Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
+		ClusterID: next.ClusterID, NowMs: b.clock.Wall(), FeatureLevel: state.HeldLevel(), Founder: node, HasArchive: b.cfg.Archive.Bucket != nil,
 	})
 	return raftfsm.Seed(dir, raftfsm.ServerID(node, next.DiskID), state)
 }
@@ -190,13 +190,16 @@ func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fil
 	if err != nil {
 		return err
 	}
-	defer locked.Close() // the process's end releases the lock too
-	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), metadata.FeatureLevel
+	defer locked.Close()                                                // the process's end releases the lock too
+	r.NowMs, r.FeatureLevel = time.Now().UnixMilli(), state.HeldLevel() // brokers without a hold raise it at their start
 	state = state.Refound(r)
 	if err := fill(state); err != nil {
 		return err
 	}
-	id := identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: formatVersion, Successor: true}
+	id := identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: plainFormat, Successor: true}
+	if state.AllHave(metadata.FeatureCompression) {
+		id.FormatVersion = formatVersion
+	}
 	if node == r.Founder {
 		if err := raftfsm.Seed(filepath.Join(dir, "raft"), raftfsm.ServerID(node, id.DiskID), state); err != nil {
 			return err

@@ -66,21 +66,32 @@ func (b *Broker) initCluster(ctx context.Context) error {
 func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 	grpcAddress, raftAddress, gossipAddress := b.addresses()
 	_, frame := b.records.Position()
-	return registerBroker(ctx, b.control, b.logger, b.cfg.DataDir, frame, &pb.Broker{
-		NodeId: string(b.identity.NodeID), DiskId: b.identity.DiskID, Zone: b.cfg.Zone, FeatureLevel: metadata.FeatureLevel,
+	mark, err := registerBroker(ctx, b.control, b.logger, b.cfg, frame, &pb.Broker{
+		NodeId: string(b.identity.NodeID), DiskId: b.identity.DiskID, Zone: b.cfg.Zone,
 		GrpcAddress: grpcAddress, RaftAddress: raftAddress, GossipAddress: gossipAddress, HttpAddress: b.cfg.HTTPAddress,
 		ShardLimits: b.cfg.ShardLimits,
 	})
+	if b.cluster.heldSinceMs = mark.Hold.SinceMs; err == nil && b.cfg.HoldUpgrade {
+		if mark.Hold.Level != 0 {
+			b.logger.Info("this node holds the update; see `shardstream cluster upgrade status`", "metadata_level", mark.Hold.Level)
+		} else {
+			b.logger.Info("--hold-upgrade has no effect until the next update, because the update to this release is finished")
+		}
+	}
+	return mark.Confirmed, err
 }
 
-// registerBroker registers the broker whose data directory is dir and whose journal ends at frame.
+// registerBroker registers the broker whose journal ends at frame, and returns the saved mark.
 // If an attempt gets no answer, it may still be applied later. So each attempt names the
 // incarnation that it replaces. Only one attempt can then succeed, and none of them looks like the
 // registration of an older disk.
-func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, dir string, frame uint64, broker *pb.Broker) (incarnation uint64, err error) {
+func registerBroker(
+	ctx context.Context, c *link.Control, logger *slog.Logger, cfg Config, frame uint64, broker *pb.Broker,
+) (incarnationMark, error) {
+	dir := cfg.DataDir
 	mark, err := loadIncarnation(dir)
 	if err != nil {
-		return 0, err
+		return mark, err
 	}
 	for {
 		if !c.Meta.State().AllHave(metadata.FeatureExpected) {
@@ -92,7 +103,7 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 				continue
 			}
 			if err != nil {
-				return 0, err
+				return mark, err
 			}
 		}
 		state, err := c.Newest(ctx)
@@ -100,13 +111,20 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 			continue
 		}
 		if err != nil {
-			return 0, err
+			return mark, err
 		}
 		known := state.Broker(broker.NodeId).GetIncarnation()
 		last := mark.lastIncarnation(known)
-		mark = incarnationMark{Confirmed: last, Attempted: known + 1}
+		var held hold
+		if cfg.HoldUpgrade {
+			if held, err = mark.Hold.next(state, c.Clock.Wall()); err != nil {
+				return mark, err
+			}
+		}
+		broker.FeatureLevel = cmp.Or(held.Level, metadata.FeatureLevel)
+		mark = incarnationMark{Confirmed: last, Attempted: known + 1, Hold: held}
 		if err := mark.save(dir); err != nil {
-			return 0, err
+			return mark, err
 		}
 		result, err := c.Propose(ctx, &pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{
 			Broker: broker, LastIncarnation: last, JournalFrame: frame, ExpectedIncarnation: &known,
@@ -115,21 +133,26 @@ func registerBroker(ctx context.Context, c *link.Control, logger *slog.Logger, d
 		case lacksLeader(ctx, logger, err):
 			continue // the command may have been applied, or may be applied later
 		case err != nil:
-			return 0, err
+			return mark, err
 		case result.Error == pb.ErrorKind(stream.Stale):
 			continue // an earlier attempt was applied after the metadata was read
 		case result.Error != pb.ErrorKind_ERROR_KIND_NONE:
-			return 0, errors.New(result.Detail)
+			if held.Level != 0 {
+				if now, err := c.Await(ctx, result.Index); err == nil && now.HeldLevel() != held.Level {
+					continue // the hold has ended since the metadata was read
+				}
+			}
+			return mark, errors.New(result.Detail)
 		}
 		// Wait until this node's metadata has the registration, because until then the metadata
 		// shows the replicas as the previous process left them. The registration must also be in
 		// raft/ before the incarnation is confirmed: if raft/ lacks a confirmed incarnation, the
 		// next start treats raft/ as an old copy.
 		if _, err := c.Await(ctx, result.Index); err != nil {
-			return 0, err
+			return mark, err
 		}
-		mark = incarnationMark{Confirmed: result.Incarnation, Attempted: result.Incarnation}
-		return result.Incarnation, mark.save(dir)
+		mark.Confirmed, mark.Attempted = result.Incarnation, result.Incarnation
+		return mark, mark.save(dir)
 	}
 }
 
@@ -152,6 +175,7 @@ const incarnationFile = "incarnation.json"
 type incarnationMark struct {
 	Confirmed uint64 `json:"confirmed"` // incarnation of the last registration known to have succeeded
 	Attempted uint64 `json:"attempted"` // incarnation that the newest registration gets if it succeeds
+	Hold      hold   `json:"hold,omitzero"`
 }
 
 // loadIncarnation reads the mark. It returns the zero mark if the disk was never registered.

@@ -67,11 +67,11 @@ func TestRegistrationWhoseAnswerIsLost_I8(t *testing.T) {
 					broker := &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: metadata.FeatureLevel}
 					register := func(ctx context.Context) uint64 {
 						t.Helper()
-						incarnation, err := registerBroker(ctx, c, slog.New(slog.DiscardHandler), dir, 1, broker)
+						mark, err := registerBroker(ctx, c, slog.New(slog.DiscardHandler), Config{DataDir: dir}, 1, broker)
 						if err != nil && ctx.Err() == nil {
 							t.Fatal(err)
 						}
-						return incarnation
+						return mark.Confirmed
 					}
 					r.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32), AccountId: "0", Limits: &pb.Limits{Shards: 10}}}})
 					if when == inAnUpdate {
@@ -133,11 +133,11 @@ func TestLastIncarnation_I11(t *testing.T) {
 	}{
 		{"a new disk", incarnationMark{}, 0, 0},
 		{"a new disk of a known node", incarnationMark{}, 5, 0},
-		{"a restart", incarnationMark{5, 5}, 5, 5},
-		{"a crash before the registration was applied", incarnationMark{5, 6}, 5, 5},
-		{"a crash before its outcome was saved", incarnationMark{5, 6}, 6, 6},
-		{"an old copy", incarnationMark{3, 3}, 5, 3},
-		{"an old copy with an attempt", incarnationMark{3, 4}, 5, 3},
+		{"a restart", incarnationMark{Confirmed: 5, Attempted: 5}, 5, 5},
+		{"a crash before the registration was applied", incarnationMark{Confirmed: 5, Attempted: 6}, 5, 5},
+		{"a crash before its outcome was saved", incarnationMark{Confirmed: 5, Attempted: 6}, 6, 6},
+		{"an old copy", incarnationMark{Confirmed: 3, Attempted: 3}, 5, 3},
+		{"an old copy with an attempt", incarnationMark{Confirmed: 3, Attempted: 4}, 5, 3},
 	} {
 		if got := c.mark.lastIncarnation(c.known); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
@@ -147,7 +147,7 @@ func TestLastIncarnation_I11(t *testing.T) {
 
 func TestIncarnationMarkIsSaved(t *testing.T) {
 	dir := t.TempDir()
-	for _, want := range []incarnationMark{{}, {1, 2}, {2, 2}} {
+	for _, want := range []incarnationMark{{}, {1, 2, hold{}}, {2, 2, hold{11, 5}}} {
 		if want != (incarnationMark{}) {
 			must(t, want.save(dir))
 		}
@@ -189,9 +189,9 @@ func TestRegisteredNodeSeesItsRegistration(t *testing.T) {
 		}
 		c := &link.Control{Node: "a", ClusterID: func() string { return "c" }, Meta: r, Clock: link.NewClock()}
 		c.Here = &controller.Service{Control: c}
-		incarnation, err := registerBroker(t.Context(), c, slog.New(slog.DiscardHandler), t.TempDir(), 1, &pb.Broker{NodeId: "a", DiskId: "disk", FeatureLevel: metadata.FeatureLevel})
-		if got := r.State().Broker("a").GetIncarnation(); err != nil || got != incarnation {
-			t.Errorf("the node's metadata has incarnation %d, but the node has %d: %v", got, incarnation, err)
+		mark, err := registerBroker(t.Context(), c, slog.New(slog.DiscardHandler), Config{DataDir: t.TempDir()}, 1, &pb.Broker{NodeId: "a", DiskId: "disk"})
+		if got := r.State().Broker("a").GetIncarnation(); err != nil || got != mark.Confirmed {
+			t.Errorf("the node's metadata has incarnation %d, but the node has %d: %v", got, mark.Confirmed, err)
 		}
 	})
 }

@@ -109,6 +109,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.archiveShards(op.ArchiveShards)
 	case *pb.Command_StampArchive:
 		return d.stampArchive(op.StampArchive)
+	case *pb.Command_FinishUpgrade:
+		return d.finishUpgrade(op.FinishUpgrade)
 	case *pb.Command_KeepCopy:
 		return d.keepCopy(op.KeepCopy)
 	case *pb.Command_ReleaseCopy:

@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -123,6 +122,9 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureCompression
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
+	case *pb.Command_FinishUpgrade: // no broker could start after a level that the program lacks
+		level = op.FinishUpgrade.GetLevel()
+		newer = level > FeatureLevel
 	}
 	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
 		newer, level = true, FeatureQueues
@@ -143,7 +145,7 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	if !newer || s.AllHave(level) {
 		return nil
 	}
-	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible until all brokers run a release that knows it", CommandName(c))
+	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible %s", CommandName(c), UntilUpdated)
 }
 
 // ClearUnknown clears the fields of a command that some brokers do not know yet.
@@ -216,13 +218,7 @@ func withoutRecoveries(refs []*pb.ReplicaRef) []*pb.ReplicaRef {
 // Brokers below FeatureGaps do not know this rule, so it applies only once all
 // brokers have FeatureGaps.
 func (s *State) TooOld(node string, level uint32) string {
-	floor := uint32(math.MaxUint32)
-	for _, b := range s.brokers {
-		if b.GetState() != pb.BrokerState_BROKER_STATE_GONE {
-			floor = min(floor, b.GetFeatureLevel())
-		}
-	}
-	if floor < FeatureGaps || floor == math.MaxUint32 || level >= floor {
+	if floor := LevelOf(s.brokers); floor < FeatureGaps || level >= floor {
 		return ""
 	}
 	return fmt.Sprintf("broker %q runs an older release than this cluster needs since its update: start it with the release of the other brokers", node)

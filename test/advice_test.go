@@ -30,6 +30,7 @@ var adviceTests = map[string]string{
 	"consumers.go: channel list":          onlyShows,
 	"consumers.go: consumers list":        onlyShows,
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
+	"last_copy.go: cluster upgrade":       "TestBubbleLastCopyDuringAHold_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",
 	"majority.go: cluster recover":        "TestDisasters",
 	"mirrors.go: mirror list":             onlyShows,
@@ -39,6 +40,7 @@ var adviceTests = map[string]string{
 	"restore.go: cluster recover":         "TestAdviceCompletesARestore",
 	"restore.go: restore":                 "TestAdviceCompletesARestore",
 	"shards.go: cluster recover":          "TestFlippedBitInSegment TestAdviceFinishesARecovery",
+	"upgrade.go: cluster upgrade":         "TestAdviceFinishesAnOldHold",
 	"voters.go: cluster recover":          "TestAdviceFinishesARecovery",
 	"zones.go: cluster rebalance":         "TestAdviceReplacesBrokers",
 }

@@ -69,6 +69,7 @@ func Examine(v *View) *Report {
 	x.certificates()
 	x.limits()
 	x.acknowledge()
+	x.hold()
 	x.shares()
 	x.shards()
 	x.lastCopies()

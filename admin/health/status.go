@@ -21,6 +21,7 @@ type Status struct {
 	Streams       int         `json:"streams"`
 	Shards        ShardCounts `json:"shards"`
 	Leaders       *Leaders    `json:"leaders,omitempty"`
+	Upgrade       *Upgrade    `json:"upgrade,omitempty"` // nil unless an update is in progress
 	CatchUp       []CatchUp   `json:"catchingUp"`
 	Findings      []Finding   `json:"findings"`
 }
@@ -67,6 +68,9 @@ func StatusOf(v *View, h *Report) Status {
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	r.Leaders = leadersOf(v, raft.Leader)
+	if u := UpgradeOf(v); u.State != UpgradeFinished {
+		r.Upgrade = &u
+	}
 	for _, s := range raft.Servers {
 		if s.Voter {
 			r.Raft.Voters = append(r.Raft.Voters, s.NodeId)

@@ -15,11 +15,14 @@ func Mark(ctx context.Context, b bucket.Bucket, cluster *pb.ClusterInfo) error {
 
 // Import stores the chunks of a shard that is being restored. a must have one span. batches passes the
 // span's batches to its argument, in order.
-func Import(ctx context.Context, b bucket.Bucket, id stream.ShardID, a *pb.ShardArchive, batches func(func(stream.Batch) error) error) error {
+func Import(
+	ctx context.Context, b bucket.Bucket, id stream.ShardID, a *pb.ShardArchive, mayCompress bool,
+	batches func(func(stream.Batch) error) error,
+) error {
 	span := a.Spans[0]
 	from, open, size := a.Start, []stream.Batch(nil), 0
 	store := func(to uint64) error {
-		key, content := encode(dirOf(span.ClusterId, id, span.Era), from, to, open, true) // a restored cluster has this release's level
+		key, content := encode(dirOf(span.ClusterId, id, span.Era), from, to, open, mayCompress)
 		from, open, size = to, nil, 0
 		return b.Put(ctx, key, content)
 	}

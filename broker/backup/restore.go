@@ -268,8 +268,8 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		if err == nil {
 			err = each(ctx, mine, func(ctx context.Context, p *part) error {
 				if a := r.Archived[p.Shard]; a != nil {
-					err := archive.Import(ctx, k.archive, p.Shard, a, func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) })
-					if err != nil {
+					batches := func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) }
+					if err := archive.Import(ctx, k.archive, p.Shard, a, state.AllHave(metadata.FeatureCompression), batches); err != nil {
 						return err
 					}
 					p = &part{Shard: p.Shard, Start: p.End, End: p.End} // the log begins after the archive

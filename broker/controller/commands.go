@@ -64,6 +64,8 @@ func ForOperators(c *pb.Command) bool {
 		return true
 	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
 		return true
+	case *pb.Command_FinishUpgrade:
+		return true
 	case *pb.Command_RemoveBroker:
 		return !o.RemoveBroker.GetForget()
 	}

@@ -246,7 +246,7 @@ func repeatable(cmd *pb.Command) bool {
 		*pb.Command_StopBroker, *pb.Command_AlterInSync, *pb.Command_SealShards, *pb.Command_MoveLeaders, *pb.Command_AddReplicas,
 		*pb.Command_DropReplicas, *pb.Command_SetFactors, *pb.Command_JoinArchive, *pb.Command_ArchiveShards,
 		*pb.Command_DrainBroker, *pb.Command_UndrainBroker, *pb.Command_RemoveBroker, *pb.Command_Rebalance,
-		*pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance:
+		*pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_FinishUpgrade:
 		return true
 	}
 	return false

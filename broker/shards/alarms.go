@@ -45,12 +45,13 @@ func (h *Host) Alarms() (recent []*pb.Alarm) {
 	return recent
 }
 
-// Lacking returns how many shards this node leads although a follower has committed records that it lacks.
+// Lacking returns how many shards this node leads although a follower has committed records that it lacks,
+// plus the shards of its UnlistedCopies.
 func (h *Host) Lacking() (n int) {
 	h.each(func(s *hosted) {
 		if s.Lacks() {
 			n++
 		}
 	})
-	return n
+	return n + len(h.UnlistedCopies())
 }

@@ -32,11 +32,13 @@ func (h *Host) planSuperseded(p *plan, state *metadata.State, shard *pb.Shard, g
 		case last != nil && last.ReleasedMs == 0:
 		case last != nil, slices.Contains(ended, key):
 			p.aside, p.drop = append(p.aside, key), append(p.drop, key)
-		case log == nil || log.KnownEnd() == log.Start() || !state.AllHave(metadata.FeatureVerdicts):
+		case log == nil || log.KnownEnd() == log.Start() || !state.AllHave(metadata.FeatureCopies):
 			p.drop = append(p.drop, key)
 		default:
 			h.mu.Lock()
-			h.leftovers[key] = struct{}{}
+			if _, known := h.leftovers[key]; !known {
+				h.leftovers[key] = nil
+			}
 			h.mu.Unlock()
 			wait.Wake(h.wakeLeftovers)
 		}
@@ -130,11 +132,29 @@ func (h *Host) compareLeftovers(ctx context.Context, leader string, id stream.St
 		}
 		last.ReplicaId, last.NodeId = own.Replica.ReplicaId, string(h.node)
 		keep := &pb.KeepCopy{StreamId: shard.StreamId, Shard: shard.Number, Copy: last, Incarnation: h.incarnation}
+		if !h.meta.State().AllHave(metadata.FeatureVerdicts) {
+			h.mu.Lock()
+			h.leftovers[KeyOf(own.Replica)] = keep
+			h.mu.Unlock()
+			continue
+		}
 		if _, err = h.env.control.Propose(ctx, &pb.Command{Op: &pb.Command_KeepCopy{KeepCopy: keep}}); err != nil {
 			break
 		}
 	}
 	return errors.Join(err, h.records.Drop(drop))
+}
+
+// UnlistedCopies returns the last copies on this disk that the metadata can't list until the update is finished.
+func (h *Host) UnlistedCopies() (copies []*pb.KeepCopy) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for _, keep := range h.leftovers {
+		if keep != nil {
+			copies = append(copies, keep)
+		}
+	}
+	return copies
 }
 
 // Salvage serves the last copies on a node's disk.

@@ -96,10 +96,10 @@ func (h *Host) logTimeJump(old, now *metadata.State) {
 	}
 }
 
-// sameBrokers reports whether old and now have the same brokers, incarnations and broker states.
+// sameBrokers reports whether old and now have the same brokers, with the same incarnations, states and levels.
 func sameBrokers(old, now *metadata.State) bool {
 	return old != nil && slices.EqualFunc(old.Brokers(), now.Brokers(), func(a, b *pb.Broker) bool {
-		return a.NodeId == b.NodeId && a.State == b.State && a.Incarnation == b.Incarnation
+		return a.NodeId == b.NodeId && a.State == b.State && a.Incarnation == b.Incarnation && a.FeatureLevel == b.FeatureLevel
 	})
 }
 

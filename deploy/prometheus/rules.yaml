@@ -57,7 +57,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $value }} shards without acknowledged records that a follower has."
+          summary: "{{ $labels.instance }} reports {{ $value }} shards whose leader lacks acknowledged records of another copy."
           runbook_url: docs/alerts.md#shardstreamleaderlacksrecords
 
       - alert: ShardstreamCopyLackedRecords

@@ -41,7 +41,7 @@ func setCompression(c *operation.Call, r Request) (any, *kinesis.Error) {
 	}
 	c.AuditResources("stream", []string{name + "/compression/" + metadata.CompressionName(setting)})
 	if metadata.Lacking(m.Brokers, metadata.FeatureCompression) != nil {
-		return nil, kinesis.InvalidArgument("Compression is not available until all brokers of this Shardstream cluster are updated.")
+		return nil, kinesis.InvalidArgument("Compression is not available " + metadata.UntilUpdated + ".")
 	}
 	subject, set := operation.Subject{Name: name, Account: account}, &pb.SetCompression{Name: name, Compression: setting}
 	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_SetCompression{SetCompression: set}})

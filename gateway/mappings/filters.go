@@ -11,7 +11,7 @@ import (
 func (c call) checkFilters(f found) *kinesis.Error {
 	filters, _ := pump.ParseFilters(f.Settings.Filters)
 	if syntax := filters.NewSyntax(); syntax != "" && metadata.Lacking(f.view.Brokers, metadata.FeatureVerdicts) != nil {
-		return invalid("A filter pattern with %s is not available until all brokers of this Shardstream cluster are updated.", syntax)
+		return invalid("A filter pattern with %s is not available %s.", syntax, metadata.UntilUpdated)
 	}
 	for _, warning := range filters.Warnings() {
 		c.Log.Warn("a filter of an event source mapping may drop all records", "mapping", f.Id, "stream", f.source.Name, "reason", warning)

@@ -98,7 +98,7 @@ func Create(c *operation.Call, roles *destination.Set, name string, in Request) 
 		return nil, failure
 	}
 	if metadata.Lacking(m.Brokers, metadata.FeatureMirrors) != nil {
-		return nil, kinesis.InvalidArgument("Mirrors are not available until all brokers of this Shardstream cluster are updated.")
+		return nil, kinesis.InvalidArgument("Mirrors are not available " + metadata.UntilUpdated + ".")
 	}
 	if m.StreamByName(name) != nil {
 		return nil, conflict(kinesis.CodeResourceInUse, "Stream %s exists. A mirror is a new stream, so choose another name, and name the source.", name)

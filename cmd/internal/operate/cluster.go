@@ -26,6 +26,7 @@ type ClusterCmd struct {
 	Salvage   salvageCmd        `cmd:"" help:"Save records that a shard has lost and one broker still has."`
 
 	Maintenance maintenanceCmd `cmd:"" help:"Take one broker out of service for a restart or a repair, and put it back."`
+	Upgrade     upgradeCmd     `cmd:"" help:"Show or finish an update that brokers hold with --hold-upgrade."`
 }
 
 type clusterMembersCmd struct {

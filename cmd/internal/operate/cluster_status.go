@@ -136,6 +136,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 			fmt.Fprintf(w, "          of earlier clusters, this cluster needs %s\n", cmp.Or(strings.Join(r.EarlierChunks, " and "), "no chunks"))
 		}
 	}
+	if r.Upgrade != nil {
+		fmt.Fprintf(w, "update:   %s\n", r.Upgrade.Summary())
+	}
 	if r.Leaders != nil {
 		fmt.Fprintf(w, "leaders:  %s\n", strings.ReplaceAll(r.Leaders.Summary, "; ", ";\n          "))
 	}

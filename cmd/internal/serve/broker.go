@@ -292,6 +292,8 @@ type acknowledgeFlag struct {
 type storageFlags struct {
 	accountFlag
 
+	HoldUpgrade bool `help:"Store everything as the previous release does, so that you can go back to it. New features wait for 'shardstream cluster upgrade finish', or until all brokers start without this flag. Give all brokers the same value."`
+
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start, where the last one stopped."`
@@ -309,7 +311,7 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 	cfg := broker.Config{
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
-		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID,
+		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
 	}
 	if err := cli.CheckAccount(f.AccountID); err != nil {
 		return cfg, err

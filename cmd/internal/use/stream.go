@@ -115,7 +115,7 @@ func rowsWithSizes(ctx context.Context, v *health.View, streams ...*metadata.Str
 		rows[i] = rowOf(s)
 		rows[i].setSize(sizes[s.Id])
 		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureCompression) != nil {
-			rows[i].compressionInUse = "off until all brokers are updated"
+			rows[i].compressionInUse = "off " + metadata.UntilUpdated
 		}
 	}
 	return rows

@@ -550,6 +550,9 @@ type NodeStatusResponse struct {
 	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
 	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
 	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	FeatureLevel   uint32         `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`       // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
+	HeldSinceMs    int64          `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`        // when the node began to hold an update; 0 if it held none at its start
+	UnlistedCopies []*KeepCopy    `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
 	ForgottenNote  string         `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm       `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
 	LeadersStatus  *LeadersStatus `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
@@ -746,6 +749,27 @@ func (x *NodeStatusResponse) GetAcknowledgeTwo() bool {
 		return x.AcknowledgeTwo
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
+func (x *NodeStatusResponse) GetHeldSinceMs() int64 {
+	if x != nil {
+		return x.HeldSinceMs
+	}
+	return 0
+}
+
+func (x *NodeStatusResponse) GetUnlistedCopies() []*KeepCopy {
+	if x != nil {
+		return x.UnlistedCopies
+	}
+	return nil
 }
 
 func (x *NodeStatusResponse) GetForgottenNote() string {
@@ -2186,7 +2210,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xb7\b\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xc3\t\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2215,7 +2239,10 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\bfsync_ns\x18\x18 \x01(\x03R\afsyncNs\x127\n" +
 	"\aarchive\x18\x1e \x01(\v2\x1d.shardstream.v1.ArchiveStatusR\aarchive\x12D\n" +
 	"\x0emetadata_check\x18\x1f \x01(\v2\x1d.shardstream.v1.MetadataCheckR\rmetadataCheck\x12'\n" +
-	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12%\n" +
+	"\x0facknowledge_two\x18! \x01(\bR\x0eacknowledgeTwo\x12#\n" +
+	"\rfeature_level\x18\" \x01(\rR\ffeatureLevel\x12\"\n" +
+	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12A\n" +
+	"\x0funlisted_copies\x18$ \x03(\v2\x18.shardstream.v1.KeepCopyR\x0eunlistedCopies\x12%\n" +
 	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
 	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
@@ -2409,8 +2436,9 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Shard)(nil),                // 31: shardstream.v1.Shard
 	(*Broker)(nil),               // 32: shardstream.v1.Broker
 	(*MetadataCheck)(nil),        // 33: shardstream.v1.MetadataCheck
-	(*ReplicaRef)(nil),           // 34: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 35: shardstream.v1.EpochStart
+	(*KeepCopy)(nil),             // 34: shardstream.v1.KeepCopy
+	(*ReplicaRef)(nil),           // 35: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 36: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	27, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -2426,40 +2454,41 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	11, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
 	10, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
 	33, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	24, // 13: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	9,  // 14: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	12, // 15: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	12, // 16: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 17: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 18: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	34, // 19: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 20: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 21: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	35, // 22: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 23: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	34, // 24: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 25: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 26: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	34, // 27: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 28: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 29: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 30: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 31: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 32: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 33: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 34: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 35: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 36: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 37: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 38: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 39: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 40: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 41: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	34, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
+	24, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	9,  // 15: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	12, // 16: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	12, // 17: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 18: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 19: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	35, // 20: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 21: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 22: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	36, // 23: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 24: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	35, // 25: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 26: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 27: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	35, // 28: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 29: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 30: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 31: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 32: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 33: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 34: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 35: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 36: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 37: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 38: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 39: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 40: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 41: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 42: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

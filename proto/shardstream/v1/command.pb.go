@@ -292,6 +292,7 @@ type Command struct {
 	//	*Command_ReleaseCopy
 	//	*Command_SetCompression
 	//	*Command_FollowSource
+	//	*Command_FinishUpgrade
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -870,6 +871,15 @@ func (x *Command) GetFollowSource() *FollowSource {
 	return nil
 }
 
+func (x *Command) GetFinishUpgrade() *FinishUpgrade {
+	if x != nil {
+		if x, ok := x.Op.(*Command_FinishUpgrade); ok {
+			return x.FinishUpgrade
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1106,6 +1116,10 @@ type Command_FollowSource struct {
 	FollowSource *FollowSource `protobuf:"bytes,73,opt,name=follow_source,json=followSource,proto3,oneof"`
 }
 
+type Command_FinishUpgrade struct {
+	FinishUpgrade *FinishUpgrade `protobuf:"bytes,74,opt,name=finish_upgrade,json=finishUpgrade,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1221,6 +1235,8 @@ func (*Command_ReleaseCopy) isCommand_Op() {}
 func (*Command_SetCompression) isCommand_Op() {}
 
 func (*Command_FollowSource) isCommand_Op() {}
+
+func (*Command_FinishUpgrade) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -4069,6 +4085,51 @@ func (x *InSyncChange) GetRetire() *LastCopy {
 	return nil
 }
 
+// FinishUpgrade ends a held update: it raises the feature level of all brokers. Their programs must know that level.
+type FinishUpgrade struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishUpgrade) Reset() {
+	*x = FinishUpgrade{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgrade) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgrade) ProtoMessage() {}
+
+func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgrade.ProtoReflect.Descriptor instead.
+func (*FinishUpgrade) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *FinishUpgrade) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
 // KeepCopy is a broker's report of a last copy that is no replica of its shard any more. Feature level 12.
 type KeepCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4082,7 +4143,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4155,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4168,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeepCopy) GetStreamId() uint64 {
@@ -4151,7 +4212,7 @@ type ReleaseCopy struct {
 
 func (x *ReleaseCopy) Reset() {
 	*x = ReleaseCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4224,7 @@ func (x *ReleaseCopy) String() string {
 func (*ReleaseCopy) ProtoMessage() {}
 
 func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4237,7 @@ func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
 func (*ReleaseCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReleaseCopy) GetStreamId() uint64 {
@@ -4216,7 +4277,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4289,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4302,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -4264,7 +4325,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4337,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4350,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -4329,7 +4390,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4402,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4415,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -4376,7 +4437,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4449,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4462,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -4441,7 +4502,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4453,7 +4514,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4466,7 +4527,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -4488,7 +4549,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4561,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4574,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -4540,7 +4601,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4552,7 +4613,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4565,7 +4626,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -4586,7 +4647,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4659,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4672,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -4644,7 +4705,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4656,7 +4717,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4669,7 +4730,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -4692,7 +4753,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4704,7 +4765,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4717,7 +4778,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -4792,7 +4853,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +4865,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +4878,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -4943,7 +5004,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4955,7 +5016,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4968,7 +5029,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -4996,7 +5057,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5008,7 +5069,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5021,7 +5082,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -5042,7 +5103,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5115,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5128,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -5101,7 +5162,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5174,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5187,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -5152,7 +5213,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5225,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5238,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -5215,7 +5276,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5288,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5301,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -5299,7 +5360,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5372,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5385,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -5369,7 +5430,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5381,7 +5442,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5394,7 +5455,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -5444,7 +5505,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5456,7 +5517,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,7 +5530,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -5555,7 +5616,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5628,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5641,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -5617,7 +5678,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5629,7 +5690,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5703,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -5684,7 +5745,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5696,7 +5757,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5709,7 +5770,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -5781,7 +5842,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5793,7 +5854,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5806,7 +5867,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -5835,7 +5896,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5847,7 +5908,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5860,7 +5921,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -5889,7 +5950,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +5962,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +5975,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -5933,7 +5994,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5945,7 +6006,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5958,7 +6019,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -5980,7 +6041,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5992,7 +6053,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6005,7 +6066,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -6025,7 +6086,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6098,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6111,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -6073,7 +6134,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6146,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6159,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -6129,7 +6190,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6141,7 +6202,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6154,7 +6215,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -6181,7 +6242,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6254,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6267,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -6240,7 +6301,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6252,7 +6313,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6265,7 +6326,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -6367,7 +6428,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6440,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6453,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6504,7 +6565,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6516,7 +6577,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,7 +6590,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -6629,7 +6690,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +6702,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +6715,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6689,7 +6750,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6762,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6775,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6742,7 +6803,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\xbe\x1f\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\x86 \n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6816,7 +6877,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tkeep_copy\x18F \x01(\v2\x18.shardstream.v1.KeepCopyH\x00R\bkeepCopy\x12@\n" +
 	"\frelease_copy\x18G \x01(\v2\x1b.shardstream.v1.ReleaseCopyH\x00R\vreleaseCopy\x12I\n" +
 	"\x0fset_compression\x18H \x01(\v2\x1e.shardstream.v1.SetCompressionH\x00R\x0esetCompression\x12C\n" +
-	"\rfollow_source\x18I \x01(\v2\x1c.shardstream.v1.FollowSourceH\x00R\ffollowSourceB\x04\n" +
+	"\rfollow_source\x18I \x01(\v2\x1c.shardstream.v1.FollowSourceH\x00R\ffollowSource\x12F\n" +
+	"\x0efinish_upgrade\x18J \x01(\v2\x1d.shardstream.v1.FinishUpgradeH\x00R\rfinishUpgradeB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -7047,7 +7109,9 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x06resign\x18\t \x01(\bR\x06resign\x12\x1c\n" +
 	"\tsuccessor\x18\n" +
 	" \x01(\x04R\tsuccessor\x120\n" +
-	"\x06retire\x18\v \x01(\v2\x18.shardstream.v1.LastCopyR\x06retire\"\x8d\x01\n" +
+	"\x06retire\x18\v \x01(\v2\x18.shardstream.v1.LastCopyR\x06retire\"%\n" +
+	"\rFinishUpgrade\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"\x8d\x01\n" +
 	"\bKeepCopy\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12,\n" +
@@ -7311,7 +7375,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -7358,72 +7422,73 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*UnfenceBroker)(nil),      // 42: shardstream.v1.UnfenceBroker
 	(*AlterInSync)(nil),        // 43: shardstream.v1.AlterInSync
 	(*InSyncChange)(nil),       // 44: shardstream.v1.InSyncChange
-	(*KeepCopy)(nil),           // 45: shardstream.v1.KeepCopy
-	(*ReleaseCopy)(nil),        // 46: shardstream.v1.ReleaseCopy
-	(*MoveLeaders)(nil),        // 47: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 48: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 49: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 50: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 51: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 52: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 53: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 54: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 55: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 56: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 57: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 58: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 59: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 60: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 61: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 62: shardstream.v1.SealShards
-	(*Seal)(nil),               // 63: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 64: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 65: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 66: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 67: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 68: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 69: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 70: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 71: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 72: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 73: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 74: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 75: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 76: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 77: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 78: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 79: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 80: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 81: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 82: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 83: shardstream.v1.SnapshotEnd
-	nil,                        // 84: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 85: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 86: shardstream.v1.RegisterConsumer.TagsEntry
-	nil,                        // 87: shardstream.v1.Reshard.SourceEndsEntry
-	(*CreateChannel)(nil),      // 88: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 89: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 90: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 91: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 92: shardstream.v1.Limits
-	(*Broker)(nil),             // 93: shardstream.v1.Broker
-	(StreamMode)(0),            // 94: shardstream.v1.StreamMode
-	(*Mirror)(nil),             // 95: shardstream.v1.Mirror
-	(*HashRange)(nil),          // 96: shardstream.v1.HashRange
-	(*Queue)(nil),              // 97: shardstream.v1.Queue
-	(Compression)(0),           // 98: shardstream.v1.Compression
-	(ShardMetric)(0),           // 99: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 100: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 101: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 102: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 103: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 104: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 105: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 106: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 107: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 108: shardstream.v1.Stream
-	(*Shard)(nil),              // 109: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 110: shardstream.v1.ClusterInfo
+	(*FinishUpgrade)(nil),      // 45: shardstream.v1.FinishUpgrade
+	(*KeepCopy)(nil),           // 46: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 47: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 48: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 49: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 50: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 51: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 52: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 53: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 54: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 55: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 56: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 57: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 58: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 59: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 60: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 61: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 62: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 63: shardstream.v1.SealShards
+	(*Seal)(nil),               // 64: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 65: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 66: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 67: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 68: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 69: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 70: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 71: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 72: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 73: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 74: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 75: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 76: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 77: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 78: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 79: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 80: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 81: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 82: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 83: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 84: shardstream.v1.SnapshotEnd
+	nil,                        // 85: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 86: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 87: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 88: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 89: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 90: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 91: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 92: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 93: shardstream.v1.Limits
+	(*Broker)(nil),             // 94: shardstream.v1.Broker
+	(StreamMode)(0),            // 95: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 96: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 97: shardstream.v1.HashRange
+	(*Queue)(nil),              // 98: shardstream.v1.Queue
+	(Compression)(0),           // 99: shardstream.v1.Compression
+	(ShardMetric)(0),           // 100: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 101: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 102: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 103: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 104: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 105: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 106: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 107: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 108: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 109: shardstream.v1.Stream
+	(*Shard)(nil),              // 110: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 111: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -7441,21 +7506,21 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	41,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
 	42,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
 	43,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	47,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	49,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	51,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	52,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	55,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	53,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	57,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	61,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	62,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	70,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	72,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	73,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	76,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	77,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	79,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	48,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	50,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	52,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	53,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	56,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	54,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	58,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	62,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	63,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	71,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	73,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	74,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	77,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	78,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	80,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
 	24,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
 	25,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
 	26,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
@@ -7463,98 +7528,99 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	28,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
 	35,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
 	36,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	59,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	60,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
 	37,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	74,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	75,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	75,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	76,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
 	16,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	18,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	19,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	88,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	89,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	64,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	65,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	90,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	67,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	68,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	71,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	78,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	91,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	45,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
-	46,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	89,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	90,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	65,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	66,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	91,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	68,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	69,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	72,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	79,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	92,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	46,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	47,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
 	17,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
 	8,   // 57: shardstream.v1.Command.follow_source:type_name -> shardstream.v1.FollowSource
-	92,  // 58: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	93,  // 59: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	9,   // 60: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	94,  // 61: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	84,  // 62: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	10,  // 63: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	6,   // 64: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
-	95,  // 65: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
-	7,   // 66: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
-	33,  // 67: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	96,  // 68: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	94,  // 69: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	7,   // 70: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
-	97,  // 71: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	12,  // 72: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	98,  // 73: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	85,  // 74: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	23,  // 75: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 76: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	86,  // 77: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	23,  // 78: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 79: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	30,  // 80: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	29,  // 81: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	31,  // 82: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	32,  // 83: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	33,  // 84: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	34,  // 85: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	94,  // 86: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	99,  // 87: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	100, // 88: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	12,  // 89: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	40,  // 90: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	12,  // 91: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	44,  // 92: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	101, // 93: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	101, // 94: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	48,  // 95: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	50,  // 96: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	48,  // 97: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	54,  // 98: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	56,  // 99: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 100: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	10,  // 101: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	58,  // 102: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 103: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	87,  // 104: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	60,  // 105: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	102, // 106: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	63,  // 107: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	66,  // 108: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	103, // 109: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	104, // 110: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	69,  // 111: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	105, // 112: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	40,  // 113: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	106, // 114: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	107, // 115: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	106, // 116: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 117: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	82,  // 118: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	108, // 119: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	109, // 120: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	93,  // 121: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	83,  // 122: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	110, // 123: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	124, // [124:124] is the sub-list for method output_type
-	124, // [124:124] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	45,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
+	93,  // 59: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	94,  // 60: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	9,   // 61: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	95,  // 62: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	85,  // 63: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	10,  // 64: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	6,   // 65: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
+	96,  // 66: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	7,   // 67: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
+	33,  // 68: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
+	97,  // 69: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	95,  // 70: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	7,   // 71: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	98,  // 72: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	12,  // 73: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	99,  // 74: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	86,  // 75: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	23,  // 76: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 77: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	87,  // 78: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	23,  // 79: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	23,  // 80: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	30,  // 81: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	29,  // 82: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	31,  // 83: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	32,  // 84: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	33,  // 85: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	34,  // 86: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	95,  // 87: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	100, // 88: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	101, // 89: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	12,  // 90: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	40,  // 91: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	12,  // 92: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	44,  // 93: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	102, // 94: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	102, // 95: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	49,  // 96: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	51,  // 97: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	49,  // 98: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	55,  // 99: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	57,  // 100: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 101: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	10,  // 102: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	59,  // 103: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 104: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	88,  // 105: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	61,  // 106: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	103, // 107: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	64,  // 108: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	67,  // 109: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	104, // 110: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	105, // 111: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	70,  // 112: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	106, // 113: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	40,  // 114: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	107, // 115: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	108, // 116: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	107, // 117: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 118: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	83,  // 119: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	109, // 120: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	110, // 121: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	94,  // 122: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	84,  // 123: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	111, // 124: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -7626,6 +7692,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_ReleaseCopy)(nil),
 		(*Command_SetCompression)(nil),
 		(*Command_FollowSource)(nil),
+		(*Command_FinishUpgrade)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
@@ -7640,7 +7707,7 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_AutoDistribution)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[79].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[80].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -7653,7 +7720,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   86,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

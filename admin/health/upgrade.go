@@ -1,0 +1,120 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// oldHold is the age from which the status reminds of a held update.
+const oldHold = 7 * 24 * time.Hour
+
+// UpgradeState says how far an update has come.
+type UpgradeState string
+
+const (
+	UpgradeFinished UpgradeState = "finished" // no broker that answers knows a higher level than the cluster's
+	UpgradeRolling  UpgradeState = "rolling"  // no broker holds the update, so the last broker's start finishes it
+	UpgradeHeld     UpgradeState = "held"
+)
+
+// Upgrade is what `cluster upgrade status --json` prints.
+type Upgrade struct {
+	State       UpgradeState    `json:"state"`
+	Level       uint32          `json:"level"`       // the cluster's metadata level
+	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows
+	HeldSinceMs int64           `json:"heldSinceMs,omitempty"`
+	Waiting     []string        `json:"waiting"`  // the features that begin with TargetLevel
+	Blockers    []string        `json:"blockers"` // why the update can't be finished now
+	Brokers     []UpgradeBroker `json:"brokers"`
+}
+
+// UpgradeBroker is one broker's part in an update.
+type UpgradeBroker struct {
+	Node    string `json:"node"`
+	Version string `json:"version"`
+	Knows   uint32 `json:"knownLevel"` // 0 if the broker has not answered
+	Holds   bool   `json:"holds"`
+}
+
+// newFeatures lists what needs metadata.FeatureLevel.
+var newFeatures = []string{
+	"compression of records, the archive and backups",
+	"mirrors",
+	"mappings that unpack aggregates, and filters with wildcard, cidr or dots in keys",
+	"the return of a shard after a passing read error",
+	"the rescue of records that only a follower still has",
+}
+
+// UpgradeOf compares the cluster's level with those that the brokers' programs know.
+func UpgradeOf(v *View) Upgrade {
+	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}}
+	for _, b := range v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_GONE {
+			continue
+		}
+		row := UpgradeBroker{Node: b.NodeId}
+		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
+			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
+			if row.Holds = row.Knows > b.FeatureLevel; row.Holds {
+				u.State, u.HeldSinceMs = UpgradeHeld, min(cmp.Or(u.HeldSinceMs, s.HeldSinceMs), s.HeldSinceMs)
+			}
+		}
+		u.TargetLevel, u.Brokers = max(u.TargetLevel, row.Knows, b.FeatureLevel), append(u.Brokers, row)
+	}
+	if u.State != UpgradeHeld && u.TargetLevel > u.Level {
+		u.State = UpgradeRolling
+	}
+	if u.Level < metadata.FeatureLevel && u.TargetLevel >= metadata.FeatureLevel {
+		u.Waiting = newFeatures
+	}
+	for _, b := range u.Brokers {
+		switch {
+		case u.State == UpgradeFinished:
+		case b.Knows == 0:
+			u.Blockers = append(u.Blockers, fmt.Sprintf("broker %s does not answer: start it with the new release, or remove it", b.Node))
+		case b.Knows < u.TargetLevel:
+			u.Blockers = append(u.Blockers, fmt.Sprintf("broker %s runs an older release: update it", b.Node))
+		}
+	}
+	return u
+}
+
+// Summary returns the state in one line.
+func (u Upgrade) Summary() string {
+	switch u.State {
+	case UpgradeHeld:
+		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)
+		return fmt.Sprintf("held at metadata level %d since %s; you can go back to the previous release", u.Level, since)
+	case UpgradeRolling:
+		return "in progress, and no running broker holds it; the way back ends when all brokers have started without --hold-upgrade"
+	}
+	return fmt.Sprintf("none in progress; the cluster has metadata level %d", u.Level)
+}
+
+// hold reports a held update that is old, or that only some of the updated brokers hold. The findings are
+// only notes, because the rolling restart of the way back waits for a healthy cluster.
+func (x *examiner) hold() {
+	u := UpgradeOf(x.v)
+	if u.State != UpgradeHeld {
+		return
+	}
+	if age := time.Since(time.UnixMilli(u.HeldSinceMs)); age >= oldHold {
+		x.find(Note, "if the new release works for you: shardstream cluster upgrade finish",
+			"the update has been held for %d days, so its new features and repairs are off", age/(24*time.Hour))
+	}
+	var others []string
+	for _, b := range u.Brokers {
+		if b.Knows == u.TargetLevel && !b.Holds {
+			others = append(others, b.Node)
+		}
+	}
+	if len(others) > 0 {
+		x.find(Note, "start all updated brokers with --hold-upgrade; the way back ends when the last broker drops it or is removed",
+			"the update is held, but not by %s", strings.Join(others, ", "))
+	}
+}

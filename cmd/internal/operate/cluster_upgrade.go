@@ -1,0 +1,109 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"shardstream/admin/health"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+type upgradeCmd struct {
+	Status upgradeStatusCmd `cmd:"" help:"Show whether an update is held, and what waits for its end."`
+	Finish upgradeFinishCmd `cmd:"" help:"End the hold, and with it the way back to the previous release."`
+}
+
+func (upgradeCmd) Help() string {
+	return `Brokers with --hold-upgrade store everything as the previous release does. You can try the new release for days,
+and go back. Its new features wait until you finish the update.
+
+Examples:
+  shardstream cluster upgrade status
+  shardstream cluster upgrade finish`
+}
+
+type upgradeFlags struct {
+	connect.BrokerFlags
+	cli.JSONFlag
+}
+
+// look asks all brokers about the update.
+func (f *upgradeFlags) look(e *cli.Env) (health.Upgrade, error) {
+	v, err := f.LookAround(e.Ctx, false)
+	if err != nil {
+		return health.Upgrade{}, err
+	}
+	return health.UpgradeOf(v), nil
+}
+
+type upgradeStatusCmd struct{ upgradeFlags }
+
+func (upgradeStatusCmd) Help() string {
+	return `Brokers do not know the releases of gateways, so check those yourself. With --json, the state is held, rolling or finished.
+
+Examples:
+  shardstream cluster upgrade status --json | jq -r .state`
+}
+
+func (c *upgradeStatusCmd) Run(e *cli.Env) error {
+	u, err := c.look(e)
+	if err != nil {
+		return err
+	}
+	return c.Print(e, u, func(w io.Writer) {
+		list := func(title string, lines []string) {
+			if len(lines) > 0 {
+				fmt.Fprintf(w, "\n%s:\n  %s\n", title, strings.Join(lines, "\n  "))
+			}
+		}
+		fmt.Fprintf(w, "update: %s\n\nNODE\tVERSION\tHOLDS\n", u.Summary())
+		for _, b := range u.Brokers {
+			holds := "no"
+			if b.Holds {
+				holds = "yes"
+			} else if b.Knows == 0 {
+				holds = "no answer"
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\n", b.Node, cli.Dash(b.Version), holds)
+		}
+		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
+		list("Before the update can be finished", u.Blockers)
+		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
+			fmt.Fprintln(w, "\nTo end the hold and the way back: shardstream cluster upgrade finish")
+		}
+	})
+}
+
+type upgradeFinishCmd struct{ upgradeFlags }
+
+func (upgradeFinishCmd) Help() string {
+	return `You can't undo this: the previous release no longer starts on the cluster's data. Make a backup first, which that
+release can restore, and update the gateways. The command fails unless all brokers answer and run the new release.
+No broker restarts. You can leave --hold-upgrade set: it has no effect until the next update.
+
+Examples:
+  shardstream backup s3://backups/shardstream && shardstream cluster upgrade finish`
+}
+
+func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
+	defer func() {
+		if err != nil && e.Ctx.Err() != nil { // Ctrl-C would otherwise have status 0
+			err = errors.New("interrupted; 'shardstream cluster upgrade status' shows whether the update is finished")
+		}
+	}()
+	u, err := c.look(e)
+	switch {
+	case err != nil:
+		return err
+	case len(u.Blockers) > 0:
+		return fmt.Errorf("can't finish the update, and nothing was changed: %s", strings.Join(u.Blockers, "; "))
+	case u.State == health.UpgradeFinished:
+		return c.PrintDone(e, fmt.Sprintf("no update is held: the cluster has metadata level %d", u.Level))
+	}
+	finish := &pb.Command{Op: &pb.Command_FinishUpgrade{FinishUpgrade: &pb.FinishUpgrade{Level: u.TargetLevel}}}
+	return c.Change(e, c.JSON, finish, fmt.Sprintf("the update is finished: the cluster has metadata level %d", u.TargetLevel))
+}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -14,10 +13,6 @@ import (
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
-
-// previousLevel is the feature level of the previous release. A cluster refuses that release only if
-// the program under test has a higher level.
-const previousLevel = metadata.FeatureCopies
 
 // previousRelease returns the binary of the previous release, or skips the test.
 func previousRelease(t *testing.T) string {
@@ -60,16 +55,11 @@ func TestUpdateAndRollback(t *testing.T) {
 	}
 	update(program, c.Brokers[:2]...)
 	last := c.Brokers[2]
-	if previousLevel < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
+	if metadata.PreviousLevel < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
 		t.Error("a batch was compressed before the last broker's update")
 	}
 	update(program, last)
-	proctest.Eventually(t, func() error {
-		if !datadir.HasCompressed(c.Brokers[0].Dir) || !datadir.HasCompressed(last.Dir) {
-			return errors.New("no batch is compressed after the update")
-		}
-		return nil
-	})
+	c.awaitCompressed(t)
 
 	// The first broker has seen the level rise while it ran, and the last one at its start.
 	for n, signal := range map[*broker]syscall.Signal{c.Brokers[0]: syscall.SIGKILL, last: syscall.SIGTERM} {
@@ -77,7 +67,7 @@ func TestUpdateAndRollback(t *testing.T) {
 		n.Wait(t)
 		n.Program = before
 		n.Start(t)
-		if metadata.FeatureLevel > previousLevel {
+		if metadata.FeatureLevel > metadata.PreviousLevel {
 			n.Wait(t) // its release is too old
 			// The directory's format must stop the broker. The metadata would do so only after the record log is open.
 			if !strings.Contains(n.LastLines(1), "only knows formats up to") {

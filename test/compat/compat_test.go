@@ -75,7 +75,7 @@ func (p program) features(t *testing.T) features {
 	return features{
 		certs: has("certs"), tenants: has("certs"), queues: has("queue"), leases: has("consumers"), channels: has("channel"), backups: has("backup"),
 		archive: strings.Contains(dev, "--archive="), undelete: strings.Contains(dev, "--keep-deleted="), mappings: has("mapping"),
-		compression: strings.Contains(dev, "--compression="), mirrors: has("mirror"),
+		compression: strings.Contains(dev, "--default-compression="), mirrors: has("mirror"),
 	}
 }
 

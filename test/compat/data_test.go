@@ -37,6 +37,11 @@ func TestDataOfReleases(t *testing.T) {
 		if f.backups {
 			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
 		}
+		if binary == binaries[len(binaries)-1] {
+			run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
+			run("hold/dev", func(t *testing.T) { goBack(t, newSite(t, release, f)) })
+			run("hold/backup", func(t *testing.T) { restoreHeldBackup(t, newSite(t, release, f)) })
+		}
 	}
 }
 
@@ -139,33 +144,7 @@ func restoreBackups(t *testing.T, s *site) {
 	s.stop(t, syscall.SIGKILL)
 	w.handles = nil // a restored cluster accepts no receipt handle of its predecessor
 
-	// restore restores a backup of s as another site, which has copies of the keyring, the backups and the
-	// channel's bucket.
-	restore := func(t *testing.T, name string, archive bool, nodes ...string) *site {
-		f := s.features
-		f.archive = archive
-		r := newSite(t, today, f, nodes...)
-		keyring, err := os.ReadFile(s.path("keyring.yaml"))
-		must(t, err)
-		must(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
-		for _, dir := range []string{"backups", "buckets"} {
-			must(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
-		}
-		args := []string{"restore", r.path("backups"), "--backup", name}
-		if archive {
-			args = append(args, "--archive", r.path("archive"))
-		}
-		if len(nodes) > 0 {
-			args = append(args, "--nodes", strings.Join(nodes, ","))
-		}
-		for i, n := range r.Brokers {
-			if report := r.json(t, append(args, "--node-id", n.Name, "--data-dir", r.path(n.Name))...); i == 0 {
-				args = append(args, "--cluster-id", text(report, "clusterId"))
-			}
-		}
-		return r
-	}
-	for name, r := range map[string]*site{"to disks": restore(t, name, false), "to an archive": restore(t, name, true, three...)} {
+	for name, r := range map[string]*site{"to disks": s.restore(t, today, name, false), "to an archive": s.restore(t, today, name, true, three...)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if r.archive && len(linesBelow(t, r.path("archive", "chunks"))) == 0 {
@@ -189,8 +168,35 @@ func restoreBackups(t *testing.T, s *site) {
 		if copied, _ := strconv.Atoi(text(report, "newBytes")); copied == 0 || copied >= largeRecord/2 {
 			t.Errorf("the backup must copy only the new records, but reports %v", report)
 		}
-		r := restore(t, text(report, "name"), false)
+		r := s.restore(t, today, text(report, "name"), false)
 		r.start(t, today)
 		w.shows(t, r, w.view(t, s), true)
 	})
+}
+
+// restore restores a backup of s as another site, which has copies of the keyring, the backups and the
+// channel's bucket.
+func (s *site) restore(t *testing.T, p program, name string, archive bool, nodes ...string) *site {
+	f := s.features
+	f.archive = archive
+	r := newSite(t, p, f, nodes...)
+	keyring, err := os.ReadFile(s.path("keyring.yaml"))
+	must(t, err)
+	must(t, os.WriteFile(r.path("keyring.yaml"), keyring, 0o600))
+	for _, dir := range []string{"backups", "buckets"} {
+		must(t, os.CopyFS(r.path(dir), os.DirFS(s.path(dir))))
+	}
+	args := []string{"restore", r.path("backups"), "--backup", name}
+	if archive {
+		args = append(args, "--archive", r.path("archive"))
+	}
+	if len(nodes) > 0 {
+		args = append(args, "--nodes", strings.Join(nodes, ","))
+	}
+	for i, n := range r.Brokers {
+		if report := r.json(t, append(args, "--node-id", n.Name, "--data-dir", r.path(n.Name))...); i == 0 {
+			args = append(args, "--cluster-id", text(report, "clusterId"))
+		}
+	}
+	return r
 }

@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"shardstream/test/harness/datadir"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+// awaitUpgrade waits until `cluster upgrade status` shows a text.
+func (c *cluster) awaitUpgrade(t *testing.T, want string) {
+	t.Helper()
+	proctest.Eventually(t, func() error {
+		if out, errs, _ := proctest.Command(program, nil, "cluster", "upgrade", "status", "--broker", c.Addresses()); !strings.Contains(out, want) {
+			return fmt.Errorf("want %q in: %s%s", want, out, errs)
+		}
+		return nil
+	})
+}
+
+// awaitCompressed waits until each broker has a compressed batch.
+func (c *cluster) awaitCompressed(t *testing.T) {
+	t.Helper()
+	for _, n := range c.Brokers {
+		proctest.Eventually(t, func() error {
+			if !datadir.HasCompressed(n.Dir) {
+				return errors.New("no batch is compressed after the update")
+			}
+			return nil
+		})
+	}
+}
+
+// TestPreviousReleaseAfterAHold takes all brokers and gateways to a held update, back, and forward again, and
+// finishes the update. Writers put without retries all the time, and may get no error.
+func TestPreviousReleaseAfterAHold(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	c := startClusterFrom(t, before, 3, nil, patientGateway...)
+	c.Env = append(os.Environ(), "SHARDSTREAM_HOLD_UPGRADE=true")
+	l := c.createWithLoad(t, shards, writers)
+	brokers := func(binary string, nodes ...*broker) {
+		for _, n := range nodes {
+			restart(t, n, binary)
+			awaitHealthyCluster(t, n)
+			l.History.AwaitMore(t, 100)
+		}
+	}
+	// gateway replaces the gateway as a load balancer would: the next writers begin before the previous ones end.
+	gateway := func(name, binary string) {
+		old, oldLoad := c.gateway, l
+		c.gateway, c.endpoint = c.startGateway(t, name, binary, patientGateway...)
+		c.gateway.AwaitReady(t)
+		l.Load = l.History.StartLoad(t, c.client(), stream, name, writers)
+		oldLoad.Stop()
+		oldLoad.NoErrors(t)
+		old.Stop(t, syscall.SIGTERM)
+		c.Forget(old)
+		l.History.AwaitMore(t, 200)
+	}
+	brokers(program, c.Brokers[:2]...)
+	c.refused(t, "broker node-3 runs an older release", "upgrade", "finish")
+	brokers(program, c.Brokers[2])
+	gateway("held", program)
+	c.awaitUpgrade(t, "update: held")
+
+	gateway("back", before)
+	brokers(before, c.Brokers...)
+
+	brokers(program, c.Brokers...)
+	gateway("again", program)
+	if datadir.HasCompressed(c.Brokers[0].Dir) {
+		t.Error("a batch was compressed during the hold")
+	}
+	c.repeat(t, "upgrade", "finish")
+	c.awaitCompressed(t)
+
+	n := c.Brokers[0]
+	restart(t, n, before)
+	n.Wait(t) // the way back has ended
+	n.Program = program
+	n.Start(t)
+	awaitHealthyCluster(t, n)
+	c.awaitUpgrade(t, "update: none")
+	l.NoErrors(t)
+	c.verify(t, l)
+}
+
+func TestAdviceFinishesAnOldHold(t *testing.T) {
+	t.Parallel()
+	c := startClusterOf(t, 3, []string{"--hold-upgrade"}, patientGateway...)
+	c.createStream(t, stream, 1)
+	for _, through := range [][]string{{"--broker", c.Addresses()}, {"--endpoint", c.endpoint}} {
+		_, errs, code := proctest.Command(program, nil, append([]string{"stream", "compression", stream, "small"}, through...)...)
+		if code != 1 || !strings.Contains(errs, "cluster upgrade status") {
+			t.Errorf("compression with %v: status %d: %s", through, code, errs)
+		}
+	}
+
+	n := c.Brokers[2]
+	n.Kill(t)
+	c.refused(t, "broker node-3 does not answer", "upgrade", "finish")
+	path := filepath.Join(n.Dir, "incarnation.json")
+	mark, err := os.ReadFile(path)
+	must(t, err)
+	since := fmt.Append(nil, `"since_ms":`, time.Now().Add(-200*time.Hour).UnixMilli())
+	must(t, os.WriteFile(path, regexp.MustCompile(`"since_ms":\d+`).ReplaceAll(mark, since), 0o600))
+	n.StartAndWait(t)
+	c.awaitHealthy(t)
+
+	l := startLoad(t, c.client(), stream, history.New(), writers)
+	c.follow(t, "the update has been held for 8 days", "cluster upgrade finish")
+	c.awaitCompressed(t)
+	c.repeat(t, "upgrade", "finish")
+	restart(t, n, program) // with the flag
+	awaitHealthyCluster(t, n)
+	c.awaitUpgrade(t, "update: none")
+	c.verify(t, l)
+}
+
+func TestRecoveryKeepsAHold(t *testing.T) {
+	t.Parallel()
+	d := &disaster{t: t, cluster: startClusterOf(t, 3, []string{"--hold-upgrade"}, impatientGateway...)}
+	d.load = d.createWithLoad(t, 1, 1)
+	d.promiseWhileInSync()
+	d.lose(d.Brokers[:2]...)
+	d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
+	d.awaitUpgrade(t, "update: held")
+}

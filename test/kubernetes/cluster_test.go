@@ -74,10 +74,10 @@ func script(t *testing.T, log, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// version returns the tag of the chart's image.
-func version(t *testing.T) string {
+// version returns the tag of the chart's image in a source tree.
+func version(t *testing.T, tree string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../cmd/shardstream/VERSION")
+	text, err := os.ReadFile(tree + "/cmd/shardstream/VERSION")
 	must(t, err)
 	return strings.TrimSpace(string(text))
 }
@@ -87,8 +87,11 @@ type nodes map[string]*exec.Cmd
 
 // startKubernetes starts the control plane and three nodes. They end with this process.
 func startKubernetes(t *testing.T) nodes {
-	writeImage(t, "pause", "dev")
-	writeImage(t, "shardstream", version(t))
+	writeImage(t, "pause", "dev", filepath.Join(dir, "pause"))
+	writeImage(t, "shardstream", version(t, "../.."), filepath.Join(dir, "shardstream"))
+	if previousTree != "" {
+		writeImage(t, "shardstream", version(t, previousTree), os.Getenv("SHARDSTREAM_BEFORE"))
+	}
 	must(t, script(t, "control.log", "control.sh").Run())
 	n := nodes{}
 	for _, name := range []string{"node1", "node2", "node3"} {
@@ -128,8 +131,8 @@ func (n nodes) kill(t *testing.T, name string) {
 	_ = n[name].Wait() // it reports the kill
 }
 
-// writeImage writes the image NAME:TAG, which has only the program of that name, in the format of "docker save".
-func writeImage(t *testing.T, name, tag string) {
+// writeImage writes the image NAME:TAG, which has only the program at path as /NAME, in the format of "docker save".
+func writeImage(t *testing.T, name, tag, path string) {
 	t.Helper()
 	archive := func(files map[string][]byte) []byte {
 		var b bytes.Buffer
@@ -142,10 +145,10 @@ func writeImage(t *testing.T, name, tag string) {
 		must(t, w.Close())
 		return b.Bytes()
 	}
-	program, err := os.ReadFile(filepath.Join(dir, name))
+	program, err := os.ReadFile(path)
 	must(t, err)
 	layer := archive(map[string][]byte{name: program})
-	must(t, os.WriteFile(filepath.Join(dir, name+".tar"), archive(map[string][]byte{
+	must(t, os.WriteFile(filepath.Join(dir, name+"-"+tag+".tar"), archive(map[string][]byte{
 		"layer.tar":     layer,
 		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": ["%s:%s"], "Layers": ["layer.tar"]}]`, name, tag),
 		"config.json": fmt.Appendf(nil, `{"os": "linux", "architecture": %q, "config": {"Entrypoint": ["/%s"], "User": "65532:65532"},

@@ -94,7 +94,7 @@ func runWriter(t *testing.T, namespace, manifest string) (phase string) {
 	name, kubectl, file := "writer-"+namespace, "kubectl --namespace "+namespace, filepath.Join(t.TempDir(), "pod.yaml")
 	must(t, os.WriteFile(file, []byte(strings.NewReplacer(
 		"{name: writer, namespace: shop}", "{name: "+name+"}",
-		"REGISTRY/shardstream:VERSION", "shardstream:"+version(t),
+		"REGISTRY/shardstream:VERSION", "shardstream:"+version(t, "../.."),
 		"      env:\n", "      env:\n        - {name: AWS_EC2_METADATA_DISABLED, value: 'true'}\n",
 	).Replace(manifest)), 0o600))
 	run(t, "kubectl create namespace", namespace)

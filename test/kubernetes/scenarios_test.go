@@ -40,13 +40,7 @@ func TestScenarios(t *testing.T) {
 	fmt.Fprintln(in.table, "\nSCENARIO\tTIME\tPUTS\tCLIENT ERRORS\tRETRIES\tSLOWEST PUT\tLOST OR MISPLACED\tRESULT")
 	in.timed(t, "start Kubernetes", func() { in.nodes = startKubernetes(t) })
 	t.Log(run(t, "kubectl version"))
-	in.timed(t, "install", func() {
-		run(t, "helm install shardstream "+chart+" --wait "+small)
-		in.awaitHealthy(t, 3)
-	})
-	in.history = history.New()
-	in.readSecrets(t)
-	proctest.CreateStream(t, in.connect(t, "h2"), stream, 12)
+	in.install(t, chart)
 
 	for _, s := range []scenario{
 		{name: "helm test", play: in.helmTest},
@@ -68,6 +62,7 @@ func TestScenarios(t *testing.T) {
 		{name: "certificate renewal", play: in.renew},
 		{name: "key rotation", play: in.rotate},
 		{name: "plain manifests to chart", before: in.usePlainManifests, play: in.adopt},
+		{name: "held update and rollback", before: in.usePreviousRelease, play: in.holdUpdate},
 	} {
 		finished := false
 		if !t.Run(s.name, func(t *testing.T) { in.play(t, s); finished = true }) && !finished {
@@ -75,6 +70,17 @@ func TestScenarios(t *testing.T) {
 			t.Fatalf("the next scenarios need a healthy cluster, so they do not run:\n%s", pods)
 		}
 	}
+}
+
+// install installs a chart on new volumes, and creates the clients' stream.
+func (in *installation) install(t *testing.T, chart string) {
+	in.timed(t, "install", func() {
+		run(t, "helm install shardstream "+chart+" --wait "+small)
+		in.awaitHealthy(t, 3)
+	})
+	in.history = history.New()
+	in.readSecrets(t)
+	proctest.CreateStream(t, in.connect(t, "h2"), stream, 12)
 }
 
 type scenario struct {
@@ -382,8 +388,8 @@ func (in *installation) rotate(t *testing.T) {
 	}
 }
 
-// usePlainManifests uninstalls the chart, and starts deploy/kubernetes on the same disks and Secrets.
-func (in *installation) usePlainManifests(t *testing.T) {
+// uninstall removes the chart, and leaves the disks and Secrets.
+func (in *installation) uninstall(t *testing.T) {
 	in.timed(t, "uninstall", func() {
 		// See "Stopping everything" in docs/kubernetes.md.
 		run(t, "kubectl delete statefulset shardstream-broker --cascade=orphan")
@@ -391,6 +397,11 @@ func (in *installation) usePlainManifests(t *testing.T) {
 		run(t, "helm uninstall shardstream")
 		run(t, "kubectl wait --timeout=5m --for=delete pod -l", "app.kubernetes.io/component in (broker,gateway,operator)")
 	})
+}
+
+// usePlainManifests uninstalls the chart, and starts deploy/kubernetes on the same disks and Secrets.
+func (in *installation) usePlainManifests(t *testing.T) {
+	in.uninstall(t)
 	overlay := t.TempDir()
 	must(t, os.CopyFS(filepath.Join(overlay, "base"), os.DirFS("../../deploy/kubernetes")))
 	must(t, os.WriteFile(filepath.Join(overlay, "kustomization.yaml"), []byte(`

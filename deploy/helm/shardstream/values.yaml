@@ -38,6 +38,9 @@ broker:
   # "by-load" lets one broker lead the shards of its group until it is busy. "spread" always gives
   # each broker an equal share.
   leaders: by-load
+  # Keeps the stored forms of the previous release, so that `helm rollback` works after an update. New
+  # features wait for `shardstream cluster upgrade finish`. docs/upgrades.md has the steps.
+  holdUpgrade: false
   # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
   # For an archive without keys, set one of these two. The first names your own ServiceAccount. With

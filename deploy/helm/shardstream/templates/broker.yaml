@@ -170,6 +170,11 @@ spec:
             # resources.limits.memory.
             - name: GOMEMLIMIT
               value: {{ include "shardstream.goMemory" .Values.broker.memory }}
+            {{- if .Values.broker.holdUpgrade }}
+            # Not a flag, because the image of 1.0.0 would refuse that flag.
+            - name: SHARDSTREAM_HOLD_UPGRADE
+              value: "true"
+            {{- end }}
           ports:
             - {name: grpc, containerPort: 7070}
             - {name: raft, containerPort: 7071}

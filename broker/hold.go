@@ -15,7 +15,7 @@ type hold struct {
 	SinceMs int64  `json:"since_ms"`
 }
 
-// next returns the hold of a node that starts with --hold-upgrade, and had h at its previous start.
+// next returns the hold of a node that wants one, and had h at its previous start.
 func (h hold) next(state *metadata.State, nowMs int64) (hold, error) {
 	if old := metadata.Lacking(state.Brokers(), metadata.PreviousLevel); old != nil {
 		return h, fmt.Errorf("--hold-upgrade keeps a way back only to the previous release, and broker %s last ran an older one: "+

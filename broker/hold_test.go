@@ -22,15 +22,18 @@ func finishAt(level uint32) *pb.Command {
 func TestHoldOfALoneNode(t *testing.T) {
 	dir := t.TempDir()
 	for i, start := range []struct {
-		hold bool
-		want uint32
-	}{{true, metadata.PreviousLevel}, {true, metadata.PreviousLevel}, {false, metadata.FeatureLevel}, {true, metadata.FeatureLevel}} {
+		hold, finish bool
+		want         uint32
+	}{{true, false, metadata.PreviousLevel}, {false, true, metadata.PreviousLevel}, {true, false, metadata.FeatureLevel}} {
 		b := open(t, dir, func(c *Config) { c.HoldUpgrade = start.hold })
 		if _, err := b.control.Propose(t.Context(), finishAt(metadata.FeatureLevel+1)); err == nil {
 			t.Error("the node accepts a level that it does not know")
 		}
 		if got := metadata.LevelOf(b.meta.State().Brokers()); got != start.want || b.identity.FormatVersion != plainFormat {
 			t.Errorf("start %d: level %d and format %d, want level %d", i, got, b.identity.FormatVersion, start.want)
+		}
+		if start.finish {
+			propose(t, b, finishAt(metadata.FeatureLevel))
 		}
 		closeBroker(t, b)
 	}

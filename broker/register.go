@@ -71,12 +71,13 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 		GrpcAddress: grpcAddress, RaftAddress: raftAddress, GossipAddress: gossipAddress, HttpAddress: b.cfg.HTTPAddress,
 		ShardLimits: b.cfg.ShardLimits,
 	})
-	if b.cluster.heldSinceMs = mark.Hold.SinceMs; err == nil && b.cfg.HoldUpgrade {
-		if mark.Hold.Level != 0 {
-			b.logger.Info("this node holds the update; see `shardstream cluster upgrade status`", "metadata_level", mark.Hold.Level)
-		} else {
-			b.logger.Info("--hold-upgrade has no effect until the next update, because the update to this release is finished")
-		}
+	switch {
+	case err != nil:
+	case mark.Hold.Level != 0:
+		b.cluster.heldSinceMs = mark.Hold.SinceMs
+		b.logger.Info("this node holds the update until `shardstream cluster upgrade finish`", "metadata_level", mark.Hold.Level)
+	case b.cfg.HoldUpgrade:
+		b.logger.Info("--hold-upgrade has no effect until the next update, because the update to this release is finished")
 	}
 	return mark.Confirmed, err
 }
@@ -116,7 +117,7 @@ func registerBroker(
 		known := state.Broker(broker.NodeId).GetIncarnation()
 		last := mark.lastIncarnation(known)
 		var held hold
-		if cfg.HoldUpgrade {
+		if cfg.HoldUpgrade || mark.Hold.Level == metadata.PreviousLevel { // a forgotten flag must not end the way back
 			if held, err = mark.Hold.next(state, c.Clock.Wall()); err != nil {
 				return mark, err
 			}

@@ -122,9 +122,11 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureCompression
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
-	case *pb.Command_FinishUpgrade: // no broker could start after a level that the program lacks
-		level = op.FinishUpgrade.GetLevel()
-		newer = level > FeatureLevel
+	case *pb.Command_FinishUpgrade:
+		newer, level = true, PreviousLevel
+		if op.FinishUpgrade.GetLevel() > FeatureLevel { // no broker could start afterwards
+			level = op.FinishUpgrade.GetLevel()
+		}
 	}
 	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
 		newer, level = true, FeatureQueues

@@ -30,7 +30,7 @@ var adviceTests = map[string]string{
 	"consumers.go: channel list":          onlyShows,
 	"consumers.go: consumers list":        onlyShows,
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
-	"last_copy.go: cluster upgrade":       "TestBubbleLastCopyDuringAHold_I29",
+	"last_copy.go: cluster upgrade":       "TestSalvageWaitsForTheEndOfAHold_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",
 	"majority.go: cluster recover":        "TestDisasters",
 	"mirrors.go: mirror list":             onlyShows,

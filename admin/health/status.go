@@ -68,7 +68,7 @@ func StatusOf(v *View, h *Report) Status {
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	r.Leaders = leadersOf(v, raft.Leader)
-	if u := UpgradeOf(v); u.State != UpgradeFinished {
+	if u := UpgradeOf(v); u.State == UpgradeRolling || u.State == UpgradeHeld {
 		r.Upgrade = &u
 	}
 	for _, s := range raft.Servers {

@@ -17,16 +17,17 @@ const oldHold = 7 * 24 * time.Hour
 type UpgradeState string
 
 const (
-	UpgradeFinished UpgradeState = "finished" // no broker that answers knows a higher level than the cluster's
-	UpgradeRolling  UpgradeState = "rolling"  // no broker holds the update, so the last broker's start finishes it
+	UpgradePending  UpgradeState = "pending" // only this program knows a higher level than the cluster's
+	UpgradeRolling  UpgradeState = "rolling" // no broker holds the update, so the last broker's start finishes it
 	UpgradeHeld     UpgradeState = "held"
+	UpgradeFinished UpgradeState = "finished"
 )
 
 // Upgrade is what `cluster upgrade status --json` prints.
 type Upgrade struct {
 	State       UpgradeState    `json:"state"`
 	Level       uint32          `json:"level"`       // the cluster's metadata level
-	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows
+	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows, or this program if the update is pending
 	HeldSinceMs int64           `json:"heldSinceMs,omitempty"`
 	Waiting     []string        `json:"waiting"`  // the features that begin with TargetLevel
 	Blockers    []string        `json:"blockers"` // why the update can't be finished now
@@ -66,8 +67,12 @@ func UpgradeOf(v *View) Upgrade {
 		}
 		u.TargetLevel, u.Brokers = max(u.TargetLevel, row.Knows, b.FeatureLevel), append(u.Brokers, row)
 	}
-	if u.State != UpgradeHeld && u.TargetLevel > u.Level {
+	switch {
+	case u.State == UpgradeHeld:
+	case u.TargetLevel > u.Level:
 		u.State = UpgradeRolling
+	case u.Level < metadata.FeatureLevel:
+		u.State, u.TargetLevel = UpgradePending, metadata.FeatureLevel
 	}
 	if u.Level < metadata.FeatureLevel && u.TargetLevel >= metadata.FeatureLevel {
 		u.Waiting = newFeatures
@@ -91,7 +96,9 @@ func (u Upgrade) Summary() string {
 		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)
 		return fmt.Sprintf("held at metadata level %d since %s; you can go back to the previous release", u.Level, since)
 	case UpgradeRolling:
-		return "in progress, and no running broker holds it; the way back ends when all brokers have started without --hold-upgrade"
+		return "in progress, and no running broker holds it; the way back ends when the other brokers are updated or removed"
+	case UpgradePending:
+		return fmt.Sprintf("no running broker has this command's release; the cluster has metadata level %d", u.Level)
 	}
 	return fmt.Sprintf("none in progress; the cluster has metadata level %d", u.Level)
 }
@@ -114,7 +121,7 @@ func (x *examiner) hold() {
 		}
 	}
 	if len(others) > 0 {
-		x.find(Note, "start all updated brokers with --hold-upgrade; the way back ends when the last broker drops it or is removed",
+		x.find(Note, "start all updated brokers with --hold-upgrade; the way back ends if you remove the brokers that hold it",
 			"the update is held, but not by %s", strings.Join(others, ", "))
 	}
 }

@@ -38,7 +38,7 @@ func TestUpgrade(t *testing.T) {
 		state            health.UpgradeState
 		blocker, finding string
 	}{
-		"ooo": {health.UpgradeFinished, "", ""},
+		"ood": {health.UpgradePending, "node-1 runs an older release", "node-3"},
 		"nnn": {health.UpgradeFinished, "", ""},
 		"nno": {health.UpgradeRolling, "node-3 runs an older release", ""},
 		"nnd": {health.UpgradeRolling, "node-3 does not answer", "node-3"},

@@ -13,6 +13,7 @@ import (
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -87,6 +88,13 @@ Examples:
 }
 
 func (c *removeCmd) Run(e *cli.Env) error {
+	// From this level on, the metadata refuses the removal of a last copy. If no broker answers, Change says so.
+	if v, err := c.Look(e.Ctx); err == nil && metadata.Lacking(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
+		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
+		if err := checkNotAhead(v, c.Node); err != nil {
+			return err
+		}
+	}
 	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
 	message := fmt.Sprintf("broker %s is removed: its process ends by itself; delete its data directory", c.Node)
 	for until := time.Now().Add(removeTimeout); ; {

@@ -313,12 +313,24 @@ func unrecovered(v *health.View, offline int) error {
 		return fmt.Errorf("broker %s has the last copy of records that %s has lost: see 'shardstream cluster salvage'",
 			last[0].Node, last[0].Title)
 	}
+	for _, b := range v.Meta.Brokers {
+		if err := checkNotAhead(v, b.NodeId); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNotAhead returns an error if a broker has records that a shard lacks, and that the metadata does not list as a last copy.
+func checkNotAhead(v *health.View, node string) error {
+	ahead := v.Nodes[node] != nil && len(v.Nodes[node].Status.GetUnlistedCopies()) > 0
 	for _, leader := range v.Leaders() {
 		for _, f := range leader.Followers {
-			if f.Ahead > 0 {
-				return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", f.NodeId)
-			}
+			ahead = ahead || f.NodeId == node && f.Ahead > 0
 		}
+	}
+	if ahead {
+		return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", node)
 	}
 	return nil
 }

@@ -43,7 +43,8 @@ func (f *upgradeFlags) look(e *cli.Env) (health.Upgrade, error) {
 type upgradeStatusCmd struct{ upgradeFlags }
 
 func (upgradeStatusCmd) Help() string {
-	return `Brokers do not know the releases of gateways, so check those yourself. With --json, the state is held, rolling or finished.
+	return `Brokers do not know the releases of gateways, so check those yourself.
+With --json, the state is pending, rolling, held or finished.
 
 Examples:
   shardstream cluster upgrade status --json | jq -r .state`

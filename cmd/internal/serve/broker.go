@@ -292,7 +292,7 @@ type acknowledgeFlag struct {
 type storageFlags struct {
 	accountFlag
 
-	HoldUpgrade bool `help:"Store everything as the previous release does, so that you can go back to it. New features wait for 'shardstream cluster upgrade finish', or until all brokers start without this flag. Give all brokers the same value."`
+	HoldUpgrade bool `help:"Store everything as the previous release does, so that you can go back to it. The hold lasts, and new features wait, until 'shardstream cluster upgrade finish'. Give all brokers the same value."`
 
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`

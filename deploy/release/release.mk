@@ -141,7 +141,8 @@ test-outside.hosts: $(CACHE)/debian-$(DEBIAN).tar $(PREVIOUS_DEB) deb clients
 	SHARDSTREAM_DEBIAN=$(abspath $<) SHARDSTREAM_DEB=$(abspath $(WORK))/shardstream.deb SHARDSTREAM_PREVIOUS_DEB=$(PREVIOUS_DEB) \
 	  $(GO) test -v -short -count=1 -timeout 40m -run '$(RUN)' -exec 'unshare --mount --net --cgroup --pid --kill-child --mount-proc' ./test/hosts
 
-# A script starts qemu, so the machine needs no binfmt_misc. The tests of readers and encryption run the assembly of libraries.
+# A script starts qemu, so the machine needs no binfmt_misc. Without it, the program can't start itself, so the subtests that
+# run `shardstream work` are left out. The tests of readers and encryption run the assembly of libraries.
 QEMU     ?= qemu-aarch64-static
 ARM64    := $(abspath bin/arm64)
 ASSEMBLY  = $(sort $(dir $(shell git ls-files '*.s')))
@@ -153,5 +154,5 @@ test-outside.arm64: clients
 	$(ARM64)/shardstream version
 	$(GO) list -deps -test ./test/e2e >/dev/null # downloads the modules
 	CI=1 SHARDSTREAM_PROGRAM=$(ARM64)/shardstream $(OWN_NETWORK) $(GO) test -v -short -count=1 -timeout 30m \
-	  -run '^Test(Guides|EveryReaderOfEveryForm|EncryptionAtRest|KillUnderLoad)$$' ./test/e2e
+	  -run '^Test(Guides|EveryReaderOfEveryForm|EncryptionAtRest|KillUnderLoad)$$' -skip '/(consuming.md|-queue)$$' ./test/e2e
 	GOARCH=arm64 $(GO) test -trimpath -vet=off -short -count=1 -timeout 60m -exec $(QEMU) ./broker/recordlog/... $(ASSEMBLY:%=./%)

@@ -82,7 +82,9 @@ func followPages(t *testing.T, paths []string, moreEnv ...string) {
 	t.Helper()
 	n := startIn(t, filepath.Join(t.TempDir(), "shardstream-data"), "--transition-delay", "0")
 	for _, path := range paths {
-		followPage(t, n, path, moreEnv)
+		if !t.Run(filepath.Base(path), func(t *testing.T) { followPage(t, n, path, moreEnv) }) {
+			return
+		}
 	}
 }
 

@@ -39,7 +39,8 @@ func TestCluster(t *testing.T) {
 		tryLateFile(t, m, gateway, "keys")
 	})
 	s.step(t, "audit log in a file", func(t *testing.T) {
-		m.run(t, `mkdir /var/log/shardstream; sed -i 's|audit-log: .*|audit-log: /var/log/shardstream/audit.log|' /etc/shardstream/gateway.yaml
+		m.run(t, `mkdir /var/log/shardstream
+			sed -i 's|audit-log: .*|audit-log: /var/log/shardstream/audit.log|' /etc/shardstream/gateway.yaml
 			systemctl restart $1 || true`, gateway)
 		m.await(t, "journalctl --unit $1 | grep 'read-only file system'", gateway)
 		m.run(t, listing(t, "docs/cluster.md", "ReadWritePaths"))

@@ -44,7 +44,8 @@ func newSite(t *testing.T, deb string) *site {
 	s := &site{dir: t.TempDir(), history: history.New()}
 	path := s.dir + "/usr/bin:" + proctest.Repository(".cache/venv/bin") + ":" + systemPath
 	s.operator = shell{"env", "-C", s.dir, "HOME=" + s.dir, "PATH=" + path, "AWS_EC2_METADATA_DISABLED=true"}
-	s.operator.run(t, `dpkg-deb --extract "$1" .; ln -s usr/share/shardstream deploy; echo "$2" >usr/bin/ssh; chmod +x usr/bin/ssh`, deb, ssh)
+	s.operator.run(t, `dpkg-deb --extract "$1" .; ln -s usr/share/shardstream deploy
+		echo "$2" >usr/bin/ssh; chmod +x usr/bin/ssh`, deb, ssh)
 	s.operator.run(t, listing(t, "docs/cluster.md", "deploy/setup.sh"))
 	for n := 1; n <= 3; n++ {
 		m := newMachine(t, s.dir, n)
@@ -66,7 +67,9 @@ func (s *site) uploadSecrets(t *testing.T) {
 }
 
 // startCommands returns step 3 of docs/cluster.md.
-func startCommands(t *testing.T) string { return listing(t, "docs/cluster.md", "systemctl enable --now") }
+func startCommands(t *testing.T) string {
+	return listing(t, "docs/cluster.md", "systemctl enable --now")
+}
 
 // start runs the commands on each machine, waits for the cluster, and creates the stream. port is the gRPC port of brokers.
 func (s *site) start(t *testing.T, commands, port string) {

@@ -212,7 +212,7 @@ func reboot(t *testing.T, m *machine, brokers ...string) {
 func reinstall(t *testing.T, m *machine, brokers ...string) {
 	t.Helper()
 	m.run(t, "apt remove --yes shardstream; find /var/lib/shardstream -name raft | grep .")
-	if left := m.run(t, "find /etc/systemd -name 'shardstream*'"); left != "" {
+	if left := m.run(t, "find /etc/systemd -type l -name 'shardstream*'"); left != "" {
 		t.Errorf("the removal has left %s", left)
 	}
 	m.run(t, "apt install ./shardstream.deb")

@@ -84,6 +84,7 @@ func (l *Log) checkpoint(keep int64) error {
 	if l.DiskFull() {
 		l.punchShared(m, complete)
 	}
+	l.removeEmptyFolders(m)
 	return nil
 }
 

@@ -260,7 +260,7 @@ func (l *Log) addCached(r *Replica, upto stream.Offset) {
 }
 
 // evict drops spilled batches from memory, oldest first, until the recent batches fit in TailCache. It also
-// forgets the oldest runs if a trim, cut or drop has removed their batches. The caller holds flushMu.
+// forgets the runs whose batches a trim, cut or drop has removed. The caller holds flushMu.
 func (l *Log) evict() {
 	l.queueMu.Lock()
 	cached := l.cached
@@ -269,10 +269,26 @@ func (l *Log) evict() {
 	for n < len(cached) && cached[n].evict() {
 		n++
 	}
+	// The oldest run can stay for ever. So look at the later runs too, whenever their number has doubled.
+	kept := cached[n:]
+	if l.fewestCached = min(l.fewestCached, len(kept)); len(kept) > 2*l.fewestCached {
+		kept = slices.DeleteFunc(slices.Clone(kept), cachedRun.isEmpty)
+		l.fewestCached = len(kept)
+	}
 	l.queueMu.Lock()
 	defer l.queueMu.Unlock()
+	if gone := len(cached) - len(kept); gone > n {
+		n = gone
+		copy(l.cached[n:], kept)
+	}
 	clear(l.cached[:n])
 	l.cached = l.cached[n:]
+}
+
+func (c cachedRun) isEmpty() bool {
+	c.r.mu.Lock()
+	defer c.r.mu.Unlock()
+	return c.r.recentAt(min(c.upto, c.r.spilled)) == 0
 }
 
 // evict returns false if the run stays in memory.

@@ -185,6 +185,9 @@ type Log struct {
 	// The lock order is flushMu or checkpointMu, sharedFiles.mu, Replica.files, Replica.mu, journal.mu.
 	flushMu      semaphore // held during a round of the flusher
 	checkpointMu semaphore // held during a checkpoint
+	foldersMu    semaphore // keeps a stream's folder until it has a replica's folder; its holder locks only queueMu
+
+	fewestCached int // the lowest length of cached since evict has checked all runs; flushMu guards it
 
 	// queueMu guards the fields below. Lock it after Replica.mu, never before.
 	queueMu    sync.Mutex
@@ -214,7 +217,7 @@ func Open(cfg Config) (_ *Log, err error) {
 	l := &Log{
 		cfg: cfg, fs: cfg.FS, logger: cfg.Logger, stop: make(chan struct{}), flushNow: make(chan struct{}, 1),
 		unlinkNow: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), flushMu: make(semaphore, 1), checkpointMu: make(semaphore, 1),
-		registry: newRegistry(), dirtyDirs: map[string]bool{}, recheckNow: make(chan struct{}, 1),
+		registry: newRegistry(), dirtyDirs: map[string]bool{}, recheckNow: make(chan struct{}, 1), foldersMu: make(semaphore, 1),
 	}
 	l.shared.files = map[uint32]*sharedFile{}
 	l.shared.current.Store(1)

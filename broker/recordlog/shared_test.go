@@ -292,3 +292,23 @@ func TestTrimmedRunsAreForgotten(t *testing.T) {
 		t.Errorf("%d entries for %d bytes in memory", len(h.cached), h.recentBytes.Load())
 	}
 }
+
+func TestIdleReplicaKeepsNoDroppedReplicasInMemory(t *testing.T) {
+	l := open(t, small(vfs.NewMem()))
+	for i := range 50 {
+		k := key(1)
+		k.Shard.Number = uint32(i)
+		r := create(t, l, k)
+		add(t, r, 1000, 10)
+		must(t, l.flushReplica(r))
+		if i > 0 {
+			must(t, l.Drop([]stream.ReplicaKey{k}))
+		}
+		l.flush()
+	}
+	l.queueMu.Lock()
+	defer l.queueMu.Unlock()
+	if len(l.cached) > 5 || l.recentBytes.Load() == 0 {
+		t.Errorf("%d entries for %d bytes in memory", len(l.cached), l.recentBytes.Load())
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"math"
-	"path"
 	"slices"
 	"sync"
 	"time"
@@ -313,13 +312,8 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		}
 	}
 	dir := l.replicaDir(r.key)
-	for _, d := range []string{path.Dir(dir), dir} {
-		if err := l.fs.Mkdir(d); err != nil {
-			return s, false, err
-		}
-		// Sync even if the directory existed: the previous process may have died
-		// before it synced the directory.
-		l.syncLater(path.Dir(d))
+	if err := l.makeFolder(dir); err != nil {
+		return s, false, err
 	}
 	f, err := l.fs.Open(l.segmentPath(r.key, base), vfs.Create|vfs.Write)
 	if err != nil {

@@ -24,6 +24,9 @@ func (l *Log) sweep(s *state) error {
 	for key := range s.dropped {
 		removedFrom[path.Dir(l.replicaDir(key))] = true
 	}
+	if len(removedFrom) > 0 {
+		l.syncLater(path.Join(l.cfg.Dir, "shards")) // a stream's whole folder may be gone
+	}
 	for _, streamDir := range streams {
 		if removedFrom[streamDir] {
 			l.syncLater(streamDir) // the previous process may have ended before the removal was durable

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"shardstream/internal/durable"
@@ -58,11 +59,17 @@ type Dir string
 
 func (d Dir) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
 
-func (d Dir) Put(_ context.Context, key string, content []byte) error {
-	if err := makeDir(filepath.Dir(d.path(key))); err != nil {
-		return err
+func (d Dir) Put(_ context.Context, key string, content []byte) (err error) {
+	// A Delete of any process can remove a directory of the key while that directory is still empty.
+	for range 2 + strings.Count(key, "/") {
+		if err = makeDir(filepath.Dir(d.path(key))); err == nil {
+			err = durable.WriteFile(d.path(key), content)
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
 	}
-	return durable.WriteFile(d.path(key), content)
+	return err
 }
 
 // makeDir creates a directory and its parents durably.
@@ -98,7 +105,19 @@ func (d Dir) List(_ context.Context, prefix string) (objects []Object, err error
 	return objects, err
 }
 
+// Delete also removes the directories of the key that are then empty.
 func (d Dir) Delete(_ context.Context, key string) error {
+	if err := d.deleteFile(key); err != nil {
+		return err
+	}
+	dir := filepath.Dir(key)
+	for dir != "." && filepath.IsLocal(dir) && syscall.Rmdir(d.path(dir)) == nil { // os.Remove would also remove a link
+		dir = filepath.Dir(dir)
+	}
+	return nil
+}
+
+func (d Dir) deleteFile(key string) error {
 	if err := os.Remove(d.path(key)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

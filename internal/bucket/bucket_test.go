@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/testkit"
 )
 
 // TestBuckets checks a directory. It also checks an S3 server if SHARDSTREAM_S3 is s3://BUCKET and
@@ -101,4 +103,20 @@ func TestColdObjectsAreRefused(t *testing.T) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
+}
+
+func TestDeleteLeavesNoEmptyDirectories(t *testing.T) {
+	d, ctx := Dir(t.TempDir()), t.Context()
+	expect := func(dir, want string) {
+		t.Helper()
+		if entries, err := os.ReadDir(d.path(dir)); err != nil || fmt.Sprint(entries) != want {
+			t.Errorf("%q has %v, %v; want %s", dir, entries, err, want)
+		}
+	}
+	testkit.Must(t, d.Put(ctx, "a/b/c/1", nil), d.Put(ctx, "a/d/2", nil), d.Delete(ctx, "a/b/c/1"))
+	expect("a", "[d d/]")
+	testkit.Must(t, d.Delete(ctx, "a/d/2"))
+	expect("", "[]")
+	testkit.Must(t, os.Symlink(t.TempDir(), d.path("link")), d.Put(ctx, "link/3", nil), d.Delete(ctx, "link/3"))
+	expect("", "[L link]")
 }

@@ -105,11 +105,11 @@ func (d dirStore) Get(ctx context.Context, key string) ([]byte, error) {
 	return d.Dir.Get(ctx, key)
 }
 
-func (d dirStore) Delete(ctx context.Context, key string) error {
+func (d dirStore) Delete(_ context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	return d.Dir.Delete(ctx, key)
+	return d.deleteFile(key) // the directories may be the user's
 }
 
 func (d dirStore) Put(ctx context.Context, key string, content []byte) error {

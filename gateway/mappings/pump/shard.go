@@ -93,6 +93,7 @@ func (s *shard) run(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+	s.parents = nil // otherwise each shard would keep all its ancestors in memory
 	for {
 		if err := s.advance(ctx); !errors.Is(err, errRecovered) {
 			if err == nil {

@@ -131,6 +131,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 	defer stop()
 	shards := make(map[uint32]*shard)
 	for {
+		w.dropForgotten(v, shards)
 		for _, sh := range v.Shards { // parents come before their children
 			s := shards[sh.Number]
 			switch {
@@ -148,6 +149,24 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 		var now *pb.Mapping
 		if v, now = w.find(m); !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
 			return nil
+		}
+	}
+}
+
+// dropForgotten drops the shards that the cluster has forgotten, once their goroutines have returned.
+func (w *worker) dropForgotten(v *metadata.Stream, shards map[uint32]*shard) {
+	for number, exit := range w.exits {
+		if !v.Shard(number).GetForgotten() {
+			continue
+		}
+		select {
+		case <-exit:
+			if s := shards[number]; s != nil {
+				s.route.Load().cancel()
+			}
+			delete(shards, number)
+			delete(w.exits, number)
+		default:
 		}
 	}
 }

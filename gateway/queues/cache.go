@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -13,6 +14,8 @@ import (
 const (
 	maxCacheBytes = 64 << 20
 	maxChunks     = 8 // for one shard of one queue
+	// maxIdle is the time without a read after which a shard leaves the cache, because its key may never be used again.
+	maxIdle = time.Minute
 
 	// These are estimates of the memory in bytes that the cache needs in addition to batches.
 	shardCost  = 1 << 10
@@ -68,6 +71,7 @@ type cache struct {
 
 type cachedShard struct {
 	key    cacheKey
+	readAt time.Time
 	chunks []chunk       // the oldest first
 	turn   chan struct{} // has an element while a receive reads the shard
 }
@@ -119,7 +123,9 @@ func (c *cache) touchLocked(key cacheKey) *cachedShard {
 		c.cost += shardCost
 	}
 	c.order.MoveToFront(e)
-	return e.Value.(*cachedShard)
+	s := e.Value.(*cachedShard)
+	s.readAt = time.Now()
+	return s
 }
 
 func (c *cache) dropChunkLocked(s *cachedShard) {
@@ -128,8 +134,11 @@ func (c *cache) dropChunkLocked(s *cachedShard) {
 }
 
 func (c *cache) evictLocked() {
-	for c.cost > c.limit {
+	for c.order.Len() > 0 {
 		s := c.order.Back().Value.(*cachedShard)
+		if c.cost <= c.limit && time.Since(s.readAt) < maxIdle {
+			return
+		}
 		if len(s.chunks) > 0 {
 			c.dropChunkLocked(s)
 			continue

@@ -2,8 +2,11 @@ package queues
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"shardstream/stream"
+	_ "shardstream/test/harness/bubble"
 )
 
 func TestCacheKeepsTheNewestChunksWithinItsLimit(t *testing.T) {
@@ -26,4 +29,17 @@ func TestCacheKeepsTheNewestChunksWithinItsLimit(t *testing.T) {
 			t.Errorf("%d shards: the cache keeps %d chunks of %d shards", shards, kept, len(c.shards))
 		}
 	}
+}
+
+func TestCacheDropsShardsThatNobodyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCache(maxCacheBytes)
+		for ledger := range uint64(100) {
+			time.Sleep(maxIdle / 2)
+			c.add(cacheKey{ledger: ledger}, chunk{records: []record{{}}, cost: 1})
+		}
+		if _, ok := c.find(cacheKey{ledger: 98}, 0); !ok || len(c.shards) != 2 || c.cost != 2*(shardCost+1) {
+			t.Errorf("the cache has %d shards and %d bytes, want the last two shards", len(c.shards), c.cost)
+		}
+	})
 }

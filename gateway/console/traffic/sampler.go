@@ -157,7 +157,9 @@ func (s *Sampler) record(before, now *reading) {
 	s.latest = sample
 	s.total.add(point{fromMs, toMs, sample.total}, streamPoints)
 	maps.DeleteFunc(s.streams.byKey, func(id stream.StreamID, _ *history) bool { return isDeleted(id) })
-	maps.DeleteFunc(s.shards.byKey, func(id stream.ShardID, _ *history) bool { return isDeleted(id.Stream) })
+	maps.DeleteFunc(s.shards.byKey, func(id stream.ShardID, _ *history) bool {
+		return isDeleted(id.Stream) || now.view.Stream(uint64(id.Stream)).Shard(id.Number).GetState() == pb.ShardState_SHARD_STATE_EXPIRED
+	})
 	s.streams.record(fromMs, toMs, sample.streams, sample.partial)
 	s.shards.record(fromMs, toMs, sample.shards, sample.unknown)
 }

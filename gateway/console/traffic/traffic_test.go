@@ -157,3 +157,17 @@ func BenchmarkSample(b *testing.B) {
 	}
 	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/before.pause().Seconds(), "%core")
 }
+
+func TestExpiredShardsLoseTheirHistory(t *testing.T) {
+	s, view := New(Config{}), ledBy("a", "a", "a")
+	for number := range uint32(3) {
+		s.OfShard(1, number, 0)
+	}
+	v := view.Stream(1)
+	v.Shards, v.Routes = v.Shards[1:], v.Routes[2:] // shard 0 is forgotten
+	v.Shards[0].State = pb.ShardState_SHARD_STATE_EXPIRED
+	s.record(readingOf(1, view, written(1, 0), written(1, 0)), readingOf(2, view, written(1, 1000), written(1, 1000)))
+	if len(s.shards.byKey) != 1 || s.shards.byKey[shardID(1, 2)] == nil {
+		t.Errorf("got the histories %v", s.shards.byKey)
+	}
+}

@@ -50,6 +50,7 @@ func (g *Gateway) startCore() *core {
 	}
 	c.tasks.Go(func() { c.service.FollowTenants(draining) })
 	c.tasks.Go(func() { c.service.FollowPolicies(draining) })
+	c.tasks.Go(func() { c.service.Tidy(draining) })
 	if c.service.Issuers != nil {
 		if cfg.Registerer != nil {
 			cfg.Registerer.MustRegister(c.service.Issuers)

@@ -150,11 +150,7 @@ func (k *Keys) entryLocked(wrapped []byte, now time.Time) *keyEntry {
 		return e
 	}
 	if len(k.entries) >= maxKeys {
-		for n, e := range k.entries {
-			if e.call == nil && !now.Before(e.until) && !now.Before(e.retry) {
-				delete(k.entries, n)
-			}
-		}
+		k.dropExpiredLocked(now)
 	}
 	for n := range k.entries {
 		if len(k.entries) < maxKeys {
@@ -165,6 +161,22 @@ func (k *Keys) entryLocked(wrapped []byte, now time.Time) *keyEntry {
 	e := &keyEntry{}
 	k.entries[string(wrapped)] = e
 	return e
+}
+
+// DropExpired forgets the keys that a Get would have to unwrap again, such as those of deleted streams.
+func (k *Keys) DropExpired() {
+	now := k.now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.dropExpiredLocked(now)
+}
+
+func (k *Keys) dropExpiredLocked(now time.Time) {
+	for n, e := range k.entries {
+		if e.call == nil && !now.Before(e.until) && !now.Before(e.retry) {
+			delete(k.entries, n)
+		}
+	}
 }
 
 func (k *Keys) unwrapLocked(e *keyEntry, d DataKey, version uint64) {

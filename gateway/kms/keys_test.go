@@ -239,4 +239,17 @@ func TestKeysAreBounded(t *testing.T) {
 	}
 }
 
+func TestExpiredKeysLeaveTheCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newTestKeys(t, &fakeProvider{})
+		for _, wrapped := range []string{"old", "new"} {
+			get(t, k, DataKey{Wrapped: []byte(wrapped)})
+			time.Sleep(KeyLife / 2)
+		}
+		if k.DropExpired(); len(k.entries) != 1 || k.entries["new"] == nil {
+			t.Errorf("the cache has %v", k.entries)
+		}
+	})
+}
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

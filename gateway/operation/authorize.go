@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -91,8 +92,7 @@ func (c *Call) MayList(q Queue) bool {
 	return c.decide(c.Op, q.Metadata, mention{Address: Address{Name: q.Source.Name}, queue: q.ID, inList: true}).allows()
 }
 
-// policyCache caches parsed policies by their text. It empties itself at
-// maxPolicies entries, so that replaced policies do not accumulate.
+// policyCache caches parsed policies by their text. It empties itself at maxPolicies entries.
 type policyCache struct {
 	damaged func(text string, err error)
 
@@ -112,6 +112,15 @@ var locked = func() *policy.Document {
 	}
 	return d
 }()
+
+// keepThoseOf drops the policies that no resource has any more.
+func (p *policyCache) keepThoseOf(m *metadata.View) {
+	used := make(map[string]bool)
+	eachPolicy(m, func(_ mention, _ *metadata.Stream, text string) { used[text] = true })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.docs, func(text string, _ *policy.Document) bool { return !used[text] })
+}
 
 func (p *policyCache) of(text string) *policy.Document {
 	p.mu.Lock()

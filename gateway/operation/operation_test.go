@@ -167,3 +167,18 @@ func FuzzSealer(f *testing.F) {
 		}
 	})
 }
+
+func TestPolicyCacheDropsWhatNoResourceHas(t *testing.T) {
+	p := policyCache{damaged: func(string, error) {}}
+	for _, text := range []string{"of a stream", "of a consumer", "replaced"} {
+		p.of(text)
+	}
+	s := &pb.Stream{Id: 1, Name: "s", Policy: "of a stream", Consumers: []*pb.Consumer{{Name: "c", Policy: "of a consumer"}}}
+	p.keepThoseOf(new(metadata.View).Apply([]*pb.MetadataEvent{{Cluster: &pb.ClusterInfo{}, Streams: []*pb.Stream{s}}}))
+	if len(p.docs) != 2 || p.docs["replaced"] != nil {
+		t.Errorf("the cache has %v", p.docs)
+	}
+	if p.keepThoseOf(new(metadata.View)); len(p.docs) > 0 {
+		t.Errorf("without metadata, the cache has %v", p.docs)
+	}
+}

@@ -121,3 +121,18 @@ func TestSessionCacheIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestExpiredSessionsLeaveTheCache(t *testing.T) {
+	s, key, now := mustParse(t, roleR), []byte("key"), time.Now()
+	var last string
+	for _, issued := range []time.Time{now.Add(-MaxSession), now} {
+		c, err := s.Assume(Session{Role: "r", Name: "n", Issuer: "https://idp", Subject: "shop-app", Issued: issued}, 0, key)
+		if err != nil || s.FindSession([]byte(c.AccessKey), []byte(c.Secret.Token), [][]byte{key}) == nil {
+			t.Fatalf("no session: %v", err)
+		}
+		last = c.AccessKey
+	}
+	if s.DropExpiredSessions(now); len(s.sessions.byKey) != 1 || s.sessions.byKey[last] == nil {
+		t.Errorf("the cache has %d sessions, want only the last", len(s.sessions.byKey))
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -150,6 +151,13 @@ func (c *Credential) setKeys(trust ...string) {
 type sessionCache struct {
 	mu    sync.RWMutex
 	byKey map[string]*Credential
+}
+
+// DropExpiredSessions frees the memory of expired sessions. FindSession derives them again if a client still uses them.
+func (s *Set) DropExpiredSessions(now time.Time) {
+	s.sessions.mu.Lock()
+	defer s.sessions.mu.Unlock()
+	maps.DeleteFunc(s.sessions.byKey, func(_ string, c *Credential) bool { return now.After(c.Secret.Expires) })
 }
 
 // MayBeSession reports whether an access key and a token have the form of a session's.

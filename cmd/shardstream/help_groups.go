@@ -89,7 +89,7 @@ const (
 func serverGroups(own ...cli.Group) []cli.Group {
 	return append(own, []cli.Group{
 		{Title: "Access and TLS", Names: "auth credentials auth-region kubernetes-audience tls* gossip-key-file insecure cors-origin audit-log"},
-		{Title: "Console and monitoring", Names: "console* http-listen pprof grpc-listen"},
+		{Title: "Console and monitoring", Names: "console* http-listen stream-metrics pprof grpc-listen"},
 		{Title: "Streams and queues", Names: "account-id default-compression keep-deleted queues-on-provisioned on-demand-*"},
 		{Title: "Channels, mappings and mirrors", Names: "function function-timeout delivery-* deliver* iceberg-* schemas"},
 		{Title: "Encryption of streams", Names: "kms-*"},

@@ -75,6 +75,7 @@ type Metrics struct {
 	ok map[string]okMetrics // by operation; set once
 
 	fanout consumerVecs
+	others others
 
 	streams sync.Map // *Stream by name; mu protects changes
 
@@ -93,8 +94,9 @@ type okMetrics struct {
 }
 
 type Stream struct {
-	all  *Metrics
-	name string
+	all     *Metrics
+	name    string
+	isOther bool // the stream has no series of its own
 
 	InRecords, InBytes, OutRecords, OutBytes prometheus.Counter
 	Age                                      prometheus.Gauge
@@ -120,7 +122,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		inBytes:     counter(descInBytes, "stream"),
 		outRecords:  counter(descOutRecords, "stream"),
 		outBytes:    counter(descOutBytes, "stream"),
-		age:         prometheus.NewGaugeVec(prometheus.GaugeOpts(descAge), []string{"stream"}),
+		age:         newAgeVec(),
 		Throttled:   counter(descThrottled, "operation"),
 		Failed:      counter(descFailed, "code"),
 		Retries:     counter(descRetries, "reason"),
@@ -131,6 +133,7 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		Paced:       prometheus.NewCounter(prometheus.CounterOpts(descPaced)),
 		fanout:      newConsumerVecs(),
 		byStream:    newStreamVectors(),
+		others:      newOthers(),
 		consumers:   make(map[string]map[string]*Consumer),
 	}
 	m.KeyLastUsed = prometheus.NewGaugeVec(prometheus.GaugeOpts(descKeyLastUsed), []string{"access_key"})
@@ -140,12 +143,14 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		m.ok[string(op)] = okMetrics{m.requests.WithLabelValues(string(op), "ok"), m.seconds.WithLabelValues(string(op))}
 	}
 	m.all = []prometheus.Collector{
-		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.age, m.KeyLastUsed, m.AuditDropped,
+		m.requests, m.seconds, m.inRecords, m.inBytes, m.outRecords, m.outBytes, m.KeyLastUsed, m.AuditDropped,
 		m.Throttled, m.Failed, m.Retries, m.WatchBreaks, m.KeyCalls, m.Connections, m.Evicted, m.Paced,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descInFlight), func() float64 { return float64(inFlight()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts(descSkew), m.skewSeconds),
+		lagCollector{m.age, m.otherAges, []string{otherLabel}},
+		lagCollector{m.fanout.behind, m.otherLags, []string{otherLabel, otherLabel}},
 	}
-	m.all = append(m.all, m.fanout.all()...)
+	m.all = append(m.all, m.fanout.counts()...)
 	m.all = append(append(m.all, m.byStream.collectors()...), newShardCollector(m), &m.quotas, &m.warnings)
 	if r == nil {
 		return m, nil
@@ -158,6 +163,10 @@ func New(r prometheus.Registerer, inFlight func() int64) (*Metrics, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+func newAgeVec() *prometheus.GaugeVec {
+	return prometheus.NewGaugeVec(prometheus.GaugeOpts(descAge), []string{"stream"})
 }
 
 // ExportSkew sets the function that returns the skew of the gateway's clock.
@@ -218,11 +227,15 @@ func (m *Metrics) addStream(name string) *Stream {
 	if s, ok := m.streams.Load(name); ok {
 		return s.(*Stream)
 	}
+	label, age, isOther := name, m.age, m.others.has(name)
+	if isOther {
+		label, age = otherLabel, m.others.age
+	}
 	s := &Stream{
-		all: m, name: name,
-		InRecords: m.inRecords.WithLabelValues(name), InBytes: m.inBytes.WithLabelValues(name),
-		OutRecords: m.outRecords.WithLabelValues(name), OutBytes: m.outBytes.WithLabelValues(name),
-		Age: m.age.WithLabelValues(name),
+		all: m, name: name, isOther: isOther,
+		InRecords: m.inRecords.WithLabelValues(label), InBytes: m.inBytes.WithLabelValues(label),
+		OutRecords: m.outRecords.WithLabelValues(label), OutBytes: m.outBytes.WithLabelValues(label),
+		Age: age.WithLabelValues(name),
 	}
 	m.streams.Store(name, s)
 	return s
@@ -237,6 +250,8 @@ func (m *Metrics) dropStream(name string) {
 	m.outRecords.DeleteLabelValues(name)
 	m.outBytes.DeleteLabelValues(name)
 	m.age.DeleteLabelValues(name)
+	m.others.age.DeleteLabelValues(name)
+	m.others.byStream.forget(name)
 }
 
 // Observe counts a request by its operation and the error code of its answer.
@@ -317,6 +332,8 @@ type opMetrics struct {
 	bytes    prometheus.Counter
 	records  [outcomes]prometheus.Counter
 	exceeded prometheus.Counter
+
+	shared *opMetrics // if set, it counts each call too, and is exported instead
 }
 
 // opSlots has the series of a stream's operations. Each is nil until the first call.
@@ -363,7 +380,12 @@ func (s *Stream) Op(op int) *opMetrics {
 	}
 	o := s.ops[op].Load()
 	if o == nil {
-		o = s.all.byStream.resolve(s.name, op)
+		if s.isOther {
+			o = s.all.others.byStream.resolve(s.name, op)
+			o.shared = s.all.byStream.resolve(otherLabel, op)
+		} else {
+			o = s.all.byStream.resolve(s.name, op)
+		}
 		s.ops[op].Store(o)
 	}
 	return o
@@ -371,6 +393,9 @@ func (s *Stream) Op(op int) *opMetrics {
 
 // Put counts a PutRecord or PutRecords. ok, throttled and failed are numbers of records.
 func (o *opMetrics) Put(started time.Time, bytes, ok, throttled, failed int) {
+	if o.shared != nil {
+		o.shared.Put(started, bytes, ok, throttled, failed)
+	}
 	o.seconds.Observe(time.Since(started).Seconds())
 	if ok > 0 {
 		o.success.Inc()
@@ -388,6 +413,9 @@ func (o *opMetrics) Put(started time.Time, bytes, ok, throttled, failed int) {
 
 // Get counts a GetRecords. code is the error code of its answer, "" if it succeeded.
 func (o *opMetrics) Get(started time.Time, records, bytes int, code string) {
+	if o.shared != nil {
+		o.shared.Get(started, records, bytes, code)
+	}
 	o.seconds.Observe(time.Since(started).Seconds())
 	switch code {
 	case "":
@@ -427,8 +455,9 @@ func newConsumerVecs() consumerVecs {
 	}
 }
 
-func (v consumerVecs) all() []prometheus.Collector {
-	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded, v.behind}
+// counts returns all vectors except behind.
+func (v consumerVecs) counts() []prometheus.Collector {
+	return []prometheus.Collector{v.open, v.begun, v.events, v.records, v.bytes, v.rateExceeded}
 }
 
 type Consumer struct {
@@ -447,11 +476,14 @@ func (m *Metrics) OfConsumer(stream, consumer string) *Consumer {
 	}
 	c := byName[consumer]
 	if c == nil {
-		v := &m.fanout
+		v, labels, behind := &m.fanout, []string{stream, consumer}, m.fanout.behind
+		if m.others.has(stream) {
+			labels, behind = []string{otherLabel, otherLabel}, m.others.behind
+		}
 		c = &Consumer{
-			Open: v.open.WithLabelValues(stream, consumer), Behind: v.behind.WithLabelValues(stream, consumer),
-			Begun: v.begun.WithLabelValues(stream, consumer), Events: v.events.WithLabelValues(stream, consumer), Records: v.records.WithLabelValues(stream, consumer),
-			Bytes: v.bytes.WithLabelValues(stream, consumer), RateExceeded: v.rateExceeded.WithLabelValues(stream, consumer),
+			Open: v.open.WithLabelValues(labels...), Behind: behind.WithLabelValues(stream, consumer),
+			Begun: v.begun.WithLabelValues(labels...), Events: v.events.WithLabelValues(labels...), Records: v.records.WithLabelValues(labels...),
+			Bytes: v.bytes.WithLabelValues(labels...), RateExceeded: v.rateExceeded.WithLabelValues(labels...),
 		}
 		byName[consumer] = c
 		m.unchecked = append(m.unchecked, stream)
@@ -483,7 +515,7 @@ func (m *Metrics) dropConsumers(stream string, now *metadata.View) {
 			continue
 		}
 		delete(byName, consumer)
-		for _, c := range m.fanout.all() {
+		for _, c := range append(m.fanout.counts(), m.fanout.behind, m.others.behind) {
 			switch v := c.(type) {
 			case *prometheus.CounterVec:
 				v.DeleteLabelValues(stream, consumer)

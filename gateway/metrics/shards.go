@@ -83,7 +83,7 @@ func (s *Stream) Shard(number uint32) *shardCounts {
 
 // follow updates the monitor after a change of the stream. The caller holds all.mu.
 func (s *Stream) follow(v *metadata.Stream) {
-	if len(v.ShardMetrics) == 0 {
+	if len(v.ShardMetrics) == 0 || s.isOther {
 		s.monitor.Store(nil)
 		return
 	}

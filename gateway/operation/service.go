@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/issuer"
+	"shardstream/gateway/access/policy"
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
@@ -47,6 +49,8 @@ type Config struct {
 
 	Logger     *slog.Logger          // if nil, the gateway discards its logs
 	Registerer prometheus.Registerer // if nil, the gateway does not export its metrics
+	// StreamMetrics has patterns for the streams that get their own series. Without patterns, all do.
+	StreamMetrics []string
 	// Now is the local clock. The gateway uses it only for durations, and takes
 	// the time of day from the cluster. Default: time.Now.
 	Now func() time.Time
@@ -249,6 +253,11 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)
 	}
 	s.elapsed = stopwatch(cfg.Now)
+	if len(cfg.StreamMetrics) > 0 {
+		m.NameOnly(func(name string) bool {
+			return slices.ContainsFunc(cfg.StreamMetrics, func(pattern string) bool { return policy.Match(pattern, name) })
+		})
+	}
 	m.ExportTenants(s.eachTenant)
 	if cfg.AccountLimits {
 		s.calls = newCalls(cfg.Now)

@@ -50,6 +50,8 @@ type gatewayFlags struct {
 	Console     string   `enum:"on,off" default:"on" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
 	ConsoleHost []string `placeholder:"NAME" help:"Without authentication, let the console answer at these domain names. IP addresses and names without a dot always work."`
 
+	StreamMetrics []string `placeholder:"PATTERN" help:"Give only these streams their own series in the gateway's metrics, such as 'orders,team-a-*', or 'none'. The others are added up (default: all streams)."`
+
 	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
 	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait (${default})."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
@@ -123,6 +125,11 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 			return cli.Usagef("--cors-origin %s: want '*', or SCHEME://HOST[:PORT] without a path", origin)
 		}
 	}
+	for _, pattern := range f.StreamMetrics {
+		if !cli.ValidName(strings.NewReplacer("*", "x", "?", "x").Replace(pattern)) {
+			return cli.Usagef("--stream-metrics %q: want a stream's name, which may contain * and ?", pattern)
+		}
+	}
 	service := connect.KeyService{Keyring: f.KMSKeyring, Endpoint: f.KMSEndpoint, Region: f.KMSRegion, DefaultKey: f.KMSDefaultKey}
 	keys, err := service.Open(e.Ctx, p.ownKeyring, e.Log)
 	if err != nil {
@@ -154,7 +161,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		QueuesOnProvisioned: f.QueuesOnProvisioned,
 		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
-		SigningRegion: f.AuthRegion, Logger: e.Log,
+		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer

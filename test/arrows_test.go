@@ -158,6 +158,7 @@ var arrows = map[string][]string{
 	"deploy/healthcheck": {},
 
 	"test":                             {},
+	"test/aging":                       {},
 	"test/bench/compare":               {"internal/bench", "internal/bench/client", "internal/text", "internal/wait", "test/bench/kafka", "test/bench/servers", "test/chaos/powerfs", "test/harness/cluster", "test/harness/proctest"},
 	"test/bench/growth":                {"broker/recordlog", "internal/bench", "internal/bench/client", "internal/text", "internal/wait", "stream", "test/bench/servers", "test/harness/cluster"},
 	"test/bench/kafka":                 {"internal/bench/client", "test/bench/servers", "test/harness/cluster", "test/harness/proctest"},

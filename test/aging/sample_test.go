@@ -1,0 +1,127 @@
+package aging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/admin/health"
+	"shardstream/test/harness/cluster"
+)
+
+// A gauge is one quantity of one process.
+type gauge struct{ quantity, role, process string }
+
+type sample map[gauge]float64
+
+func (s *site) sample(ctx context.Context) (sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	all := make(sample)
+	all[gauge{"disk, KiB", "archive", "archive"}], all[gauge{"files and folders", "archive", "archive"}] = diskUse(s.path("archive"))
+	for _, n := range s.Nodes() {
+		note := func(quantity string, value float64) { all[gauge{quantity, string(n.Role), n.Name}] = value }
+		err := sampleProcess(ctx, n, note)
+		if err == nil && n.Role == cluster.Broker {
+			err = s.sampleStorage(ctx, n, note)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+func sampleProcess(ctx context.Context, n *cluster.Node, note func(string, float64)) error {
+	var errs []error
+	get := func(path string) string {
+		page, err := n.Get(ctx, path)
+		errs = append(errs, err)
+		return page
+	}
+	number := func(page, name string) (value float64) {
+		_, rest, _ := strings.Cut(page, "\n"+name+" ")
+		if _, err := fmt.Sscan(rest, &value); err != nil {
+			errs = append(errs, fmt.Errorf("%s of %s: %w", name, n.Name, err))
+		}
+		return value
+	}
+	get("/debug/pprof/heap?gc=1") // only the second collection empties the pools
+	note("live heap, KiB", number(get("/debug/pprof/heap?gc=1&debug=1"), "# HeapAlloc =")/1024)
+	metrics := "\n" + get("/metrics")
+	note("goroutines", number(metrics, "go_goroutines"))
+	note("open files", number(metrics, "process_open_fds"))
+	note("metric series", float64(strings.Count(metrics, "\n")-strings.Count(metrics, "\n#")-1))
+	return errors.Join(errs...)
+}
+
+func (s *site) sampleStorage(ctx context.Context, n *cluster.Node, note func(string, float64)) error {
+	kib, entries := diskUse(n.Dir)
+	note("disk, KiB", kib)
+	note("files and folders", entries)
+	view, err := health.Look(ctx, s.operator, []string{n.GRPC})
+	if err != nil {
+		return err
+	}
+	size := proto.Size(view.Meta.Cluster)
+	for _, b := range view.Meta.Brokers {
+		size += proto.Size(b)
+	}
+	for v := range view.Meta.All {
+		size += proto.Size(v.Stream)
+		for _, shard := range v.Shards {
+			size += proto.Size(shard)
+		}
+	}
+	note("metadata, bytes", float64(size))
+	return nil
+}
+
+func diskUse(dir string) (kib, entries float64) {
+	eachFile(dir, func(_ string, info fs.FileInfo) {
+		kib += float64(info.Sys().(*syscall.Stat_t).Blocks) / 2
+		entries++
+	})
+	return kib, entries
+}
+
+// eachFile visits the files and folders below dir, except those that vanish meanwhile.
+func eachFile(dir string, visit func(path string, info fs.FileInfo)) {
+	_ = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err == nil {
+			visit(path, info)
+		}
+		return nil
+	})
+}
+
+// keepProfiles writes what explains a growth to files whose names begin with prefix.
+func (s *site) keepProfiles(ctx context.Context, prefix string) (err error) {
+	for _, n := range s.Nodes() {
+		keep := func(name, content string) {
+			err = errors.Join(err, os.WriteFile(prefix+"-"+n.Name+"-"+name, []byte(content), 0o644))
+		}
+		for _, file := range [][2]string{
+			{"heap.pprof", "/debug/pprof/heap?gc=1"}, {"goroutines.pprof", "/debug/pprof/goroutine"}, {"metrics.txt", "/metrics"},
+		} {
+			page, failure := n.Get(ctx, file[1])
+			err = errors.Join(err, failure)
+			keep(file[0], page)
+		}
+		if n.Role == cluster.Broker {
+			var files strings.Builder
+			eachFile(n.Dir, func(path string, info fs.FileInfo) {
+				fmt.Fprintln(&files, strings.TrimPrefix(path, n.Dir), info.Size())
+			})
+			keep("files.txt", files.String())
+		}
+	}
+	return err
+}

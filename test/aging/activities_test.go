@@ -143,8 +143,10 @@ func useSession(c *client) {
 	var answer struct {
 		Key struct{ AccessKeyId, SecretAccessKey, SessionToken string } `xml:"AssumeRoleWithWebIdentityResult>Credentials"`
 	}
-	c.must(xml.Unmarshal(c.send(request{service: "sts", contentType: "application/x-www-form-urlencoded", body: []byte(form.Encode())}), &answer))
-	c.key = aws.Credentials{AccessKeyID: answer.Key.AccessKeyId, SecretAccessKey: answer.Key.SecretAccessKey, SessionToken: answer.Key.SessionToken}
+	body := c.send(request{service: "sts", contentType: "application/x-www-form-urlencoded", body: []byte(form.Encode())})
+	c.must(xml.Unmarshal(body, &answer))
+	key := answer.Key
+	c.key = aws.Credentials{AccessKeyID: key.AccessKeyId, SecretAccessKey: key.SecretAccessKey, SessionToken: key.SessionToken}
 	c.kinesis("PutRecord", m{"StreamName": "steady", "PartitionKey": c.name, "Data": encode(m{"mark": c.name})})
 	c.console("POST", "session", m{"proofHash": strings.Repeat("0", 64)})
 	c.refused("AccessDenied", func() { c.shards(c.name) })

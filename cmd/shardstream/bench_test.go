@@ -18,7 +18,14 @@ func TestBenchWarnsOfTheStreamsOfOthers(t *testing.T) {
 	}
 	bench := func(line string, want string) {
 		t.Helper()
-		got, stdout, stderr := runCLI(t, "", strings.Fields("bench "+line+" -d 20ms -c 1")...)
+		var got int
+		var stdout, stderr string
+		for doublings := range 12 { // a read may not be answered in time
+			got, stdout, stderr = runCLI(t, "", strings.Fields(fmt.Sprintf("bench %s -d %dms -c 1", line, 20<<doublings))...)
+			if !strings.Contains(stderr, "no request succeeded: none") {
+				break
+			}
+		}
 		if got != exitOK || strings.Contains(stderr, "warning: stream") == strings.HasPrefix(want, "stream") || !strings.Contains(stdout+stderr, want) {
 			t.Fatalf("%s: status %d, want %q:\n%s%s", line, got, want, stdout, stderr)
 		}

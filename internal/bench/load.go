@@ -83,7 +83,9 @@ func (l Load) starts(ctx context.Context, began time.Time, connection, records i
 	return func(yield func(time.Time) bool) {
 		// The connections' requests are spread over the interval.
 		due := began.Add(interval * time.Duration(connection) / time.Duration(l.Connections))
-		for ; ctx.Err() == nil; due = due.Add(interval) {
+		// On a busy machine, a short run can be over before its first request. That request is still sent.
+		for first := connection == 0; ctx.Err() == nil || first && ctx.Err() == context.DeadlineExceeded; due = due.Add(interval) {
+			first = false
 			start := time.Now()
 			if due.After(start) {
 				if wait.For(ctx, due.Sub(start)) != nil {

@@ -87,14 +87,14 @@ func TestBubbleLastCopyDuringAHold_I29(t *testing.T) {
 				bringUp(intact)
 				expect := func(what, do string, lacking int) {
 					c.t.Helper()
-					time.Sleep(5 * time.Second) // of the bubble's clock
-					all, got := health.Examine(c.view()).Findings, 0
-					for _, n := range c.nodes {
-						got += n.broker().host.Lacking()
-					}
-					if len(all) == 0 || !strings.Contains(all[0].What, what) || !strings.Contains(all[0].Do, do) || got != lacking {
-						c.t.Fatalf("the metric counts %d shards, and the findings are %+v", got, all)
-					}
+					time.Sleep(8 * time.Second) // of the bubble's clock, in which leaderships move back
+					c.await(what, func() bool {
+						all, got := health.Examine(c.view()).Findings, 0
+						for _, n := range c.nodes {
+							got += n.broker().host.Lacking()
+						}
+						return len(all) > 0 && strings.Contains(all[0].What, what) && strings.Contains(all[0].Do, do) && got == lacking
+					})
 				}
 				expect(intact.name+" has 3 records that the leader lacks", "cluster upgrade finish", 1)
 				propose(c.t, late.broker(), finishAt(metadata.FeatureLevel))

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/test/harness/testkit"
 )
 
 // newBoundedEnv returns a gateway in which only the streams team-* have their own series.
@@ -58,13 +60,18 @@ func TestOtherStreamsKeepTheirHighestLags(t *testing.T) {
 	for i := range streams {
 		name, seconds := fmt.Sprint("s", i), float64(i)
 		e.g.service.Metrics.OfStream(name).Age.Set(seconds)
-		e.g.service.Metrics.OfConsumer(name, "c").Behind.Set(seconds)
 		if i > 2 {
 			ages["{"+name+"}"], lags["{c,"+name+"}"] = seconds, seconds
 		}
 	}
 	mustShow(t, shown(t, registry, "shardstream_gateway_iterator_age_seconds"), ages)
-	mustShow(t, shown(t, registry, "shardstream_gateway_subscribe_behind_seconds"), lags)
+	// The metadata lacks these consumers, so the end of its last change may still drop their series.
+	testkit.Eventually(t, "the highest lags are exported", func() bool {
+		for i := range streams {
+			e.g.service.Metrics.OfConsumer(fmt.Sprint("s", i), "c").Behind.Set(float64(i))
+		}
+		return maps.Equal(shown(t, registry, "shardstream_gateway_subscribe_behind_seconds"), lags)
+	})
 
 	for v := range e.g.service.Metacache.Load().All {
 		e.broker.remove(v.Id)

@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/harness/history"
+	"shardstream/test/harness/plainbody"
 	"shardstream/test/harness/proctest"
 )
 
@@ -24,8 +25,10 @@ func client(endpoint string, options ...func(*kinesis.Options)) *kinesis.Client 
 	}, options...)
 }
 
-// once turns off the SDK's retries.
-func once(o *kinesis.Options) { o.Retryer = aws.NopRetryer{} }
+// once turns off the SDK's retries, and avoids the bug that they hide.
+func once(o *kinesis.Options) {
+	o.Retryer, o.HTTPClient = aws.NopRetryer{}, plainbody.Client(o.HTTPClient)
+}
 
 // TestGoSDK creates, uses and deletes a stream like a Go application.
 func TestGoSDK(t *testing.T) {

@@ -96,7 +96,7 @@ func serverGroups(own ...cli.Group) []cli.Group {
 		{Title: "Archive", Names: "archive*"},
 		{
 			Title: "Storage and replication",
-			Names: "node-id acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate",
+			Names: "node-id hold-upgrade acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate",
 		},
 		{Title: "Requests and shutdown", Names: "request-timeout max-in-flight shutdown-*"},
 		{Title: forTests, Names: testFlags},

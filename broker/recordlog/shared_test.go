@@ -312,3 +312,19 @@ func TestIdleReplicaKeepsNoDroppedReplicasInMemory(t *testing.T) {
 		t.Errorf("%d entries for %d bytes in memory", len(l.cached), l.recentBytes.Load())
 	}
 }
+
+func TestAgeSealsALedgerOnlyAfterATrim(t *testing.T) {
+	h := newThin(t, 1)
+	r := h.Replica(key(0))
+	r.SetRetention(UntilTrimmed)
+	for want := 1; want <= 2; want++ {
+		for range 5 {
+			add(t, r, h.now.Add(h.cfg.SegmentAge.Milliseconds()), 100)
+			must(t, flushNow(r))
+		}
+		if files, _ := h.files(".seg"); files != want {
+			t.Fatalf("%d segments, want %d", files, want)
+		}
+		r.TrimTo(r.End() - 1)
+	}
+}

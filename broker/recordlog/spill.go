@@ -286,14 +286,16 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		last = *p
 	}
 	cut := r.gen != run.gen || r.dropped
+	// A slow ledger can go without a trim for years, and would get a file for each SegmentAge.
+	ages := time.Duration(r.retention.Load()) != UntilTrimmed || r.start > last.base
 	r.mu.Unlock()
 	if cut {
 		return s, false, errCut
 	}
 	now := l.cfg.Now().UnixMilli()
-	age := r.segmentAge()
+	isOld := ages && max(now-last.created, last.created-now) >= r.segmentAge().Milliseconds()
 	if last.bytes > 0 {
-		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && max(now-last.created, last.created-now) < age.Milliseconds() {
+		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && !isOld {
 			return last, false, nil
 		}
 		if !last.sealed {

@@ -70,6 +70,9 @@ func (r *Replica) trim(o stream.Offset, arrival int64) {
 	}
 }
 
-// SetRetention sets how long the replica's records stay on this disk; 0 means unknown or for ever. The log
+// UntilTrimmed is the retention of records that do not expire, but that their owner trims.
+const UntilTrimmed time.Duration = -1
+
+// SetRetention sets how long the replica's records stay on this disk; 0 means unknown. The log
 // keeps records together that expire together. The value is not durable.
 func (r *Replica) SetRetention(d time.Duration) { r.retention.Store(int64(d)) }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/broker/recordlog"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -41,10 +42,10 @@ func (h *Host) trim(s *hosted, cutoff int64) {
 	s.log.ForgetEpochs(expired)
 }
 
-// onDiskFor returns how long a stream's records stay on this node's disk, or 0 if they do not expire.
+// onDiskFor returns how long a stream's records stay on this node's disk.
 func (h *Host) onDiskFor(s *pb.Stream) time.Duration {
 	if metadata.IsLedger(s) {
-		return 0
+		return recordlog.UntilTrimmed
 	}
 	retention := time.Duration(s.RetentionHours) * time.Hour
 	if h.archiveAfter > 0 {

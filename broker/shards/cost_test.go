@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -155,7 +156,12 @@ func TestTimeOnDisk(t *testing.T) {
 	for _, c := range []struct {
 		stream             *pb.Stream
 		archiveAfter, want time.Duration
-	}{{day, 0, 24 * time.Hour}, {day, time.Hour, time.Hour}, {day, 48 * time.Hour, 24 * time.Hour}, {&pb.Stream{RetentionHours: 24, LeaseStore: true}, time.Hour, 0}} {
+	}{
+		{day, 0, 24 * time.Hour},
+		{day, time.Hour, time.Hour},
+		{day, 48 * time.Hour, 24 * time.Hour},
+		{&pb.Stream{RetentionHours: 24, LeaseStore: true}, time.Hour, recordlog.UntilTrimmed},
+	} {
 		if got := (&Host{archiveAfter: c.archiveAfter}).onDiskFor(c.stream); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// An activity begins a round at a fixed interval, unless its previous round still runs. A round fails unless it sees its effect.
+// An activity runs its rounds on a fixed schedule. It catches up after a delay, so that all windows get the same work.
+// A round fails unless it sees its effect.
 type activity struct {
 	name  string
 	every time.Duration

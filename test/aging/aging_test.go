@@ -65,7 +65,7 @@ func (r run) repeat(t *testing.T, a activity) (rounds tally) {
 		} else {
 			rounds.done[min(now.Sub(r.began)/r.window, late)]++
 		}
-		_ = wait.For(ctx, a.every-time.Since(now))
+		_ = wait.For(ctx, time.Until(r.began.Add(time.Duration(round+1)*a.every)))
 	}
 	return rounds
 }

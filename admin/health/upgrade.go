@@ -13,7 +13,7 @@ import (
 // oldHold is the age from which the status reminds of a held update.
 const oldHold = 7 * 24 * time.Hour
 
-// UpgradeState says how far an update has come.
+// UpgradeState is the stage of an update.
 type UpgradeState string
 
 const (

@@ -29,7 +29,7 @@ func newOthers() others {
 
 func (o *others) has(stream string) bool { return o.isNamed != nil && !o.isNamed(stream) }
 
-// NameOnly gives their own series only to the streams that isNamed accepts. Call it before FollowStreams.
+// NameOnly limits the series with a stream's name to the streams that isNamed accepts. Call it before FollowStreams.
 func (m *Metrics) NameOnly(isNamed func(stream string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -76,8 +76,9 @@ func newEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env {
 			t.Errorf("waiting for index %d: %v", index, err)
 		}
 	}
+	silent := e.broker.silentWatches
 	e.broker.mu.Unlock()
-	if ahead != 0 { // the gateway uses its own clock until it has the metadata
+	if !silent { // until a gateway has the metadata, it uses its own clock and knows no session
 		must(t, g.Ready(t.Context()))
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -38,6 +38,9 @@ func startScript(t *testing.T, answers ...string) *scriptedGateway {
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
+		if strings.Contains(answer, "AccessDeniedException") { // Lambda's API has the code only in a header
+			w.Header().Set("X-Amzn-Errortype", "AccessDeniedException")
+		}
 		w.WriteHeader(status)
 		fmt.Fprint(w, answer[3:])
 	}))

@@ -122,6 +122,9 @@ func (c *channelCreateCmd) Run(e *cli.Env) error {
 			fmt.Fprintf(e.Stderr, "channel %s is still CREATING: %s\n", c.Name, text.Printable([]byte(why)))
 		}
 	})
+	if made != nil {
+		err = excuseDenied(e, "channel", err)
+	}
 	switch {
 	case err != nil && c.Endpoint != "aws" && strings.Contains(err.Error(), "Unable to assume"):
 		return fmt.Errorf("the gateway does not know the role %s: start it with --delivery-endpoint, "+

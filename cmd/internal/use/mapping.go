@@ -100,6 +100,9 @@ func (c *mappingCreateCmd) Run(e *cli.Env) error {
 		return err
 	}
 	m, err := sdk.CreateMapping(e.Ctx, client, c.Function, !c.Paused, c.settings(streamARN, from))
+	if m != nil {
+		err = excuseDenied(e, "mapping", err)
+	}
 	if err != nil {
 		return c.explain(err)
 	}

@@ -238,6 +238,9 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: from.ForQueue()}},
 		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
 	})
+	if q != nil {
+		err = excuseDenied(e, "queue", err)
+	}
 	switch {
 	case err != nil && strings.Contains(err.Error(), "is in Provisioned mode"):
 		return fmt.Errorf("stream %s is provisioned, and a queue needs on-demand mode: run 'shardstream stream mode %[1]s on-demand', "+

@@ -48,7 +48,10 @@ func (c *streamCreateCmd) Run(e *cli.Env) error {
 		s, err = sdk.AwaitCreated(e.Ctx, client, name)
 		return err
 	}); err != nil {
-		return err
+		if err := excuseDenied(e, "stream", err); err != nil {
+			return err
+		}
+		return c.Printf(e, map[string]string{"name": name}, "created stream %s", name)
 	}
 	if c.Auto && s.RecordDistributionStrategy != types.RecordDistributionStrategyAuto {
 		return fmt.Errorf("created stream %s, but %s ignored --auto; update its gateways", name, c.Endpoint)

@@ -107,7 +107,7 @@ var arrows = map[string][]string{
 	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/text", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 
 	"admin":                   {"internal/mtls", "proto/shardstream/v1"},
-	"admin/health":            {"admin", "admin/lag", "internal/mtls", "internal/parallel", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
+	"admin/health":            {"admin", "admin/lag", "internal/jsonmatch", "internal/mtls", "internal/parallel", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
 	"admin/health/healthtest": {"admin/health", "metadata", "proto/shardstream/v1"},
 	"admin/lag":               {"internal/leasestore", "internal/mappingstate", "internal/parallel", "internal/text", "metadata", "proto/shardstream/v1", "stream"},
 	"admin/support":           {"internal/foreign", "internal/parallel", "internal/wait", "metadata", "proto/shardstream/v1"},

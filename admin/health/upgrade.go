@@ -3,9 +3,11 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"shardstream/internal/jsonmatch"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -31,6 +33,7 @@ type Upgrade struct {
 	HeldSinceMs int64           `json:"heldSinceMs,omitempty"`
 	Waiting     []string        `json:"waiting"`  // the features that begin with TargetLevel
 	Blockers    []string        `json:"blockers"` // why the update can't be finished now
+	Risks       []string        `json:"risks"`    // what the previous release would get wrong
 	Brokers     []UpgradeBroker `json:"brokers"`
 }
 
@@ -40,6 +43,7 @@ type UpgradeBroker struct {
 	Version string `json:"version"`
 	Knows   uint32 `json:"knownLevel"` // 0 if the broker has not answered
 	Holds   bool   `json:"holds"`
+	level   uint32 // in the metadata
 }
 
 // newFeatures lists what needs metadata.FeatureLevel.
@@ -53,12 +57,12 @@ var newFeatures = []string{
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
 func UpgradeOf(v *View) Upgrade {
-	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}}
+	u := Upgrade{State: UpgradeFinished, Level: metadata.LevelOf(v.Meta.Brokers), Waiting: []string{}, Blockers: []string{}, Risks: []string{}}
 	for _, b := range v.Meta.Brokers {
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			continue
 		}
-		row := UpgradeBroker{Node: b.NodeId}
+		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
 			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
 			if row.Holds = row.Knows > b.FeatureLevel; row.Holds {
@@ -75,7 +79,7 @@ func UpgradeOf(v *View) Upgrade {
 		u.State, u.TargetLevel = UpgradePending, metadata.FeatureLevel
 	}
 	if u.Level < metadata.FeatureLevel && u.TargetLevel >= metadata.FeatureLevel {
-		u.Waiting = newFeatures
+		u.Waiting, u.Risks = newFeatures, append(u.Risks, misreadMappings(v.Meta)...)
 	}
 	for _, b := range u.Brokers {
 		switch {
@@ -87,6 +91,31 @@ func UpgradeOf(v *View) Upgrade {
 		}
 	}
 	return u
+}
+
+// misreadMappings describes the running mappings for which release 1.0.0 can drop records that this release delivers.
+// A gateway can't refuse their filters during a hold, because 1.0.0 accepts them.
+func misreadMappings(meta *metadata.View) (risks []string) {
+	misread := func(filter string) bool {
+		p, err := jsonmatch.ParsePattern(filter)
+		return err == nil && slices.ContainsFunc(p.Fields, func(f jsonmatch.Field) bool { return f.Dotted || f.Path == "data" && f.TakesText })
+	}
+	for s := range meta.StreamsAfter("") {
+		for _, m := range s.Mappings {
+			if m.Enabled && slices.ContainsFunc(m.Settings.GetFilters(), misread) {
+				risks = append(risks, fmt.Sprintf(
+					"a gateway of 1.0.0 can drop records of mapping %s on stream %s, which filters by plain text or by a key with dots", m.Id, s.Name))
+			}
+		}
+	}
+	return risks
+}
+
+// EndsWithout reports whether the removal of a broker would finish a held update.
+func (u Upgrade) EndsWithout(node string) bool {
+	return u.State == UpgradeHeld && !slices.ContainsFunc(u.Brokers, func(b UpgradeBroker) bool {
+		return b.Node != node && b.level < u.TargetLevel
+	})
 }
 
 // Summary returns the state in one line.
@@ -103,10 +132,13 @@ func (u Upgrade) Summary() string {
 	return fmt.Sprintf("none in progress; the cluster has metadata level %d", u.Level)
 }
 
-// hold reports a held update that is old, or that only some of the updated brokers hold. The findings are
+// hold reports the risks of the way back, and a held update that is old or that only some of the updated brokers hold. The findings are
 // only notes, because the rolling restart of the way back waits for a healthy cluster.
 func (x *examiner) hold() {
 	u := UpgradeOf(x.v)
+	for _, risk := range u.Risks {
+		x.find(Note, "pause the mapping while such a gateway runs", "%s", risk)
+	}
 	if u.State != UpgradeHeld {
 		return
 	}

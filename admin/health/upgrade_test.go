@@ -9,6 +9,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // updating returns a cluster with a broker for each letter: o runs the old release, n the new one, h holds
@@ -55,6 +56,38 @@ func TestUpgrade(t *testing.T) {
 		}
 		if (len(findings) == 0) != (want.finding == "") || !strings.Contains(fmt.Sprint(findings), want.finding) {
 			t.Errorf("%s: the findings are %+v", brokers, findings)
+		}
+	}
+}
+
+func TestFiltersThatThePreviousReleaseMisreads(t *testing.T) {
+	for pattern, misread := range map[string]bool{
+		`{"data":{"order.id":[7]}}`:                            true,
+		`{"$or":[{"data":{"a.b":{"c":[7]}}},{"data":[null]}]}`: true,
+		`{"data":[{"prefix":"ERROR"}]}`:                        true,
+		`{"data":{"order":{"id":["7.0"]}}}`:                    false,
+		`{"data":[7],"partitionKey":["a.b"]}`:                  false,
+	} {
+		for _, brokers := range []string{"hhh", "hoo", "nno", "nnn"} {
+			for _, enabled := range []bool{true, false} {
+				v := updating(brokers)
+				for s := range v.Meta.StreamsAfter("") {
+					s.Mappings = []*pb.Mapping{{Id: "m-1", Enabled: enabled, Settings: &pb.MappingSettings{Filters: []string{pattern}}}}
+				}
+				for _, shown := range []any{health.UpgradeOf(v).Risks, health.Examine(v).Findings} {
+					if strings.Contains(fmt.Sprint(shown), "m-1") != (misread && enabled && brokers != "nnn") {
+						t.Errorf("%s, %s, enabled %t: got %v", pattern, brokers, enabled, shown)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestRemovalThatEndsAHold(t *testing.T) {
+	for brokers, want := range map[string]bool{"hnn": true, "hhn": false, "hno": false, "hnd": false, "nhn": false, "onn": false, "nnn": false} {
+		if got := health.UpgradeOf(updating(brokers)).EndsWithout("node-1"); got != want {
+			t.Errorf("%s: got %t", brokers, got)
 		}
 	}
 }

@@ -23,6 +23,7 @@ type Pattern struct {
 type Field struct {
 	Path      string // the names from the top, joined with dots
 	Key       string // the first key as written, which can have dots too
+	Dotted    bool   // a key on the path has a dot
 	TakesText bool   // some string can match
 	Operators []string
 }
@@ -114,6 +115,7 @@ func (p *parser) addMember(nodes *[]*node, key string, value []byte, f Field) er
 	}
 	f.Path += key
 	names := strings.Split(key, ".")
+	f.Dotted = f.Dotted || len(names) > 1
 	if p.keepsDots {
 		names = []string{key}
 	}

@@ -94,6 +94,10 @@ func (c *removeCmd) Run(e *cli.Env) error {
 		if err := checkNotAhead(v, c.Node); err != nil {
 			return err
 		}
+		if health.UpgradeOf(v).EndsWithout(c.Node) {
+			return fmt.Errorf("only broker %s holds the update, so its removal would end the way back: "+
+				"restart another broker with --hold-upgrade, or run 'shardstream cluster upgrade finish'", c.Node)
+		}
 	}
 	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
 	message := fmt.Sprintf("broker %s is removed: its process ends by itself; delete its data directory", c.Node)

@@ -72,6 +72,7 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", b.Node, cli.Dash(b.Version), holds)
 		}
 		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
+		list("Before you go back, pause these mappings", u.Risks)
 		list("Before the update can be finished", u.Blockers)
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
 			fmt.Fprintln(w, "\nTo end the hold and the way back: shardstream cluster upgrade finish")

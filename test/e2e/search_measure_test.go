@@ -76,6 +76,7 @@ func TestMeasureSearch(t *testing.T) {
 	count, rounds := proctest.Count(t, "SHARDSTREAM_RECORDS", 5_000_000), proctest.Count(t, "SHARDSTREAM_ROUNDS", 3)
 	n := startIn(t, t.TempDir(), "--stream", "orders:4")
 	c := newCaller(t, n.endpoint)
+	succeeds(t, "stream", "compression", "orders", "off", "--endpoint", n.endpoint)
 	putOrders(t, n.endpoint, count)
 	measure := func(args ...string) (r bench.Result) {
 		must(t, json.Unmarshal([]byte(succeeds(t, append(append([]string{"bench"}, args...), "--json", "--endpoint", n.endpoint)...)), &r))

@@ -33,10 +33,10 @@ func TestCluster(t *testing.T) {
 		tryWrongSetting(t, m, broker, "broker.yaml", "advertise: 10.0.0.2:7070")
 		tryWrongSetting(t, m, gateway, "gateway.yaml", "request-timeout: soon")
 	})
-	s.step(t, "late files", func(t *testing.T) {
-		tryLateFile(t, m, broker, "broker")
-		tryLateFile(t, m, gateway, "gateway")
-		tryLateFile(t, m, gateway, "keys")
+	s.step(t, "missing files", func(t *testing.T) {
+		tryMissingFile(t, m, broker, "broker")
+		tryMissingFile(t, m, gateway, "gateway")
+		tryMissingFile(t, m, gateway, "keys")
 	})
 	s.step(t, "audit log in a file", func(t *testing.T) {
 		m.run(t, `mkdir /var/log/shardstream
@@ -176,22 +176,28 @@ func (s *site) crash(t *testing.T, m *machine, unit, signal string) {
 func tryWrongSetting(t *testing.T, m *machine, unit, file, line string) {
 	t.Helper()
 	m.run(t, `systemctl stop $1; echo "  $3" >>/etc/shardstream/$2; systemctl start $1 || true`, unit, file, line)
-	m.await(t, "systemctl is-failed $1 || test $(systemctl show --value --property NRestarts $1) -gt 0", unit)
-	m.expect(t, unit, "NRestarts", "0")
-	m.expect(t, unit, "ActiveState", "failed")
 	key, _, _ := strings.Cut(line, ":")
-	t.Log(m.await(t, "systemctl status --full $1 | grep -F $2", unit, key))
+	expectDown(t, m, unit, key)
 	m.run(t, `sed -i '$d' /etc/shardstream/$2; systemctl start $1`, unit, file)
 	m.awaitServing(t, unit)
 }
 
-// tryLateFile checks that a server outlasts the lack of a file, for more starts than the five that systemd allows by default.
-func tryLateFile(t *testing.T, m *machine, unit, file string) {
+// tryMissingFile checks that a server stays down without a file that its settings name, and starts when the file is back.
+func tryMissingFile(t *testing.T, m *machine, unit, file string) {
 	t.Helper()
-	m.run(t, "systemctl stop $1; mv /etc/shardstream/$2 late; systemctl start $1 || true", unit, file)
-	m.await(t, "test $(systemctl show --value --property NRestarts $1) -gt 5", unit)
-	m.run(t, "mv late /etc/shardstream/$1", file)
+	m.run(t, "systemctl stop $1; mv /etc/shardstream/$2 missing; systemctl start $1 || true", unit, file)
+	expectDown(t, m, unit, "/etc/shardstream/"+file)
+	m.run(t, "mv missing /etc/shardstream/$2; systemctl start $1", unit, file)
 	m.awaitServing(t, unit)
+}
+
+// expectDown checks that a unit fails without a restart, and that its status shows the cause.
+func expectDown(t *testing.T, m *machine, unit, cause string) {
+	t.Helper()
+	m.await(t, "systemctl is-failed $1 || test $(systemctl show --value --property NRestarts $1) -gt 0", unit)
+	m.expect(t, unit, "NRestarts", "0")
+	m.expect(t, unit, "ActiveState", "failed")
+	t.Log(m.await(t, "systemctl status --full $1 | grep -F -- $2", unit, cause))
 }
 
 // reboot checks that the brokers and the gateway of a machine stop in order, and serve after their first start.

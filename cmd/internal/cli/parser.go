@@ -53,7 +53,7 @@ func (p *Parser) Command(args []string) (_ *kong.Context, status int) {
 		return nil, ExitOK
 	case p.file.err != nil:
 		fmt.Fprintf(p.Stderr, "shardstream: %v\n", p.file.err)
-		return nil, usageStatus(p.file.err)
+		return nil, statusOf(p.file.err, ExitUsage)
 	case err != nil:
 		return nil, failParse(p.Kong, err)
 	}
@@ -77,13 +77,16 @@ func (p *Parser) Finish(ctx context.Context, command *kong.Context, err error) (
 		return ExitOK // asked to stop
 	}
 	fmt.Fprintf(p.Stderr, "shardstream %s: %s\n", path, foreign.Reveal(err))
+	if errors.As(err, new(settingError)) {
+		return statusOf(err, ExitFailure)
+	}
 	return ExitFailure
 }
 
 func failUsage(stderr io.Writer, err error, path string) int {
 	name := strings.TrimSpace("shardstream " + path)
 	fmt.Fprintf(stderr, "%s: %v (see '%s --help')\n", name, err, name)
-	return usageStatus(err)
+	return statusOf(err, ExitUsage)
 }
 
 // CommandPath returns a command's full name, such as "log verify".

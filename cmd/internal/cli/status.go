@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 )
@@ -26,25 +27,27 @@ type usageError struct{ err error }
 func (e usageError) Error() string { return e.err.Error() }
 func (e usageError) Unwrap() error { return e.err }
 
-// Usagef is like fmt.Errorf, for a mistake in the command line. systemd does not restart a server after it: see Unusablef.
+// Usagef is like fmt.Errorf, for a mistake in the command line. systemd does not restart a server after it.
 func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-// unusableError is the cause of a usageError that may pass while the settings stay the same.
-type unusableError struct{ error }
+// settingError is a wrong setting whose exit status is 1.
+type settingError struct{ error }
 
-func (e unusableError) Unwrap() error { return e.error }
+func (e settingError) Unwrap() error { return e.error }
 
-// Unusablef is like Usagef, for a file or a service that a server's setting names. It may work at the next start.
-func Unusablef(format string, args ...any) error {
-	return usageError{unusableError{fmt.Errorf(format, args...)}}
-}
+// Settingf is like Usagef, for a wrong setting that has exit status 1 in a release.
+func Settingf(format string, args ...any) error { return settingError{fmt.Errorf(format, args...)} }
 
-// usageStatus returns the exit status for a mistake. Any error of the operating system may pass.
-func usageStatus(mistake error) int {
-	mayPass := errors.As(mistake, new(unusableError)) || errors.As(mistake, new(syscall.Errno))
+// wrongPath lists the errors of the operating system that a wrong setting causes. The others, such as a full disk, may pass.
+var wrongPath = []syscall.Errno{syscall.ENOENT, syscall.ENOTDIR, syscall.EISDIR, syscall.EACCES, syscall.EPERM, syscall.EROFS}
+
+// statusOf returns the exit status for a mistake: the supervisor's, or the usual one.
+func statusOf(mistake error, usual int) int {
+	cause, fromSystem := errors.AsType[syscall.Errno](mistake)
+	mayPass := fromSystem && !slices.Contains(wrongPath, cause)
 	status, err := strconv.ParseUint(os.Getenv(wrongSettingVariable), 10, 8)
 	if mayPass || err != nil || status == ExitOK {
-		return ExitUsage
+		return usual
 	}
 	return int(status)
 }

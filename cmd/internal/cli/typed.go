@@ -156,8 +156,6 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 				}
 			} else if len(r.errors) > 0 && v.Flag != nil && strings.HasPrefix(OriginOf(ctx, v.Name).Text, "from AWS_ENDPOINT_URL") {
 				m.postponed = errors.New(r.errors[0])
-			} else if len(r.errors) > 0 && v.Tag.Type == "existingfile" {
-				return file.addOrigin(ctx, Unusablef("%s", r.errors[0]))
 			} else if len(r.errors) > 0 {
 				return file.addOrigin(ctx, errors.New(r.errors[0]))
 			}

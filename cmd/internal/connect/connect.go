@@ -7,6 +7,7 @@ package connect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -177,7 +178,9 @@ func OpenCerts(cfg mtls.Config) (*mtls.Identity, error) {
 		return nil, nil
 	}
 	id, err := mtls.Open(cfg)
-	if err != nil {
+	if errors.As(err, new(*os.PathError)) {
+		return nil, cli.Settingf("--certs %s: %w", cfg.Dir, err)
+	} else if err != nil { // a renewal or a corrected clock can cure it
 		return nil, fmt.Errorf("--certs %s: %w", cfg.Dir, err)
 	}
 	return id, nil

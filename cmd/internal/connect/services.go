@@ -37,13 +37,13 @@ func (f KeyService) Open(ctx context.Context, ownKeyring string, logger *slog.Lo
 	case f.Keyring != "":
 		k, err := kms.OpenKeyring(f.Keyring, false, logger)
 		if err != nil {
-			return nil, cli.Unusablef("--kms-keyring: %w", err)
+			return nil, cli.Usagef("--kms-keyring: %w", err)
 		}
 		return k, nil
 	case f.Endpoint != "":
 		a, err := kms.OpenAWS(ctx, f.Endpoint, f.Region)
 		if err != nil {
-			return nil, cli.Unusablef("--kms-endpoint %s: %w", f.Endpoint, err)
+			return nil, cli.Usagef("--kms-endpoint %s: %w", f.Endpoint, err)
 		}
 		a.DefaultKey = f.DefaultKey
 		return a, nil

@@ -42,7 +42,7 @@ func (f *authFlags) open(e *cli.Env) (func() *credentials.Set, error) {
 	}
 	file, err := reload.Open(credentialsParser(f.Credentials, f.KubernetesAudience), f.Credentials)
 	if err != nil {
-		return nil, cli.Unusablef("--credentials %s: %w", f.Credentials, err)
+		return nil, cli.Usagef("--credentials %s: %w", f.Credentials, err)
 	}
 	file.Outdated = (*credentials.Set).Outdated
 	warn := func(s *credentials.Set) {

@@ -211,7 +211,7 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 	}
 	if len(c.Join) == 0 && c.BootstrapExpect == 0 {
 		if _, err := os.Stat(c.DataDir); errors.Is(err, os.ErrNotExist) {
-			return cfg, cli.Unusablef("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
+			return cfg, cli.Usagef("a new node needs --join (to find the others), --bootstrap-expect (to form a cluster), or both; " +
 				"on one machine, try 'shardstream playground'")
 		}
 	}
@@ -254,7 +254,7 @@ func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
 	}
 	keys, err := member.OpenKeys(path, mode)
 	if err != nil {
-		return cli.Unusablef("all brokers need the same gossip key in %s: %w", path, err)
+		return cli.Usagef("all brokers need the same gossip key in %s: %w", path, err)
 	}
 	cfg.GossipKeys = keys
 	e.Background(func(ctx context.Context) { keys.Watch(ctx, e.Log) })
@@ -339,7 +339,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 	}
 	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
 	if cfg.Bucket, err = f.OpenArchive(context.Background(), f.Archive); err != nil {
-		return cfg, cli.Unusablef("--archive: %w", err)
+		return cfg, cli.Usagef("--archive: %w", err)
 	}
 	return cfg, nil
 }

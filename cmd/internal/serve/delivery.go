@@ -58,7 +58,7 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 		return nil, cli.Usagef("--delivery-virtual-hosts goes with --delivery-endpoint; a role has the member virtual-hosts")
 	}
 	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
-		return nil, cli.Unusablef("--schemas %s: there is no such directory", f.Schemas)
+		return nil, cli.Usagef("--schemas %s: there is no such directory", f.Schemas)
 	}
 	set, err := &destination.Set{}, f.checkFunctions()
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 			return first.WithFunctions(f.Function, f.FunctionTimeout)
 		}, f.DeliveryRoles)
 		if err != nil {
-			return nil, cli.Unusablef("--delivery-roles %s: %w", f.DeliveryRoles, err)
+			return nil, cli.Usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}
 		e.Background(func(ctx context.Context) {
 			file.Watch(ctx, e.Log, func(s *destination.Set) {
@@ -94,7 +94,7 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 			URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4,
 		}
 		if set, err = destination.ForAllRoles(e.Ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
-			return nil, cli.Unusablef("--delivery-endpoint or --iceberg-catalog: %w", err)
+			return nil, cli.Usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
 		}
 	case ownBuckets != "":
 		set = destination.Directory(ownBuckets)

@@ -68,7 +68,7 @@ func (f *gatewayFlags) auditLog(e *cli.Env) (sink audit.Sink, stream string, err
 		sink = audit.Writer(e.Stdout)
 	case name != "":
 		if sink, err = audit.File(name); err != nil {
-			err = cli.Unusablef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)
+			err = cli.Usagef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)
 		}
 	}
 	return sink, stream, err

@@ -61,6 +61,7 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 	if name, err = StreamName(ctx, client, name); err != nil {
 		return streamARN, err
 	}
+	created := false
 	if create {
 		_, err := Call(ctx, client.CreateStream, &kinesis.CreateStreamInput{
 			StreamName: &name, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},
@@ -68,10 +69,13 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 		if err != nil && CallCode(err) != "ResourceInUseException" {
 			return streamARN, err
 		}
+		created = err == nil
 	}
 	s, err := AwaitCreated(ctx, client, name)
 	if errors.Is(err, ErrNoStream) && !create {
 		return streamARN, fmt.Errorf("%w (--create-stream creates it)", err)
+	} else if err != nil && created {
+		return streamARN, fmt.Errorf("created only stream %s: %w", name, err)
 	} else if err != nil {
 		return streamARN, err
 	}

@@ -102,7 +102,7 @@ func misreadMappings(meta *metadata.View) (risks []string) {
 	}
 	for s := range meta.StreamsAfter("") {
 		for _, m := range s.Mappings {
-			if m.Enabled && slices.ContainsFunc(m.Settings.GetFilters(), misread) {
+			if m.Enabled && !metadata.IsDeleted(s.Stream) && slices.ContainsFunc(m.Settings.GetFilters(), misread) {
 				risks = append(risks, fmt.Sprintf(
 					"a gateway of 1.0.0 can drop records of mapping %s on stream %s, which filters by plain text or by a key with dots", m.Id, s.Name))
 			}

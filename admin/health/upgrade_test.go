@@ -91,3 +91,14 @@ func TestRemovalThatEndsAHold(t *testing.T) {
 		}
 	}
 }
+
+func TestMappingOfADeletedStreamIsNoRisk(t *testing.T) {
+	v := updating("hhh")
+	for s := range v.Meta.StreamsAfter("") {
+		s.Status = pb.StreamStatus_STREAM_STATUS_DELETING
+		s.Mappings = []*pb.Mapping{{Enabled: true, Settings: &pb.MappingSettings{Filters: []string{`{"data":["text"]}`}}}}
+	}
+	if risks := health.UpgradeOf(v).Risks; len(risks) > 0 {
+		t.Error(risks)
+	}
+}

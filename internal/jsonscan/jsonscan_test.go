@@ -37,7 +37,7 @@ func decode(value []byte) any {
 	return map[string]any{"true": true, "false": false}[string(value)]
 }
 
-func agrees(t testing.TB, b []byte) {
+func agrees(t *testing.T, b []byte) {
 	valid := json.Valid(b)
 	if Valid(b) != valid || (Rules{UTF8: true}).Valid(b) != (valid && utf8.Valid(b)) {
 		t.Fatalf("%.300q: want %v", b, valid)
@@ -50,20 +50,25 @@ func agrees(t testing.TB, b []byte) {
 	}
 }
 
-// FuzzAgainstStandardLibrary also runs each change of one byte of the sample as a plain test.
-func FuzzAgainstStandardLibrary(f *testing.F) {
+func TestEachChangeOfOneByte(t *testing.T) {
 	for i := range len(sample) {
-		agrees(f, []byte(sample[:i]))
-		agrees(f, []byte(sample[i:]))
+		agrees(t, []byte(sample[:i]))
+		agrees(t, []byte(sample[i:]))
 		for c := range 256 {
 			b := []byte(sample)
 			b[i] = byte(c)
-			agrees(f, b)
+			agrees(t, b)
 		}
 	}
+}
+
+func TestDeepestNesting(t *testing.T) {
 	for _, depth := range []int{maxDepth, maxDepth + 1} {
-		agrees(f, []byte(strings.Repeat("[", depth)+strings.Repeat("]", depth)))
+		agrees(t, []byte(strings.Repeat("[", depth)+strings.Repeat("]", depth)))
 	}
+}
+
+func FuzzAgainstStandardLibrary(f *testing.F) {
 	for _, seed := range []string{
 		sample, "-", "01", "1.e1", " 1 ", "[1,]", `{"a":1,}`, "\"\ufffd\"", "\ufeff1", `"a\tb\ud83d\ude00\ud83d"`,
 	} {

@@ -120,7 +120,7 @@ deb: $(RELEASE_TOOLS)/installed
 	mv $(BUILT)/*.deb $(WORK)/shardstream.deb
 
 # A release's deb has that release's program, units, scripts and goreleaser.yaml.
-PREVIOUS_DEB := $(RELEASED)/$(lastword $(NAMES)).deb
+PREVIOUS_DEB := $(RELEASED)/$(PREVIOUS).deb
 $(RELEASED)/%.deb: | $(RELEASE_TOOLS)/installed
 	rm -rf $@.tree && git clone --quiet --shared --no-checkout . $@.tree && git -C $@.tree checkout --quiet $(filter $*%,$(RELEASES))
 	cd $@.tree && make -f $(CURDIR)/deploy/release/release.mk deb GO=$(GO) CACHE=$(abspath $(CACHE))

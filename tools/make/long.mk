@@ -29,7 +29,7 @@ test-long.floods:
 # CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.
 HOURS ?= 0.5
 ## Break clusters in every way for HOURS (half an hour), and check what clients saw. Report: chaos.html.
-test-long.chaos: $(if $(UNKNOWN),,$(lastword $(BINARIES))) | build
+test-long.chaos: $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS)) | build
 	$(GO) run ./test/chaos/cmd/shardstream-chaos --program $(abspath $(BIN)) --hours $(HOURS) --report chaos.html $(if $^,--before $^) $(CHAOS)
 
 ## Check that the part chaos detects builds that lack one protection each (under an hour).

@@ -74,6 +74,6 @@ $(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
 	  kubernetes-server=$(KUBERNETES) kubernetes-node=$(KUBERNETES) kubernetes-client=$(KUBERNETES) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 
 ## Install the chart in a real Kubernetes, and update, break and scale it under load (root; up to 20 minutes).
-test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(lastword $(BINARIES)) $(RELEASED)/tree-$(lastword $(NAMES)))
+test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/tree-$(PREVIOUS))
 	SHARDSTREAM_BEFORE=$(word 2,$^) SHARDSTREAM_BEFORE_TREE=$(word 3,$^) \
 	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/($(RUN))'

@@ -18,7 +18,7 @@ JOBS  := 3
 PACKAGES = -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 
 # Most processes of a test live for moments, and need not collect their garbage.
-test-quick test.unit test.conformance test.e2e test.cluster test.model test.sweep test.console test.compat: export GOGC := 400
+test-quick test.unit test.conformance test.e2e test.cluster test.chaos test.model test.sweep test.console test.compat: export GOGC := 400
 
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
@@ -42,7 +42,7 @@ test-quick: $(GOTESTSUM)
 ## * Run all tests in their short form, and list what was skipped.
 test:
 	@reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
-	  $(MAKE) -k -j$(JOBS) REPORTS="$$reports" $(call parts,unit cluster e2e console model sweep conformance compat packages); status=$$?; \
+	  $(MAKE) -k -j$(JOBS) REPORTS="$$reports" $(call parts,unit cluster e2e console model sweep conformance compat packages chaos); status=$$?; \
 	  test -n "$$(ls "$$reports")" || exit $$status; \
 	  awk -f tools/make/skipped.awk "$$reports"/*; \
 	  test $$status = 0 || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
@@ -66,7 +66,13 @@ test.e2e: build $(GOTESTSUM)
 
 ## Kill, pause and break clusters of real processes under load.
 test.cluster: build $(GOTESTSUM)
-	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/cluster ./test/chaos ./test/chaos/powerfs ./test/flood
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/cluster ./test/chaos/powerfs ./test/flood
+
+# It waits for the other parts. Beside them, brokers stall for lack of processor time, and their leaders rightly keep
+# them out of the in-sync sets for minutes, so the cluster does not become healthy.
+## Break a cluster's network, disks and processes, and check what clients saw (root).
+test.chaos: build $(GOTESTSUM) | $(filter-out test.chaos,$(filter test.%,$(MAKECMDGOALS)))
+	@$(GOTEST_EACH) $(SHORT) -count=1 ./test/chaos
 
 ## Combine all features and operators' mistakes from fixed seeds, and compare the binary with a model.
 test.model: build $(GOTESTSUM)

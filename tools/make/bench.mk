@@ -55,7 +55,7 @@ bench.compression: build $(PLAIN_RELEASE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
 	  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
-## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (20 minutes, 6 GB).
+## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).
 bench.growth: build $(GROWTH_RELEASE)
 	$(GO) build -o bin/growth ./test/bench/growth
 	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
@@ -72,7 +72,7 @@ bench.leases: build
 # such as Failover/two/silent.
 FAILOVERS ?= 100
 BUSY_SECONDS ?= 600
-## Measure failovers in both modes, a cluster on starved cores, and an idle cluster (20 minutes).
+## Measure failovers in both modes, a cluster on starved cores, and an idle cluster (30 minutes).
 bench.failover:
 	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
 	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster

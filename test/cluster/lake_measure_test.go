@@ -182,6 +182,11 @@ func middle(values []float64) float64 { return slices.Sorted(slices.Values(value
 
 // discard answers like S3 and stores nothing. It stands for a store on another machine.
 func discard(w http.ResponseWriter, r *http.Request) {
+	// A channel writes only to keys that are free.
+	if r.Method == http.MethodHead || r.Method == http.MethodGet && !r.URL.Query().Has("list-type") {
+		http.Error(w, "<Error><Code>NoSuchKey</Code></Error>", http.StatusNotFound)
+		return
+	}
 	buffer := make([]byte, 256<<10)
 	for err := error(nil); err == nil; {
 		_, err = r.Body.Read(buffer)

@@ -33,7 +33,7 @@ def moto(pytestconfig: pytest.Config) -> Iterator[str]:
                 assert server.poll() is None, output
                 assert time.monotonic() < deadline, output
                 time.sleep(0.005)
-            with _environment.applied(_environment.for_clients(found[0].strip(), "", None)):
+            with _environment.applied(_environment.for_clients(found[0].strip(), "", None, own=())):
                 yield found[1]
         finally:
             server.terminate()

@@ -63,7 +63,7 @@ func TestReleasedLogsReplay(t *testing.T) {
 func record(tb *testing.T, name string) {
 	draw := rapid.Custom(func(t *rapid.T) (run recordedRun) {
 		w := newWorld(tb, "a", "b", "c", "d")
-		level := rapid.Uint32Range(2, FeatureCopies).Draw(t, "feature level")
+		level := rapid.Uint32Range(2, FeatureLevel).Draw(t, "feature level")
 		for _, b := range w.s.Brokers() {
 			c := rejoin(b.NodeId, b.DiskId, b.Incarnation)
 			c.GetRegisterBroker().Broker.FeatureLevel = level

@@ -12,7 +12,7 @@ import (
 
 // functionFlag names the functions of event source mappings that need no role.
 type functionFlag struct {
-	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, and http+URL for a plain POST. Repeat the flag for more functions."`
+	Function []string `placeholder:"NAME=URL" help:"Let event source mappings call this function, at a server for Lambda's Invoke such as 'shardstream function'. Write rie+URL for AWS's runtime interface emulator, http+URL for a plain POST, and http-status+URL if only the status of that POST counts. Repeat the flag for more functions."`
 
 	FunctionTimeout time.Duration `placeholder:"DURATION" want:"at least 1s" help:"How long a call of a --function may take, and so how long its shard waits after a restart during the call (default: 16m, or 30s for http+URL)."`
 }

@@ -106,7 +106,7 @@ channels:
   schemas: ""
 
 # Functions that event source mappings may call, at servers for Lambda's Invoke, such as {charge: "http://charge:9100"}.
-# A URL can begin with the protocol rie+ or http+.
+# A URL can begin with the protocol rie+, http+ or http-status+.
 # For forwarding, keys or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/mappings.md.
 functions: {}
 

@@ -131,7 +131,7 @@ func (e functionEntry) parse(role string, signing aws.Config) (*function.Functio
 	case e.URL == "":
 		return nil, missingValue("url is missing")
 	case yamlfile.IsBlank(e.Protocol):
-		return nil, missingValue("protocol has no value: give invoke, http, rie or kinesis")
+		return nil, missingValue("protocol has no value: give invoke, http, http-status, rie or kinesis")
 	case yamlfile.IsBlank(e.Concurrency):
 		return nil, missingValue("concurrency has no value: give a number, or remove the member")
 	case !e.Concurrency.IsZero() && (concurrency < 1 || concurrency > 1000):

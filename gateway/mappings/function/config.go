@@ -48,7 +48,7 @@ func New(c Config) (*Function, error) {
 	switch {
 	case !ValidName(c.Name):
 		return nil, errors.New("the name must have 1 to 64 letters, digits, _ or -")
-	case c.URL == "aws" && (c.Protocol == "http" || c.Protocol == "rie"):
+	case c.URL == "aws" && (c.Protocol == "http" || c.Protocol == "http-status" || c.Protocol == "rie"):
 		return nil, errors.New("the URL aws needs the protocol invoke or kinesis")
 	case c.URL == "aws" && c.Keys == nil:
 		return nil, errors.New("the URL aws needs a role with keys, in the file of --delivery-roles")
@@ -71,6 +71,9 @@ func New(c Config) (*Function, error) {
 	case "http":
 		e := c.http()
 		f.Invoke, f.Timeout = e.call, e.timeout
+	case "http-status":
+		e := c.httpStatus()
+		f.Invoke, f.Timeout = e.call, e.timeout
 	case "rie":
 		e := c.rie()
 		f.Invoke, f.Timeout, f.Concurrency = e.call, e.timeout, 1
@@ -78,7 +81,7 @@ func New(c Config) (*Function, error) {
 		e := c.kinesis()
 		f.Invoke, f.Timeout, f.Forwards = e.call, e.timeout, true
 	default:
-		return nil, errors.New("the protocol must be invoke, http, rie or kinesis")
+		return nil, errors.New("the protocol must be invoke, http, http-status, rie or kinesis")
 	}
 	return f, nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"sync/atomic"
 )
 
@@ -12,6 +13,9 @@ import (
 
 // emulatorName is the only function that the emulator serves.
 const emulatorName = "function"
+
+// invokePath matches the URL of the emulator, and of other servers for Lambda's Invoke.
+var invokePath = regexp.MustCompile(`/2015-03-31/functions/[^/]+/invocations/?$`)
 
 // followsInvoke reports whether the server sets Invoke's headers, so that a missing X-Amz-Function-Error means success.
 func (a answer) followsInvoke() bool { return a.header.Get("X-Amz-Executed-Version") != "" }
@@ -22,20 +26,37 @@ func (a answer) hasRuntimeError() bool {
 	if a.header.Get("Error-Type") != "" || bytes.HasPrefix(a.body, []byte("Task timed out")) {
 		return true
 	}
-	var members map[string]json.RawMessage
-	if !bytes.Contains(a.body, []byte(`"error`)) || json.Unmarshal(a.body, &members) != nil {
-		return false
-	}
-	hasText := func(name string) bool { return len(members[name]) > len(`""`) && members[name][0] == '"' }
-	for name := range members {
+	fields := a.errorFields()
+	return hasText(fields["errorType"]) || a.isErrorDocument() // a handler's own response may have an errorMessage
+}
+
+// hasAnySignOfError is like hasRuntimeError, and also accepts the header of Invoke.
+func (a answer) hasAnySignOfError() bool {
+	return a.header.Get("X-Amz-Function-Error") != "" || a.hasRuntimeError()
+}
+
+// isErrorDocument reports whether the body is a Lambda error document and nothing else.
+func (a answer) isErrorDocument() bool {
+	fields := a.errorFields()
+	for name := range fields {
 		switch name {
 		case "errorType", "errorMessage", "stackTrace", "trace", "cause", "causes", "requestId":
-		default: // a handler's own response may have an errorMessage
-			return hasText("errorType")
+		default:
+			return false
 		}
 	}
-	return hasText("errorType") || hasText("errorMessage")
+	return hasText(fields["errorType"]) || hasText(fields["errorMessage"])
 }
+
+// errorFields returns the fields of a body that is a JSON object and may describe an error, or nil.
+func (a answer) errorFields() (fields map[string]json.RawMessage) {
+	if !bytes.Contains(a.body, []byte(`"error`)) || json.Unmarshal(a.body, &fields) != nil {
+		return nil
+	}
+	return fields
+}
+
+func hasText(value json.RawMessage) bool { return len(value) > len(`""`) && value[0] == '"' }
 
 // lacksPath reports whether the answer is that of the emulator to another name than emulatorName.
 func (a answer) lacksPath() bool {

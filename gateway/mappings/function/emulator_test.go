@@ -6,6 +6,46 @@ import (
 	"testing"
 )
 
+const emulatorPath = "/2015-03-31/functions/function/invocations"
+
+func TestWebServiceFailsOnlyWithAnErrorDocument(t *testing.T) {
+	const (
+		report   = `{"accepted":9,"skipped":1,"errorType":"validation"}`
+		document = `{"errorType":"KeyError","errorMessage":"id","stackTrace":[]}`
+	)
+	for _, c := range []struct {
+		protocol, path string
+		status         int
+		header, body   string
+		want           Outcome
+		warning        string
+	}{
+		{"http", "/events", 200, "", `{"accepted":10}`, Answered, ""},
+		{"http", "/events", 200, "", report, Answered, takenForSuccess},
+		{"http", "/events", 202, "", "Task timed out, but is queued", Answered, takenForSuccess},
+		{"http", "/events", 200, "Error-Type", "", Answered, takenForSuccess},
+		{"http", "/events", 200, "X-Amz-Function-Error", "", Answered, takenForSuccess},
+		{"http", "/events", 200, "", document, Failed, takenForFailure},
+		{"http", "/events", 502, "", report, NotReached, ""},
+		{"http", emulatorPath, 200, "", report, Failed, takenForFailure},
+		{"http", emulatorPath, 200, "X-Amz-Function-Error", "", Failed, takenForFailure},
+		{"http-status", emulatorPath, 200, "X-Amz-Function-Error", document, Answered, ""},
+		{"http-status", "/events", 502, "", document, NotReached, ""},
+		{"http-status", "/events", 500, "", "", Failed, ""},
+	} {
+		f := serve(t, Config{Protocol: c.protocol, URL: c.path}, func(w http.ResponseWriter, _ *http.Request) {
+			if c.header != "" {
+				w.Header().Set(c.header, "Unhandled")
+			}
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, c.body)
+		})
+		if r := f.Invoke(t.Context(), Call{}); r.Outcome != c.want || r.Warning != c.warning {
+			t.Errorf("%+v: got outcome %d and the warning %q", c, r.Outcome, r.Warning)
+		}
+	}
+}
+
 func TestRuntimeErrorWithoutItsHeaderIsAFailure_E1(t *testing.T) {
 	for body, want := range map[string]Outcome{
 		`{"errorMessage": "", "errorType": "KeyError", "requestId": "1", "stackTrace": []}`: Failed,
@@ -21,7 +61,7 @@ func TestRuntimeErrorWithoutItsHeaderIsAFailure_E1(t *testing.T) {
 		`[{"errorType":"x"}]`:                                    Answered,
 	} {
 		for _, protocol := range []string{"", "invoke", "http", "rie"} {
-			f := serve(t, Config{Protocol: protocol}, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) })
+			f := serve(t, Config{Protocol: protocol, URL: emulatorPath}, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) })
 			check(t, protocol+" "+body, f.Invoke(t.Context(), Call{}), want, "")
 		}
 	}

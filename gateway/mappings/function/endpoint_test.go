@@ -70,7 +70,7 @@ func TestAnswers_E5(t *testing.T) {
 		{"invoke", 404, "X-Amzn-Errortype=ResourceNotFoundException", `{"Message":"none"}`, NotReached, "404: ResourceNotFoundException: none"},
 		{"invoke", 429, "", "", NotReached, "429"},
 		{"invoke", 500, "", "<html>hush", NotReached, "500"},
-		{"http", 200, "X-Amz-Function-Error=Unhandled", "", Failed, "failed"},
+		{"http", 200, "X-Amz-Function-Error=Unhandled", thrown, Failed, "failed"},
 		{"http", 502, "", thrown, Failed, "KeyError"},
 		{"http", 204, "", "", Answered, ""},
 		{"http", 307, "Location=/other", "", Failed, "no redirect"},

@@ -72,6 +72,8 @@ type Result struct {
 	Problem string
 	// Quote is what the server has said about the problem, as one short line.
 	Quote foreign.Text
+	// Warning is advice for the operator if the outcome rests on a guess. It has no text of the function.
+	Warning string
 	// Status, Version and FunctionError are for the responseContext of a failure record.
 	Status                 int
 	Version, FunctionError string

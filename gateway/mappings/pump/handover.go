@@ -20,6 +20,7 @@ type activity struct {
 	mu                  sync.Mutex
 	calls               map[*runningCall]bool
 	firstMiss, lastMiss time.Time
+	warned              sync.Map // the results' warnings that the log has, as keys
 }
 
 type runningCall struct {
@@ -39,6 +40,11 @@ func (s *shard) invoke(ctx context.Context, f *function.Function, c function.Cal
 	a.calls[call] = true
 	a.mu.Unlock()
 	r := f.Invoke(s.finishing, c)
+	if r.Warning != "" {
+		if _, repeated := a.warned.LoadOrStore(r.Warning, true); !repeated {
+			s.Log.Warn(r.Warning, "mapping", s.id, "function", f.Name)
+		}
+	}
 	a.mu.Lock()
 	if s.finishing.Err() == nil { // otherwise only the connection has ended
 		delete(a.calls, call)

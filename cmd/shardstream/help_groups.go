@@ -39,7 +39,7 @@ var flagGroups = map[string][]cli.Group{
 	"put": {
 		{Title: common, Names: "create create-stream format dry-run quiet json"},
 		{Title: "Partition keys", Names: "key-json key-column key-* partition-key"},
-		{Title: "CSV", Names: "separator columns skip-lines all-rows decimal-*"},
+		{Title: "CSV", Names: "separator columns skip-lines skip-totals all-rows decimal-*"},
 		{Title: "Speed and retries", Names: "batch concurrency give-up-after"},
 	},
 	"tail": {

@@ -11,7 +11,8 @@ func TestPutDryRunNeedsNoServer(t *testing.T) {
 		stdin, flags, want string
 		fails              bool
 	}{
-		{report, "--key-column k", `3     a    {"k":"a","n":"5"}`, false},
+		{report, "--key-column k", `5     Total  {"k":"Total","n":"11,5"}`, false},
+		{report, "--key-column k --skip-totals", `3     a    {"k":"a","n":"5"}`, false},
 		{report, "--format csv --shards 2", "would be put into s; 2 lines left out", false},
 		{report, "--format csv --all-rows --decimal-comma n", `{"k":"Total","n":"11.5"}`, false},
 		{report, "--format csv --key k -q", `--key-column "k"`, false},

@@ -16,6 +16,7 @@ type Table struct {
 	SkipLines  int      // lines before the header; with 0, the reader looks for the header
 	HasNoTitle bool     // the header follows SkipLines, even if that is 0
 	AllRows    bool     // totals and notes below the header are rows
+	SkipTotals bool     // totals are left out even if the user has named columns
 
 	// The numbers in these columns are stored as in 1250.50.
 	DecimalComma, DecimalPoint []string
@@ -85,7 +86,10 @@ func (f *file) readCSV() error {
 			return err
 		}
 	}
-	if b.end(); h.isInFile && !hasRows {
+	if err := b.end(); err != nil {
+		return err
+	}
+	if h.isInFile && !hasRows {
 		f.warn(h.Place, "the file has a header but no rows; if it has no header, name its columns with --columns")
 	}
 	return f.failure()

@@ -226,6 +226,7 @@ func TestExportsGiveTheSheetOrStopWithACure(t *testing.T) {
 		saved := pick[encoding.Encoding](r, unicode.UTF8, unicode.UTF8BOM, charmap.Windows1252,
 			unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.UseBOM))
 		options, stored := s.options(numbers)
+		options.SkipTotals = e.key != ""
 		records, leftOut, warnings, err := e.read(saved, options)
 		// One title directly above one column of text is also a clean table, which must not be refused.
 		isQuestioned := len(s.names) == 1 && e.extra == leftOut+1 && strings.Contains(warnings, "read as the header, although line")

@@ -43,8 +43,9 @@ type body struct {
 
 type footerRow struct {
 	row
-	raw  []byte
-	what string
+	raw    []byte
+	what   string
+	isData bool // the row is stored even if the table ends here
 }
 
 // A column sums up the rows of data so far.
@@ -53,6 +54,8 @@ type column struct {
 	isQuestioned                 bool
 	sum, part                    amount // part starts after the last subtotal
 }
+
+func (c column) isNumeric() bool { return c.hasNumber && !c.hasText }
 
 // An amount is a number read with a decimal point, and read with a decimal comma.
 type amount [2]float64
@@ -91,6 +94,7 @@ func (a amount) equals(b amount) bool {
 // add takes a row that is well formed and not blank. raw is the row as written.
 func (b *body) add(r *row, raw []byte) error {
 	what := b.classify(r)
+	isData := (what == aTotal || what == aSubtotal) && b.isStatedData(r)
 	if b.afterGap && what == "" {
 		b.spaced++
 	}
@@ -100,13 +104,20 @@ func (b *body) add(r *row, raw []byte) error {
 		for i := range b.columns {
 			b.columns[i].part = amount{}
 		}
+		if isData {
+			if err := b.resume(); err != nil {
+				return err
+			}
+			return b.keepTotal(r, raw)
+		}
 		fallthrough
 	case aRule:
 		b.leaveOutRow(r.Place, raw, what)
 		return nil
 	case aTotal, aNote:
 		if len(b.footer) < maxFooterRows {
-			b.footer = append(b.footer, footerRow{row{r.Place, slices.Clone(r.text), slices.Clone(r.ends)}, slices.Clone(raw), what})
+			held := row{r.Place, slices.Clone(r.text), slices.Clone(r.ends)}
+			b.footer = append(b.footer, footerRow{held, slices.Clone(raw), what, isData})
 			return nil
 		}
 	}
@@ -155,11 +166,48 @@ func (b *body) resume() error {
 	return nil
 }
 
-// end reports the footer.
-func (b *body) end() {
+// end yields the footer's rows that are data, and reports the others.
+func (b *body) end() error {
 	for _, r := range b.footer {
-		b.leaveOutRow(r.Place, r.raw, r.what)
+		if !r.isData {
+			b.leaveOutRow(r.Place, r.raw, r.what)
+		} else if err := b.keepTotal(&r.row, r.raw); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// isStatedData reports whether the user has named columns, and a row continues the table that they describe. Such
+// a row is data even if it adds up, because a metric can be called total.
+func (b *body) isStatedData(r *row) bool {
+	namesColumns := len(b.Table.Columns) > 0 || b.header.key >= 0
+	followsData := !b.isAfterRareGap() && (len(b.footer) == 0 || b.footer[len(b.footer)-1].isData)
+	first, _, hasHole := b.survey(r)
+	isComplete := !hasHole && len(r.ends) >= b.header.required
+	return namesColumns && !b.Table.SkipTotals && followsData && isComplete && !b.columns[first].isNumeric()
+}
+
+// keepTotal yields a row without adding it to the sums, so that a later total still adds up.
+func (b *body) keepTotal(r *row, raw []byte) error {
+	b.warn(r.Place, "read as a row, although it looks like a total; --skip-totals leaves it out, and --all-rows ends this warning")
+	return b.acceptRow(b.header, r, raw)
+}
+
+// isAfterRareGap reports whether a blank row sets the next row apart. Some files have a gap before each row.
+func (b *body) isAfterRareGap() bool { return b.afterGap && b.spaced < max(1, b.rows) }
+
+// survey returns the index of a row's first filled cell, and the number of filled cells. A hole is an empty cell in
+// a column that had none.
+func (b *body) survey(r *row) (first, filled int, hasHole bool) {
+	for i := range max(len(r.ends), b.header.required) {
+		if i >= len(r.ends) || len(bytes.TrimSpace(r.cell(i))) == 0 {
+			hasHole = hasHole || i < b.header.required && !b.columns[i].hasEmpty
+		} else if filled++; filled == 1 {
+			first = i
+		}
+	}
+	return first, filled, hasHole
 }
 
 func (b *body) leaveOutRow(at Place, raw []byte, what string) {
@@ -179,21 +227,14 @@ func (b *body) classify(r *row) string {
 	if b.Table.AllRows || len(r.text) > maxFooterRow {
 		return ""
 	}
-	first, filled, hasHole := 0, 0, false // a hole is an empty cell in a column that had none
-	for i := range max(len(r.ends), b.header.required) {
-		if i >= len(r.ends) || len(bytes.TrimSpace(r.cell(i))) == 0 {
-			hasHole = hasHole || i < b.header.required && !b.columns[i].hasEmpty
-		} else if filled++; filled == 1 {
-			first = i
-		}
-	}
+	first, filled, hasHole := b.survey(r)
 	if first >= len(b.columns) {
 		return ""
 	}
 	label := bytes.TrimSpace(r.cell(first))
 	_, isNumber := parseAmount(label)
-	isMisplaced := !isNumber && b.columns[first].hasNumber && !b.columns[first].hasText
-	isApart := b.afterGap && b.spaced < max(1, b.rows) || len(b.footer) > 0 // some files have a gap before each row
+	isMisplaced := !isNumber && b.columns[first].isNumeric()
+	isApart := b.isAfterRareGap() || len(b.footer) > 0
 	isShort := len(r.ends) < b.header.required
 	switch {
 	case b.rows == 0 && b.header.isInFile && len(b.columns) > 1 && (isShort || !hasHole) && isRule(r):
@@ -269,7 +310,7 @@ func (b *body) namesNumbers(r *row) (found bool) {
 		if valueSyntax().MatchString(cell) {
 			return false
 		}
-		found = found || b.columns[i].hasNumber && !b.columns[i].hasText && !nullSyntax.MatchString(cell) && cell != b.header.names[i]
+		found = found || b.columns[i].isNumeric() && !nullSyntax.MatchString(cell) && cell != b.header.names[i]
 	}
 	return found
 }

@@ -48,6 +48,20 @@ func TestRowsThatResembleTitlesOrFootersAreKept(t *testing.T) {
 	check(t, table(Table{HasNoTitle: true}, ""), "Sales report\na\nb\n", `={"Sales report":"a"}`, `={"Sales report":"b"}`)
 }
 
+func TestNamedColumnsKeepARowThatLooksLikeATotal(t *testing.T) {
+	const kept, leftOut = "warning: …--skip-totals", "warning: …left out"
+	keyed := table(Table{}, "k")
+	check(t, keyed, "k,n\na,5\nb,6\ntotal,11\n", "a=…", "b=…", kept, `total={"k":"total","n":"11"}`)
+	check(t, table(Table{Columns: []string{"k", "n"}}, ""), "a,5\nb,6\ntotal,11\n", "=…", "=…", kept, `={"k":"total","n":"11"}`)
+	check(t, keyed, "k,n\na,5\nb,6\nsubtotal,11\ntax,1\ntotal,12\n", "a=…", "b=…", kept, "subtotal=…", "tax=…", "total=…")
+	check(t, keyed, "k,n\na,5\nb,6\nsum,11\ntotal,11\nSource: ERP,\n", "a=…", "b=…", kept, "sum=…", "total=…", leftOut)
+
+	check(t, keyed, "k,n\na,5\nb,6\n\ntotal,11\n", "a=…", "b=…", leftOut)
+	check(t, keyed, "k,city,n\na,Rome,5\nb,Oslo,6\ntotal,,11\n", "a=…", "b=…", leftOut)
+	check(t, keyed, "k,n\n1,5\n2,6\ntotal,11\n", "1=…", "2=…", leftOut)
+	check(t, table(Table{SkipTotals: true}, "k"), "k,n\na,5\nb,6\ntotal,11\n", "a=…", "b=…", leftOut)
+}
+
 func TestDoubtsStopBeforeTheFirstRecord(t *testing.T) {
 	for content, want := range map[string]string{
 		"Account;1\nOwner;Ann\n\nday;text;n\n1;a;2\n":             "--skip-lines 0 or --skip-lines 3",

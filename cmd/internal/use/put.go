@@ -42,7 +42,9 @@ type formatFlags struct {
 	Separator string   `env:"-" placeholder:"CHARACTER" help:"Separator of the cells in CSV, such as ';' or '\\t'. By default, put detects it."`
 	Columns   []string `env:"-" placeholder:"NAME" help:"Names of the columns, for CSV without a header."`
 	SkipLines int      `env:"-" placeholder:"N" want:"at least 0" help:"Number of lines above the header of each CSV file. By default, put finds the header below titles."`
-	AllRows   bool     `env:"-" help:"Read totals and notes below the header of CSV as rows. By default, put names them and leaves them out."`
+	AllRows   bool     `env:"-" help:"Read totals and notes below the header of CSV as rows. By default, put names them and leaves most out."`
+
+	SkipTotals bool `env:"-" help:"Leave out all totals of CSV. By default, with --columns or a key column, put stores a total that is a complete row."`
 
 	DecimalComma []string `env:"-" placeholder:"COLUMN" help:"Columns of CSV with numbers such as 1.250,50. put stores 1250.50, which a search can compare."`
 	DecimalPoint []string `env:"-" placeholder:"COLUMN" help:"The same for numbers such as 1,250.50."`
@@ -141,7 +143,8 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 	in := &input.Reader{
 		Files: c.Files, Stdin: e.Stdin, Format: c.Format, Limit: sdk.MaxRecord, Stop: e.Ctx.Done(),
 		Table: input.Table{
-			Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint,
+			Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, SkipTotals: c.SkipTotals,
+			DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint,
 		},
 		Keys: input.Keys{
 			Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
@@ -166,8 +169,10 @@ func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
 		return nil, cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
 	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
 		return nil, cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
-	case in.Format != input.CSV && (c.AllRows || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
-		return nil, cli.Usagef("--all-rows, --decimal-comma and --decimal-point go with --format csv")
+	case in.Format != input.CSV && (c.AllRows || c.SkipTotals || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
+		return nil, cli.Usagef("--all-rows, --skip-totals, --decimal-comma and --decimal-point go with --format csv")
+	case c.AllRows && c.SkipTotals:
+		return nil, cli.Usagef("--all-rows and --skip-totals contradict each other: choose one")
 	case slices.Contains(in.Files, ""):
 		return nil, cli.Usagef("a file's name is empty")
 	}

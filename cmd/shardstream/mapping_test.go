@@ -147,7 +147,8 @@ func TestDiscardAfterASuccessShowsEverywhere(t *testing.T) {
 	put()
 	n.until("mapping list", "it has discarded 1 record")
 	cli("mapping describe charge", exitOK, "last result +PROBLEM: Function call failed")
-	expectCLI(t, status+" --consumers", exitFailure, "CONSUMERS NEED ATTENTION", "mapping "+id+" of stream orders has discarded 1 record")
+	expectCLI(t, status+" --consumers", exitFailure, ": healthy\nhealthy, but CONSUMERS NEED ATTENTION\n",
+		"mapping "+id+" of stream orders has discarded 1 record")
 	expectCLI(t, status, exitOK)
 
 	// The finding's advice delivers the discarded record.

@@ -116,10 +116,11 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	verdict := "healthy"
 	if !r.Healthy {
 		verdict = "NOT HEALTHY"
-	} else if h.ConsumersInTrouble() {
-		verdict = "healthy, but CONSUMERS NEED ATTENTION"
 	}
-	fmt.Fprintf(w, "cluster %s: %s\n", r.Cluster, verdict)
+	fmt.Fprintf(w, "cluster %s: %s\n", r.Cluster, verdict) // scripts match this whole line
+	if r.Healthy && h.ConsumersInTrouble() {
+		fmt.Fprintln(w, "healthy, but CONSUMERS NEED ATTENTION")
+	}
 	for _, f := range r.Findings {
 		fmt.Fprintf(w, "\n  %-8s  %s\n", f.Severity, f.What)
 		if f.Do != "" {

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"shardstream/internal/jsonscan"
 )
@@ -51,6 +52,8 @@ type pathTest struct {
 	Path
 	passes    test
 	isNumeric bool // passes reads strings as numbers
+	// byValue holds a warning once = or != has found a string equal to the operand only as a number.
+	byValue *atomic.Pointer[string]
 }
 
 // Match implements Matcher.
@@ -79,25 +82,25 @@ func splitAt(word *regexp.Regexp, s string) (parts []string) {
 func parseTest(s string, joined bool) (pathTest, error) {
 	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
-	passes, isNumeric := func([]byte) bool { return true }, false
+	t := pathTest{Path: path, passes: func([]byte) bool { return true }, byValue: new(atomic.Pointer[string])}
 	switch m := comparisonSyntax.FindStringSubmatch(rest); {
 	case strings.HasPrefix(s, "("):
 		return pathTest{}, fmt.Errorf(`%q: a condition has no parentheses; "and" binds more tightly than "or"`, s)
 	case m != nil && secondOperator.MatchString(hideQuoted(rest)):
 		return pathTest{}, fmt.Errorf(`%q has two operators: join tests with "and" or "or", or put the value in quotes`, s)
 	case m != nil:
-		passes, isNumeric = comparison(m[1], m[2])
+		t.passes, t.isNumeric = t.comparison(m[1], m[2])
 	case rest != "":
 		return pathTest{}, fmt.Errorf("%q is not a condition: write a path like user.id, or a test like user.id = 7 or $.items[*].price > 10; "+
 			`a name with spaces is $["order total"]; the operators are =, !=, <, <=, > and >=`, s)
 	case joined && !strings.HasPrefix(s, "$"):
 		return pathTest{}, fmt.Errorf(`%q has no operator: if "and" or "or" is part of a value, put the value in quotes; $.NAME tests that a member exists`, s)
 	}
-	return pathTest{path, passes, isNumeric}, nil
+	return t, nil
 }
 
 // comparison returns a test, and whether the test reads strings as numbers.
-func comparison(operator, operand string) (_ test, readsNumbers bool) {
+func (t pathTest) comparison(operator, operand string) (_ test, readsNumbers bool) {
 	last := len(operand) - 1
 	isQuoted := last > 0 && operand[0] == operand[last] && (operand[0] == '"' || operand[0] == '\'')
 	if isQuoted {
@@ -109,8 +112,9 @@ func comparison(operator, operand string) (_ test, readsNumbers bool) {
 	if !isDecimal {
 		wanted, isNumeric = parseNumber(text)
 	}
+	orders := strings.ContainsAny(operator, "<>")
 	// An id such as 12e45678 is too large for a number, and must not equal all other such ids.
-	readsNumbers = isNumeric && strings.ContainsAny(operator, "<>") || isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
+	readsNumbers = isNumeric && orders || isDecimal && !isQuoted && !math.IsInf(wanted.value, 0)
 	return func(value []byte) bool {
 		switch {
 		case jsonscan.IsNumber(value):
@@ -128,7 +132,11 @@ func comparison(operator, operand string) (_ test, readsNumbers bool) {
 			}
 		case readsNumbers:
 			if n, ok := numberIn(value); ok {
-				return holds(operator, n.compare(wanted))
+				order := n.compare(wanted)
+				if order == 0 && !orders {
+					t.noteEqualText(value, operator, operand)
+				}
+				return holds(operator, order)
 			}
 		default:
 			return holds(operator, bytes.Compare(jsonscan.Text(value), text))

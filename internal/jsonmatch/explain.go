@@ -45,6 +45,26 @@ func (c Condition) Explain(ctx context.Context, docs [][]byte) (saw []string) {
 	return saw
 }
 
+// noteEqualText remembers the first string that equals the operand as a number, but is spelled differently.
+func (t pathTest) noteEqualText(value []byte, operator, operand string) {
+	if t.byValue.Load() != nil || string(jsonscan.Text(value)) == operand {
+		return
+	}
+	t.byValue.Store(new(fmt.Sprintf(`Text in the field %s counts as equal to %s if it has that value as a number, `+
+		`whatever its spelling. To compare text, use quotes: %[1]s %[3]s "%[2]s".`, t.name(), shorten(operand), operator)))
+}
+
+// EqualByValue returns a sentence for each test that has so far taken a string such as "1.1" for an operand such as 1.10.
+// That is right for amounts, and wrong for versions and ids.
+func (c Condition) EqualByValue() (warnings []string) {
+	for _, t := range slices.Concat(c...) {
+		if warning := t.byValue.Load(); warning != nil && len(warnings) < explainedTests {
+			warnings = appendNew(warnings, *warning)
+		}
+	}
+	return warnings
+}
+
 // UnreadNumbers returns a sentence for each field that the condition compares with a number, and that has a number
 // in a form that the condition does not read. It can't read them, because "1,250" has two meanings.
 func (c Condition) UnreadNumbers(ctx context.Context, docs [][]byte) (warnings []string) {

@@ -71,6 +71,16 @@ func (f *Filter) Warnings(ctx context.Context, s *Sample) (warnings []string) {
 	return warnings
 }
 
+// MatchWarnings returns sentences about doubtful results of Match so far. It needs no sample.
+func (f *Filter) MatchWarnings() []string {
+	for _, m := range f.json {
+		if c, ok := m.(jsonmatch.Condition); ok {
+			return c.EqualByValue()
+		}
+	}
+	return nil
+}
+
 // Explain returns sentences about why no record of a sample has matched. They quote the records. complete means
 // that the filter has tested all records.
 func (f *Filter) Explain(ctx context.Context, s *Sample, complete bool) (saw []string) {

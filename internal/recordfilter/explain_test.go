@@ -85,3 +85,19 @@ func TestWarningsNameUnreadNumbers(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningAboutTextThatIsEqualOnlyByValue(t *testing.T) {
+	for where, want := range map[string]string{
+		"version = 1.10": `use quotes: version = "1.10".`, "version != 1.10": `use quotes: version != "1.10".`,
+		`version = "1.10"`: "", "version = 1.1": "", "version >= 1.10": "", "version = 2": "", "amount = 1.10": "",
+	} {
+		f, err := New(Conditions{Where: where})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = f.Match(t.Context(), []byte(`{"version":"1.1","amount":1.1}`), new([]byte))
+		if got := strings.Join(f.MatchWarnings(), " "); err != nil || !strings.HasSuffix(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q and %v, want %q", where, got, err, want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -141,8 +142,13 @@ func (s *Search) runSteps(ctx context.Context, toFile bool) error {
 			advanced = time.Now()
 		}
 		s.last, s.answered, s.expired = answer, true, s.expired+answer.Expired
-		if s.saw == nil && s.warnings == nil {
-			s.saw, s.warnings = answer.Saw, answer.Warnings
+		if s.saw == nil {
+			s.saw = answer.Saw
+		}
+		for _, sentence := range answer.Warnings {
+			if !slices.Contains(s.warnings, sentence) {
+				s.warnings = append(s.warnings, sentence)
+			}
 		}
 		status := s.totals()
 		if len(answer.Unreadable) > 0 {

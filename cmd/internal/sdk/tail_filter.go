@@ -30,6 +30,11 @@ func (t *Tail) keepMatches(ctx context.Context, records []record) []record {
 			t.matched.Store(true)
 		}
 	}
+	for _, sentence := range t.Filter.MatchWarnings() {
+		t.mu.Lock()
+		t.hintLocked(text.Printable([]byte(sentence)))
+		t.mu.Unlock()
+	}
 	return kept
 }
 

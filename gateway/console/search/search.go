@@ -120,6 +120,7 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *
 	s.run()
 	s.finish()
 	s.explain()
+	s.answer.Warnings = append(s.answer.Warnings, s.filter.MatchWarnings()...)
 	return &s.answer, nil
 }
 

@@ -72,7 +72,7 @@ export function useSearch<Match>(stream: string, { convert, whole, room }: Optio
           matches: [...(progress?.matches ?? []), ...records.flatMap(convert)],
           expired: (progress?.expired ?? 0) + step.expired,
           saw: progress?.saw ?? step.saw,
-          warnings: progress?.warnings ?? step.warnings,
+          warnings: [...new Set([...(progress?.warnings ?? []), ...(step.warnings ?? [])])],
         };
         if (step.done) state = "done";
         else if (limit() <= 0) state = "full";

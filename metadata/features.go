@@ -53,6 +53,8 @@ const (
 	FeatureCompression = FeatureVerdicts
 	// FeatureMirrors is the feature level that adds mirrors, and batches with origins.
 	FeatureMirrors = FeatureVerdicts
+	// FeatureMappingQuotas is the feature level from which a tenant's quotas slow its mappings.
+	FeatureMappingQuotas = FeatureVerdicts
 )
 
 // FeatureLevel is the feature level of this release.

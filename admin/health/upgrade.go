@@ -96,15 +96,20 @@ func UpgradeOf(v *View) Upgrade {
 // misreadMappings describes the running mappings for which release 1.0.0 can drop records that this release delivers.
 // A gateway can't refuse their filters during a hold, because 1.0.0 accepts them.
 func misreadMappings(meta *metadata.View) (risks []string) {
+	isMisread := func(f jsonmatch.Field) bool {
+		isNested := strings.Count(f.Path, ".") > 1 // below data; a record can spell such a path as one key with dots
+		return f.Dotted || isNested || f.Path == "data" && f.TakesText
+	}
 	misread := func(filter string) bool {
 		p, err := jsonmatch.ParsePattern(filter)
-		return err == nil && slices.ContainsFunc(p.Fields, func(f jsonmatch.Field) bool { return f.Dotted || f.Path == "data" && f.TakesText })
+		return err == nil && slices.ContainsFunc(p.Fields, isMisread)
 	}
 	for s := range meta.StreamsAfter("") {
 		for _, m := range s.Mappings {
 			if m.Enabled && !metadata.IsDeleted(s.Stream) && slices.ContainsFunc(m.Settings.GetFilters(), misread) {
 				risks = append(risks, fmt.Sprintf(
-					"a gateway of 1.0.0 can drop records of mapping %s on stream %s, which filters by plain text or by a key with dots", m.Id, s.Name))
+					"a gateway of 1.0.0 can drop records of mapping %s on stream %s, "+
+						"which filters by plain text, a nested field or a key with dots", m.Id, s.Name))
 			}
 		}
 	}

@@ -65,7 +65,8 @@ func TestFiltersThatThePreviousReleaseMisreads(t *testing.T) {
 		`{"data":{"order.id":[7]}}`:                            true,
 		`{"$or":[{"data":{"a.b":{"c":[7]}}},{"data":[null]}]}`: true,
 		`{"data":[{"prefix":"ERROR"}]}`:                        true,
-		`{"data":{"order":{"id":["7.0"]}}}`:                    false,
+		`{"data":{"order":{"id":["7.0"]}}}`:                    true,
+		`{"data":{"id":["7.0"]}}`:                              false,
 		`{"data":[7],"partitionKey":["a.b"]}`:                  false,
 	} {
 		for _, brokers := range []string{"hhh", "hoo", "nno", "nnn"} {

@@ -24,7 +24,7 @@ func TestHoldOfALoneNode(t *testing.T) {
 	for i, start := range []struct {
 		hold, finish bool
 		want         uint32
-	}{{true, false, metadata.PreviousLevel}, {false, true, metadata.PreviousLevel}, {true, false, metadata.FeatureLevel}} {
+	}{{true, false, metadata.OldestHeldLevel}, {false, true, metadata.OldestHeldLevel}, {true, false, metadata.FeatureLevel}} {
 		b := open(t, dir, func(c *Config) { c.HoldUpgrade = start.hold })
 		if _, err := b.control.Propose(t.Context(), finishAt(metadata.FeatureLevel+1)); err == nil {
 			t.Error("the node accepts a level that it does not know")
@@ -41,14 +41,40 @@ func TestHoldOfALoneNode(t *testing.T) {
 
 // registerBeside registers a broker with a hold, in a cluster whose other broker has a level.
 func registerBeside(t *testing.T, r *soleLeader, level uint32) (incarnationMark, error) {
+	return registerWith(t, r, level, Config{DataDir: t.TempDir(), HoldUpgrade: true})
+}
+
+func registerWith(t *testing.T, r *soleLeader, level uint32, cfg Config) (incarnationMark, error) {
 	r.state = metadata.NewState()
 	r.apply(&pb.Command{Op: &pb.Command_InitCluster{InitCluster: &pb.InitCluster{ClusterId: "c", TokenKey: make([]byte, 32)}}})
 	other := &pb.Broker{NodeId: "z", DiskId: "z", FeatureLevel: level}
 	r.apply(&pb.Command{Op: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Broker: other}}})
 	c := &link.Control{Node: "a", Meta: r, Clock: link.NewClock()}
 	c.Here = &controller.Service{Control: c}
-	cfg := Config{DataDir: t.TempDir(), HoldUpgrade: true}
 	return registerBroker(t.Context(), c, slog.New(slog.DiscardHandler), cfg, 1, &pb.Broker{NodeId: "a", DiskId: "disk"})
+}
+
+func TestHoldKeepsTheLevelOfTheCluster(t *testing.T) {
+	for _, c := range []struct {
+		flag                      bool
+		remembered, cluster, want uint32
+	}{
+		{true, 0, 11, 11},
+		{true, 0, 12, 12},
+		{true, 11, 12, 12},
+		{false, 11, 11, 11},
+		{false, 12, 12, 12},
+		{false, 11, 12, metadata.FeatureLevel}, // that hold has ended
+	} {
+		r, cfg := &soleLeader{}, Config{DataDir: t.TempDir(), HoldUpgrade: c.flag}
+		if err := (&incarnationMark{Hold: hold{Level: c.remembered}}).save(cfg.DataDir); err != nil {
+			t.Fatal(err)
+		}
+		_, err := registerWith(t, r, c.cluster, cfg)
+		if got := r.state.Broker("a").GetFeatureLevel(); err != nil || got != c.want {
+			t.Errorf("%+v: got level %d and %v", c, got, err)
+		}
+	}
 }
 
 func TestHoldEndsDuringARegistration(t *testing.T) {
@@ -57,13 +83,13 @@ func TestHoldEndsDuringARegistration(t *testing.T) {
 		r.apply(finishAt(metadata.FeatureLevel))
 		return nil
 	}
-	if mark, err := registerBeside(t, r, metadata.PreviousLevel); err != nil || mark != (incarnationMark{Confirmed: 1, Attempted: 1}) {
+	if mark, err := registerBeside(t, r, metadata.OldestHeldLevel); err != nil || mark != (incarnationMark{Confirmed: 1, Attempted: 1}) {
 		t.Errorf("got %+v, %v", mark, err)
 	}
 }
 
 func TestHoldDoesNotSkipARelease(t *testing.T) {
-	if _, err := registerBeside(t, &soleLeader{}, metadata.PreviousLevel-1); err == nil || !strings.Contains(err.Error(), "broker z") {
+	if _, err := registerBeside(t, &soleLeader{}, metadata.OldestHeldLevel-1); err == nil || !strings.Contains(err.Error(), "broker z") {
 		t.Errorf("got %v", err)
 	}
 }

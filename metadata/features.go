@@ -55,10 +55,12 @@ const (
 	FeatureMirrors = FeatureVerdicts
 	// FeatureMappingQuotas is the feature level from which a tenant's quotas slow its mappings.
 	FeatureMappingQuotas = FeatureVerdicts
+	// FeatureBackupLevels is the feature level at which a backup command reports the level that it knows.
+	FeatureBackupLevels = 13
 )
 
 // FeatureLevel is the feature level of this release.
-const FeatureLevel = FeatureVerdicts
+const FeatureLevel = FeatureBackupLevels
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -125,7 +127,7 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
 	case *pb.Command_FinishUpgrade:
-		newer, level = true, PreviousLevel
+		newer, level = true, OldestHeldLevel
 		if op.FinishUpgrade.GetLevel() > FeatureLevel { // no broker could start afterwards
 			level = op.FinishUpgrade.GetLevel()
 		}

@@ -6,11 +6,21 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A broker holds an update by registering with the previous release's level. The metadata has no other
-// trace of a hold, because the previous release would not know that trace.
+// A broker holds an upgrade by registering with the level that the cluster has. The metadata has no other
+// trace of a hold, because earlier releases would not know that trace.
 
-// PreviousLevel is the feature level of the previous release.
-const PreviousLevel = FeatureCopies
+// OldestHeldLevel is the lowest feature level that a broker can hold. It never rises, because a cluster may stay
+// held through several releases.
+const OldestHeldLevel = FeatureCopies
+
+// A Release is an earlier release to which a held cluster can roll back.
+type Release struct {
+	Version string
+	Level   uint32
+}
+
+// Releases lists the earlier releases from OldestHeldLevel on, the oldest first.
+var Releases = []Release{{"1.0.0", FeatureCopies}, {"1.1.0", FeatureVerdicts}}
 
 // UntilUpdated ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
 // holds the update from one of the previous release.
@@ -27,13 +37,10 @@ func LevelOf(brokers []*pb.Broker) (level uint32) {
 	return level
 }
 
-// HeldLevel returns the level that leaves the cluster a way back to the previous release, or FeatureLevel
-// if the update is finished.
+// HeldLevel returns the level that a hold keeps. That is FeatureLevel if the upgrade is finished, and
+// OldestHeldLevel for a new cluster.
 func (s *State) HeldLevel() uint32 {
-	if LevelOf(s.brokers) < FeatureLevel {
-		return PreviousLevel
-	}
-	return FeatureLevel
+	return min(max(LevelOf(s.brokers), OldestHeldLevel), FeatureLevel)
 }
 
 // finishUpgrade raises the level of all brokers. It refuses nothing: the previous release stops at this

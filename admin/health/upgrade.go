@@ -31,9 +31,10 @@ type Upgrade struct {
 	Level       uint32          `json:"level"`       // the cluster's metadata level
 	TargetLevel uint32          `json:"targetLevel"` // the highest level that a broker knows, or this program if the update is pending
 	HeldSinceMs int64           `json:"heldSinceMs,omitempty"`
-	Waiting     []string        `json:"waiting"`  // the features that begin with TargetLevel
-	Blockers    []string        `json:"blockers"` // why the update can't be finished now
-	Risks       []string        `json:"risks"`    // what the previous release would get wrong
+	Waiting     []string        `json:"waiting"`    // the features that begin with TargetLevel
+	Blockers    []string        `json:"blockers"`   // why the update can't be finished now
+	Risks       []string        `json:"risks"`      // what the previous release would get wrong
+	RollbackTo  []string        `json:"rollbackTo"` // the earlier releases that can still run the cluster
 	Brokers     []UpgradeBroker `json:"brokers"`
 }
 
@@ -46,13 +47,19 @@ type UpgradeBroker struct {
 	level   uint32 // in the metadata
 }
 
-// newFeatures lists what needs metadata.FeatureLevel.
-var newFeatures = []string{
-	"compression of records, the archive and backups",
-	"mirrors",
-	"mappings that unpack aggregates, and filters with wildcard, cidr or dots in keys",
-	"the return of a shard after a passing read error",
-	"the rescue of records that only a follower still has",
+// newFeatures lists what each level above metadata.OldestHeldLevel adds.
+var newFeatures = map[uint32][]string{
+	metadata.FeatureVerdicts: {
+		"compression of records, the archive and backups",
+		"mirrors",
+		"mappings that unpack aggregates, and filters with wildcard, cidr or a dot in the outermost key",
+		"quotas that slow mappings: first add what they read to each tenant's read-bytes-per-second",
+		"the return of a shard after a passing read error",
+		"the rescue of records that only a follower still has",
+	},
+	metadata.FeatureBackupLevels: {
+		"the warning about backups that an older release makes",
+	},
 }
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.
@@ -78,8 +85,17 @@ func UpgradeOf(v *View) Upgrade {
 	case u.Level < metadata.FeatureLevel:
 		u.State, u.TargetLevel = UpgradePending, metadata.FeatureLevel
 	}
-	if u.Level < metadata.FeatureLevel && u.TargetLevel >= metadata.FeatureLevel {
-		u.Waiting, u.Risks = newFeatures, append(u.Risks, misreadMappings(v.Meta)...)
+	for level := u.Level + 1; level <= min(u.TargetLevel, metadata.FeatureLevel); level++ {
+		u.Waiting = append(u.Waiting, newFeatures[level]...)
+	}
+	if u.Level < metadata.FeatureVerdicts {
+		u.Risks = append(u.Risks, misreadMappings(v.Meta)...)
+	}
+	u.RollbackTo = []string{}
+	for _, r := range metadata.Releases {
+		if u.State != UpgradePending && u.Level <= r.Level && r.Level < u.TargetLevel {
+			u.RollbackTo = append(u.RollbackTo, r.Version)
+		}
 	}
 	for _, b := range u.Brokers {
 		switch {
@@ -116,10 +132,10 @@ func misreadMappings(meta *metadata.View) (risks []string) {
 	return risks
 }
 
-// EndsWithout reports whether the removal of a broker would finish a held update.
+// EndsWithout reports whether the removal of a broker would raise the level of a held cluster.
 func (u Upgrade) EndsWithout(node string) bool {
 	return u.State == UpgradeHeld && !slices.ContainsFunc(u.Brokers, func(b UpgradeBroker) bool {
-		return b.Node != node && b.level < u.TargetLevel
+		return b.Node != node && b.level == u.Level
 	})
 }
 

@@ -2,6 +2,7 @@ package health_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ import (
 func updating(brokers string) *health.View {
 	v := healthtest.ThreeNodes(3)
 	for i, b := range v.Meta.Brokers {
-		b.FeatureLevel = metadata.PreviousLevel
+		b.FeatureLevel = metadata.OldestHeldLevel
 		s := v.Nodes[b.NodeId].Status
 		s.FeatureLevel, s.HeldSinceMs = metadata.FeatureLevel, time.Now().UnixMilli()
 		switch brokers[i] {
@@ -81,6 +82,18 @@ func TestFiltersThatThePreviousReleaseMisreads(t *testing.T) {
 					}
 				}
 			}
+		}
+	}
+}
+
+func TestUpgradeNamesTheReleasesForARollback(t *testing.T) {
+	for level, want := range map[uint32]string{11: "[1.0.0 1.1.0]", 12: "[1.1.0]", metadata.FeatureLevel: "[]"} {
+		v := updating("hhh")
+		for _, b := range v.Meta.Brokers {
+			b.FeatureLevel = level
+		}
+		if u := health.UpgradeOf(v); fmt.Sprint(u.RollbackTo) != want || slices.Contains(u.Waiting, "mirrors") != (level == 11) {
+			t.Errorf("level %d: got %+v", level, u)
 		}
 	}
 }

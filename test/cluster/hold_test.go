@@ -40,10 +40,11 @@ func (c *cluster) awaitCompressed(t *testing.T) {
 	}
 }
 
-// TestPreviousReleaseAfterAHold takes all brokers and gateways to a held update, back, and forward again, and
-// finishes the update. Writers put without retries all the time, and may get no error.
+// TestPreviousReleaseAfterAHold takes all brokers and gateways of a held cluster from 1.0.0 through the previous release to
+// this build, back to 1.0.0 and forward again, and finishes the upgrade. Writers put without retries all the time, and
+// may get no error.
 func TestPreviousReleaseAfterAHold(t *testing.T) {
-	before := previousRelease(t)
+	before, between := release100(t), previousRelease(t)
 	t.Parallel()
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	c.Env = append(os.Environ(), "SHARDSTREAM_HOLD_UPGRADE=true")
@@ -67,11 +68,15 @@ func TestPreviousReleaseAfterAHold(t *testing.T) {
 		c.Forget(old)
 		l.History.AwaitMore(t, 200)
 	}
+	brokers(between, c.Brokers...)
+	gateway("between", between)
+
 	brokers(program, c.Brokers[:2]...)
 	c.refused(t, "broker node-3 runs an older release", "upgrade", "finish")
 	brokers(program, c.Brokers[2])
 	gateway("held", program)
-	c.awaitUpgrade(t, "update: held")
+	c.awaitUpgrade(t, "update: held at metadata level 11")
+	c.awaitUpgrade(t, "rollback: possible to release 1.0.0 or 1.1.0")
 
 	gateway("back", before)
 	brokers(before, c.Brokers...)
@@ -93,6 +98,19 @@ func TestPreviousReleaseAfterAHold(t *testing.T) {
 	c.awaitUpgrade(t, "update: none")
 	l.NoErrors(t)
 	c.verify(t, l)
+}
+
+func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	c := startClusterFrom(t, before, 3, nil, patientGateway...)
+	c.Brokers[0].Env = []string{"SHARDSTREAM_HOLD_UPGRADE=true"}
+	for _, n := range c.Brokers {
+		restart(t, n, program)
+		awaitHealthyCluster(t, n)
+	}
+	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", levelOf(t, before)))
+	c.refused(t, "only broker node-1 holds", "remove", "node-1")
 }
 
 func TestAdviceFinishesAnOldHold(t *testing.T) {

@@ -285,7 +285,7 @@ func TestTwoReleases(t *testing.T) {
 	r.play(t, "all brokers updated")
 
 	r.compare(t)
-	if metadata.FeatureLevel > metadata.PreviousLevel {
+	if metadata.FeatureLevel > levelOf(t, before) {
 		r.refusesOlder(t)
 	}
 	for _, p := range []*process{r.gateway, newer, r.Brokers[0], r.Brokers[1], r.Brokers[2]} {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,13 +16,31 @@ import (
 )
 
 // previousRelease returns the binary of the previous release, or skips the test.
-func previousRelease(t *testing.T) string {
+func previousRelease(t *testing.T) string { return releaseIn(t, "SHARDSTREAM_BEFORE") }
+
+// release100 returns the binary of release 1.0.0, or skips the test.
+func release100(t *testing.T) string { return releaseIn(t, "SHARDSTREAM_100") }
+
+func releaseIn(t *testing.T, variable string) string {
 	t.Helper()
-	binary := os.Getenv("SHARDSTREAM_BEFORE")
+	binary := os.Getenv(variable)
 	if binary == "" {
-		t.Skip("run `make test ONLY=upgrade`, or set SHARDSTREAM_BEFORE to the full path of a binary of the previous release")
+		t.Skipf("run `make test ONLY=upgrade`, or set %s to the full path of the release's binary", variable)
 	}
 	return binary
+}
+
+// levelOf returns the feature level of a release's binary.
+func levelOf(t *testing.T, binary string) uint32 {
+	t.Helper()
+	version, _, _ := proctest.Command(binary, nil, "version")
+	for _, r := range metadata.Releases {
+		if strings.Contains(version, r.Version) {
+			return r.Level
+		}
+	}
+	t.Fatalf("metadata.Releases lacks %s", version)
+	return 0
 }
 
 // TestUpdateAndRollback updates a cluster by the steps of docs/upgrades.md without a pause, while
@@ -55,7 +74,7 @@ func TestUpdateAndRollback(t *testing.T) {
 	}
 	update(program, c.Brokers[:2]...)
 	last := c.Brokers[2]
-	if metadata.PreviousLevel < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
+	if levelOf(t, before) < metadata.FeatureCompression && datadir.HasCompressed(c.Brokers[0].Dir) {
 		t.Error("a batch was compressed before the last broker's update")
 	}
 	update(program, last)
@@ -67,10 +86,14 @@ func TestUpdateAndRollback(t *testing.T) {
 		n.Wait(t)
 		n.Program = before
 		n.Start(t)
-		if metadata.FeatureLevel > metadata.PreviousLevel {
+		if metadata.FeatureLevel > levelOf(t, before) {
 			n.Wait(t) // its release is too old
-			// The directory's format must stop the broker. The metadata would do so only after the record log is open.
-			if !strings.Contains(n.LastLines(1), "only knows formats up to") {
+			refusal := "runs an older release|start the broker with a newer release"
+			if levelOf(t, before) < metadata.FeatureCompression {
+				// The directory's format must stop the broker. The metadata would do so only after the record log is open.
+				refusal = "only knows formats up to"
+			}
+			if !regexp.MustCompile(refusal).MatchString(n.LastLines(1)) {
 				t.Errorf("the log of %s does not say that the release is too old:\n%s", n.Name, n.LastLines(20))
 			}
 			n.Program = program

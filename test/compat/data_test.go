@@ -37,7 +37,7 @@ func TestDataOfReleases(t *testing.T) {
 		if f.backups {
 			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
 		}
-		if binary == binaries[len(binaries)-1] {
+		if f.mappings { // since 1.0.0, the oldest release whose level a broker can hold
 			run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
 			run("hold/dev", func(t *testing.T) { goBack(t, newSite(t, release, f)) })
 			run("hold/backup", func(t *testing.T) { restoreHeldBackup(t, newSite(t, release, f)) })

@@ -23,9 +23,9 @@ const updateAdvice = "update it to the brokers' release"
 // releaseWithoutCompression returns the program of 1.0.0, or skips the test.
 func releaseWithoutCompression(t *testing.T) string {
 	t.Helper()
-	before := os.Getenv("SHARDSTREAM_BEFORE")
+	before := os.Getenv("SHARDSTREAM_100")
 	if version, _, _ := proctest.Command(before, nil, "version"); !strings.Contains(version, "1.0.0") {
-		t.Skip("run `make test ONLY=upgrade`, or set SHARDSTREAM_BEFORE to the full path of the program of 1.0.0")
+		t.Skip("run `make test ONLY=upgrade`, or set SHARDSTREAM_100 to the full path of the program of 1.0.0")
 	}
 	t.Parallel()
 	return before

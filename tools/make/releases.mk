@@ -7,8 +7,9 @@ RELEASED := $(abspath $(CACHE))/releases
 BINARIES := $(NAMES:%=$(RELEASED)/shardstream-%)
 UNKNOWN  := $(shell for c in $(RELEASES); do git cat-file -e "$$c^{commit}" 2>/dev/null || echo $$c; done)
 
-# The release that the tests of updates start from and go back to. Its level must be metadata.PreviousLevel.
-PREVIOUS := 254df38
+# The release that the tests of upgrades start from and roll back to, and the oldest release whose level a broker can hold.
+PREVIOUS    := $(lastword $(NAMES))
+OLDEST_HELD := 254df38
 
 .PRECIOUS: $(RELEASED)/tree-% $(RELEASED)/shardstream-%
 $(RELEASED)/tree-%:

@@ -128,8 +128,8 @@ test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%)
 	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^TestDataOfReleases$$' ./test/compat
 
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
-test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS)
-	SHARDSTREAM_BEFORE=$< $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*)$$' \
+test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-$(OLDEST_HELD)
+	SHARDSTREAM_BEFORE=$< SHARDSTREAM_100=$(lastword $^) $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*)$$' \
 	  ./test/cluster ./test/e2e
 else
 test.releases test.upgrade:

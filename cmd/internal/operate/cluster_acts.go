@@ -88,11 +88,14 @@ Examples:
 }
 
 func (c *removeCmd) Run(e *cli.Env) error {
-	// From this level on, the metadata refuses the removal of a last copy. If no broker answers, Change says so.
-	if v, err := c.Look(e.Ctx); err == nil && metadata.Lacking(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
+	// If no broker answers, Change says so.
+	if v, err := c.Look(e.Ctx); err == nil && metadata.Lacking(v.Meta.Brokers, metadata.FeatureLevel) != nil {
 		v.AskNodes(e.Ctx, &pb.NodeStatusRequest{Replicas: true})
-		if err := checkNotAhead(v, c.Node); err != nil {
-			return err
+		// From this level on, the metadata refuses the removal of a last copy.
+		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureVerdicts) != nil {
+			if err := checkNotAhead(v, c.Node); err != nil {
+				return err
+			}
 		}
 		if health.UpgradeOf(v).EndsWithout(c.Node) {
 			return fmt.Errorf("only broker %s holds the update, so its removal would end the way back: "+

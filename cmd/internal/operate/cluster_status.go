@@ -139,6 +139,7 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	}
 	if r.Upgrade != nil {
 		fmt.Fprintf(w, "update:   %s\n", r.Upgrade.Summary())
+		printRollback(w, *r.Upgrade)
 	}
 	if r.Leaders != nil {
 		fmt.Fprintf(w, "leaders:  %s\n", strings.ReplaceAll(r.Leaders.Summary, "; ", ";\n          "))

@@ -61,7 +61,9 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 				fmt.Fprintf(w, "\n%s:\n  %s\n", title, strings.Join(lines, "\n  "))
 			}
 		}
-		fmt.Fprintf(w, "update: %s\n\nNODE\tVERSION\tHOLDS\n", u.Summary())
+		fmt.Fprintf(w, "update: %s\n", u.Summary())
+		printRollback(w, u)
+		fmt.Fprint(w, "\nNODE\tVERSION\tHOLDS\n")
 		for _, b := range u.Brokers {
 			holds := "no"
 			if b.Holds {
@@ -78,6 +80,12 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 			fmt.Fprintln(w, "\nTo end the hold and the way back: shardstream cluster upgrade finish")
 		}
 	})
+}
+
+func printRollback(w io.Writer, u health.Upgrade) {
+	if len(u.RollbackTo) > 0 {
+		fmt.Fprintf(w, "rollback: possible to release %s\n", strings.Join(u.RollbackTo, " or "))
+	}
 }
 
 type upgradeFinishCmd struct{ upgradeFlags }

@@ -44,7 +44,10 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 	if !c.GetForget() {
 		note := &pb.BackupNote{
 			Location: c.GetLocation(), Series: cmp.Or(c.GetStart().GetSeries(), old.GetSeries()), Outcome: cmp.Or(c.GetOutcome(), old.GetOutcome()),
-			FirstMs: cmp.Or(old.GetFirstMs(), d.now), CompletedMs: old.GetCompletedMs(),
+			FirstMs: cmp.Or(old.GetFirstMs(), d.now), CompletedMs: old.GetCompletedMs(), ByOlderRelease: old.GetByOlderRelease(),
+		}
+		if level := LevelOf(d.brokers); c.GetOutcome() != nil && level >= FeatureBackupLevels {
+			note.ByOlderRelease = c.GetOutcome().GetFeatureLevel() < level
 		}
 		if o := c.GetOutcome(); o != nil && o.GetProblem() == "" {
 			note.CompletedMs = d.now

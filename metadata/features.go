@@ -148,6 +148,9 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		c.GetCreateStream().GetNewMirror() != nil || c.GetFollowSource() != nil {
 		newer, level = true, FeatureMirrors
 	}
+	if c.GetNoteBackup().GetOutcome().GetFeatureLevel() != 0 {
+		newer, level = true, FeatureBackupLevels
+	}
 	if !newer || s.AllHave(level) {
 		return nil
 	}

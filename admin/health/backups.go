@@ -18,6 +18,10 @@ func (x *examiner) backups() {
 		} else if limit > 0 && age.Milliseconds() > limit {
 			x.find(Note, "look at the job that runs the backups"+orForget, "%s has had no complete backup for %v", n.Location, age.Round(time.Minute))
 		}
+		if n.ByOlderRelease {
+			x.find(Note, "upgrade the machine that runs the backups, and restore only with the brokers' release or a later one"+orForget,
+				"the backups to %s run an older release than the brokers, and a restore with that release can lose settings", n.Location)
+		}
 		if rival := n.Outcome.GetRival(); rival != "" {
 			x.find(Note, "give each cluster its own location; see 'shardstream restore LOCATION --list --long'", "cluster %s also backs up to %s", rival, n.Location)
 		}

@@ -192,6 +192,7 @@ type Entry struct {
 	Name string `json:"name"`
 	Lineage
 	Problem string `json:"problem,omitempty"` // "incomplete" or "unreadable"
+	Level   uint32 `json:"level,omitempty"`   // of the metadata; 0 if that is unreadable
 }
 
 // List describes the backups of a series, or all backups if series is empty. The oldest comes first.
@@ -217,9 +218,14 @@ func List(ctx context.Context, b bucket.Bucket, series string) ([]Entry, error) 
 		m, err := readManifest(ctx, b, e.Name)
 		if err != nil {
 			e.Problem = "unreadable"
-		} else if slices.ContainsFunc(m.Parts, func(p *part) bool { return p.Omission != "" }) {
+			return unlessLost(err)
+		}
+		if slices.ContainsFunc(m.Parts, func(p *part) bool { return p.Omission != "" }) {
 			e.Problem = "incomplete"
 		}
-		return unlessLost(err)
+		if _, view, err := m.state(); err == nil {
+			e.Level = metadata.LevelOf(view.Brokers)
+		}
+		return nil
 	})
 }

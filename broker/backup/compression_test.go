@@ -34,7 +34,7 @@ func TestSeriesContinuesWithCompression(t *testing.T) {
 		source         Source
 		codec          stream.Codec
 		format, chunks int
-	}{{updating{n}, stream.NoCodec, formatVersion, 1}, {&scripted{Source: n}, stream.Zstd, formatCompressed, 3}} {
+	}{{updating{n}, stream.NoCodec, formatVersion, 1}, {&scripted{Source: n}, stream.Zstd, formatWithLevel, 3}} {
 		for range 4 {
 			n.putData(first, make([]byte, 10_000), run.codec)
 		}

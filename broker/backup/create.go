@@ -93,7 +93,7 @@ func (c *creator) run(ctx context.Context, view *metadata.View) (Summary, error)
 		err = c.copyAll(ctx, view, ledgers)
 	}
 	name := time.Now().UTC().Format(nameLayout)
-	m := &manifest{Format: formatVersion, Cluster: c.series, Origin: metadata.OriginID(view.Cluster)}
+	m := &manifest{Cluster: c.series, Origin: metadata.OriginID(view.Cluster)}
 	if err == nil && !c.DryRun {
 		start := &pb.NoteBackup_Start{Start: &pb.BackupStart{Series: c.series, Name: name}}
 		m.Announced = c.source.Note(ctx, &pb.NoteBackup{Location: c.Location, Step: start}) == nil
@@ -265,6 +265,7 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 		return "", err
 	}
 	have.dropCold()
+	m.Format = formatFor(metadata.LevelOf(view.Brokers))
 	for _, p := range m.Parts {
 		if shard := shardOf(now, p.Shard); shard != nil && metadata.Era(shard) != p.Era {
 			return "", fmt.Errorf("%s was recovered during the backup: run the backup again", title(view, p.Shard))
@@ -277,7 +278,7 @@ func (c *creator) finish(ctx context.Context, name string, view, now *metadata.V
 			m.Format = max(m.Format, formatWithOmissions)
 		}
 		if slices.ContainsFunc(chain, object.Compressed) {
-			m.Format = formatCompressed
+			m.Format = max(m.Format, formatCompressed)
 		}
 	}
 	if o := c.written.Load(); o != nil {

@@ -100,6 +100,9 @@ func (c *Cluster) Note(ctx context.Context, n *pb.NoteBackup) error {
 		if err != nil {
 			return err
 		}
+		if o := n.GetOutcome(); o != nil && c.allHave(metadata.FeatureBackupLevels) { // an older broker would stop at the field
+			o.FeatureLevel = metadata.FeatureLevel
+		}
 		r, err := client.Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_NoteBackup{NoteBackup: n}}})
 		switch {
 		case err == nil && r.Result.GetError() != pb.ErrorKind_ERROR_KIND_NONE:
@@ -125,4 +128,11 @@ func (c *Cluster) noteTaker(ctx context.Context) (_ pb.ClusterClient, address st
 	defer c.mu.Unlock()
 	conn, err := c.connLocked(c.view.AskedAt)
 	return pb.NewClusterClient(conn), c.view.AskedAt, err
+}
+
+// allHave reports whether all brokers had a feature level at the last reading of the metadata.
+func (c *Cluster) allHave(level uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return metadata.Lacking(c.view.Meta.Brokers, level) == nil
 }

@@ -82,7 +82,7 @@ func TestUnreadableShardLeavesANamedOmission(t *testing.T) {
 
 	pruneAll(t, b, r.Cluster)
 	entries, err := List(t.Context(), b, "")
-	if want := []Entry{{complete.Name, r.Lineage, ""}, {r.Name, r.Lineage, "incomplete"}}; !slices.Equal(entries, want) {
+	if want := []Entry{{complete.Name, r.Lineage, "", metadata.FeatureLevel}, {r.Name, r.Lineage, "incomplete", metadata.FeatureLevel}}; !slices.Equal(entries, want) {
 		t.Errorf("got %v, %v; want %v", entries, err, want)
 	}
 	restore(t, b, "", time.Time{}).has("0a 1b 2c|")

@@ -81,6 +81,10 @@ func Open(ctx context.Context, b bucket.Bucket, choice Choice) (*Backup, error) 
 	if k.state, k.view, err = m.state(); err != nil {
 		return nil, err
 	}
+	if level := metadata.LevelOf(k.view.Brokers); level > metadata.FeatureLevel {
+		return nil, fmt.Errorf("the backup %s has metadata level %d, and this release knows only levels up to %d: "+
+			"use the release that the cluster ran, or a later one", name, level, metadata.FeatureLevel)
+	}
 	have, err := listChunks(ctx, b, m.Cluster)
 	if err != nil {
 		return nil, err

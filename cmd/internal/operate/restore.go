@@ -31,7 +31,7 @@ type RestoreCmd struct {
 	DryRun    bool     `env:"-" help:"Only read the backup, check its checksums, and show what each broker would get."`
 
 	FromCluster string `env:"-" placeholder:"ID" help:"Choose only among the backups of this cluster. Needed if several clusters have used the location side by side."`
-	Long        bool   `env:"-" help:"With --list: also show each backup's cluster and gaps (default on a terminal, without --json)."`
+	Long        bool   `env:"-" help:"With --list: also show each backup's cluster, gaps and metadata level (default on a terminal, without --json)."`
 
 	Archive string `placeholder:"LOCATION" help:"The new cluster's --archive. Shards that had archived records are restored there (default: all records go to the disks)."`
 	connect.ArchiveFlags
@@ -182,9 +182,13 @@ func (c *RestoreCmd) list(e *cli.Env, b bucket.Bucket) error {
 
 func printBackups(w io.Writer, entries []backup.Entry) error {
 	table := cli.NewTable(w)
-	fmt.Fprintln(table, "BACKUP\tSTATE\tCLUSTER")
+	fmt.Fprintln(table, "BACKUP\tSTATE\tCLUSTER\tLEVEL")
 	for _, b := range entries {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", b.Name, cmp.Or(b.Problem, "complete"), b.Lineage)
+		level := "-"
+		if b.Level != 0 {
+			level = fmt.Sprint(b.Level)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", b.Name, cmp.Or(b.Problem, "complete"), b.Lineage, level)
 	}
 	return table.Flush()
 }

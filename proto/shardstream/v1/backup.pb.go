@@ -185,10 +185,11 @@ func (x *BackupStart) GetName() string {
 
 type BackupOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                      // why the run failed or the backup is incomplete; empty if it is complete
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                            // of the backup; empty if the run wrote none
-	Rival         string                 `protobuf:"bytes,3,opt,name=rival,proto3" json:"rival,omitempty"`                          // another cluster that has lately made a backup to the location
-	MaxAgeMs      int64                  `protobuf:"varint,4,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"` // the age at which the last complete backup is too old; 0: never
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                                // why the run failed or the backup is incomplete; empty if it is complete
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                      // of the backup; empty if the run wrote none
+	Rival         string                 `protobuf:"bytes,3,opt,name=rival,proto3" json:"rival,omitempty"`                                    // another cluster that has lately made a backup to the location
+	MaxAgeMs      int64                  `protobuf:"varint,4,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`           // the age at which the last complete backup is too old; 0: never
+	FeatureLevel  uint32                 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // of the command. Feature level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,16 +252,24 @@ func (x *BackupOutcome) GetMaxAgeMs() int64 {
 	return 0
 }
 
+func (x *BackupOutcome) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
 // BackupNote describes the cluster's backups to one location.
 type BackupNote struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	Series        string                 `protobuf:"bytes,2,opt,name=series,proto3" json:"series,omitempty"`                               // the name under which the cluster writes there
-	Outcome       *BackupOutcome         `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`                             // of the last run that has ended
-	FirstMs       int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`             // when the first run was noted
-	CompletedMs   int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"` // when the last complete backup ended; 0: never
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Location       string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	Series         string                 `protobuf:"bytes,2,opt,name=series,proto3" json:"series,omitempty"`                                          // the name under which the cluster writes there
+	Outcome        *BackupOutcome         `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`                                        // of the last run that has ended
+	FirstMs        int64                  `protobuf:"varint,4,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`                        // when the first run was noted
+	CompletedMs    int64                  `protobuf:"varint,5,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`            // when the last complete backup ended; 0: never
+	ByOlderRelease bool                   `protobuf:"varint,6,opt,name=by_older_release,json=byOlderRelease,proto3" json:"by_older_release,omitempty"` // the command of the last run did not know the cluster's level. Feature level 13
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupNote) Reset() {
@@ -326,6 +335,13 @@ func (x *BackupNote) GetCompletedMs() int64 {
 		return x.CompletedMs
 	}
 	return 0
+}
+
+func (x *BackupNote) GetByOlderRelease() bool {
+	if x != nil {
+		return x.ByOlderRelease
+	}
+	return false
 }
 
 // RestoredFrom names the backup from which a cluster was restored.
@@ -403,20 +419,22 @@ const file_shardstream_v1_backup_proto_rawDesc = "" +
 	"\x04step\"9\n" +
 	"\vBackupStart\x12\x16\n" +
 	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"q\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x96\x01\n" +
 	"\rBackupOutcome\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05rival\x18\x03 \x01(\tR\x05rival\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\"\xb7\x01\n" +
+	"max_age_ms\x18\x04 \x01(\x03R\bmaxAgeMs\x12#\n" +
+	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\"\xe1\x01\n" +
 	"\n" +
 	"BackupNote\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x16\n" +
 	"\x06series\x18\x02 \x01(\tR\x06series\x127\n" +
 	"\aoutcome\x18\x03 \x01(\v2\x1d.shardstream.v1.BackupOutcomeR\aoutcome\x12\x19\n" +
 	"\bfirst_ms\x18\x04 \x01(\x03R\afirstMs\x12!\n" +
-	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\"U\n" +
+	"\fcompleted_ms\x18\x05 \x01(\x03R\vcompletedMs\x12(\n" +
+	"\x10by_older_release\x18\x06 \x01(\bR\x0ebyOlderRelease\"U\n" +
 	"\fRestoredFrom\x12\x16\n" +
 	"\x06series\x18\x01 \x01(\tR\x06series\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +

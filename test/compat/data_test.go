@@ -16,14 +16,19 @@ import (
 
 var three = []string{"a", "b", "c"}
 
-// TestDataOfReleases lets each release store data, and opens that data with the program under test.
-// SHARDSTREAM_RELEASES names the releases' binaries.
-func TestDataOfReleases(t *testing.T) {
+// releases returns the releases' binaries, the oldest first, or skips the test.
+func releases(t *testing.T) []string {
 	binaries := strings.Fields(os.Getenv("SHARDSTREAM_RELEASES"))
 	if len(binaries) == 0 {
 		t.Skip("run `make test ONLY=releases`, or set SHARDSTREAM_RELEASES to the full paths of the releases' binaries")
 	}
-	for _, binary := range binaries {
+	return binaries
+}
+
+// TestDataOfReleases lets each release store data, and opens that data with the program under test.
+func TestDataOfReleases(t *testing.T) {
+	t.Parallel()
+	for _, binary := range releases(t) {
 		release := program(binary)
 		f := release.features(t)
 		run := func(name string, test func(*testing.T)) {

@@ -125,7 +125,7 @@ ifeq ($(UNKNOWN),)
 ## On request and in CI: open the data and the backups of each release, and compare the protos with each release's.
 test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%)
 	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
-	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^TestDataOfReleases$$' ./test/compat
+	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^(TestDataOfReleases|TestBehaviourOfReleases)$$' ./test/compat
 
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
 test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-$(OLDEST_HELD)

@@ -77,7 +77,7 @@ type Answer struct {
 	Problem    string   `json:"problem"`    // why the first unreadable shard failed
 	PauseMs    int      `json:"pauseMs"`    // the advised pause before the next step
 	// Saw has sentences about why this step has no match, and Warnings about values that the query probably
-	// misjudges. Only the step that examines the first records has them. They quote records, so they must not be logged.
+	// misjudges. Most need the sample of the first step. They quote records, so they must not be logged.
 	Saw      []string `json:"saw,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 }

@@ -121,13 +121,14 @@ func TestConstantLoadSettles(t *testing.T) {
 		s := newSim(t, r, rapid.IntRange(1, 12).Draw(t, "shards"))
 		s.run(drawSpread(t, "before"), time.Duration(rapid.IntRange(0, 200).Draw(t, "minutes"))*time.Minute)
 		load := drawSpread(t, "load")
-		from, splits := s.now, s.splits
+		from, splits, inherited := s.now, s.splits, len(s.open)
 		s.run(load, 12*time.Hour)
 		if s.last-from > 8*time.Hour {
 			t.Fatalf("load %v: the reshards do not end: %v", load, s)
 		}
 		// The shard of a busy key is split until it has nearly all demand of its origin.
-		if more := s.splits - splits; more > s.rules.MaxShards+(Tries+10)*len(load.keys) {
+		// Each shard that the earlier load left may be merged away, which makes room for another split.
+		if more := s.splits - splits; more > s.rules.MaxShards+inherited+(Tries+10)*len(load.keys) {
 			t.Fatalf("load %v: %d splits", load, more)
 		}
 		if full := len(s.open) >= s.rules.MaxShards; full {

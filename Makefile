@@ -24,7 +24,7 @@ MICROMAMBA = $(if $(shell command -v micromamba),micromamba create --yes --quiet
   $(error This target installs its tools below $(CACHE) with micromamba, which is not on your PATH. Install micromamba first))
 
 # $(call skip,REASON) skips the target, and `make test` repeats that at its end. With CI set, the target fails.
-skip = echo "NOTE: $@ is skipped: $1." && test -z "$$CI"$(if $(REPORTS), && echo "$1" >>$(REPORTS)/$@.skipped)
+skip = echo "NOTE: $@ is skipped: $1."$(if $(REPORTS), && echo "$1" >>$(REPORTS)/$@.skipped) && test -z "$$CI"
 
 # $(call help,PREFIX,FORMAT) prints the name and the help of each target, or of each part below PREFIX.
 help = awk -F: 'text && $$1 ~ /^$1[a-z0-9-]+$$/ { sub(/^$1/, ""); printf "$2", $$1, text } { text = sub(/^\#\# /, "") ? $$0 : "" }' \

@@ -105,7 +105,7 @@ test-npm: build $(NPM_LIBRARY)/package.json
 	@cd deploy/npm && $(OWN_NETWORK) npm test --silent
 endif
 
-## On request and in CI: install with pip and npm from a git URL, and use the fixture beside moto.
+## On request: install with pip and npm from a git URL, and use the fixture beside moto.
 test.install: $(if $(PYTHON),$(PYTHON_TOOLS)/installed)
 ifeq ($(and $(PYTHON),$(NPM)),)
 	@$(call skip,needs python3 and node)

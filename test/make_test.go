@@ -51,10 +51,26 @@ func TestMakeExplainsItself(t *testing.T) {
 		{"bench ONLY=search,queue", "ONLY=queues", true},
 		{"test ONLY=console NPM=", "Skipped, and why:\n  needs node and Chromium", false},
 		{"test ONLY=console NPM= CI=1", "needs node and Chromium", true},
+		{"test ONLY=console NPM= CI=1", "0 passed, 1 failed", true},
 		{"test ONLY=race RACE= CI=1", "needs a C compiler", true},
 	} {
 		if out, err := runMake(t, c.args); (err != nil) != c.fails || !strings.Contains(out, c.want) {
 			t.Errorf("make %s: %v, want %q in:\n%s", c.args, err, c.want, out)
 		}
+	}
+}
+
+func TestSummaryListsOnlyMissingTools(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "awk", "-v", "status=0", "-f", "../tools/make/skipped.awk")
+	cmd.Stdin = strings.NewReader(`{"Action":"pass","Package":"shardstream/a","Test":"TestGood"}
+{"Action":"output","Package":"shardstream/a","Test":"TestLong","Output":"    a_test.go:1: set SHARDSTREAM_LONG=1\n"}
+{"Action":"skip","Package":"shardstream/a","Test":"TestLong"}
+{"Action":"output","Package":"shardstream/a","Test":"TestShell","Output":"    a_test.go:2: needs fish\n"}
+{"Action":"skip","Package":"shardstream/a","Test":"TestShell"}
+{"Action":"pass","Package":"shardstream/a"}
+`)
+	const want = "\nSkipped, and why:\n  needs fish\n      a.TestShell\n\n1 passed, 0 failed, 2 skipped\n"
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+		t.Errorf("%v: got %q, want %q", err, out, want)
 	}
 }

@@ -25,9 +25,10 @@ type suite struct {
 }
 
 const (
-	goTestPassed = `^--- PASS: `
-	chaosProgram = "go run ./test/chaos/cmd/shardstream-chaos"
-	minio        = ".cache/lake/minio/bin"
+	goTestPassed  = `^--- PASS: `
+	gotestsumDone = `^DONE [1-9]\d* tests`
+	chaosProgram  = "go run ./test/chaos/cmd/shardstream-chaos"
+	minio         = ".cache/lake/minio/bin"
 
 	// leftToOthers matches the reasons of the tests that belong to another part, to a long form or to a benchmark.
 	leftToOthers = `make (test|test-long|test-outside|bench) ONLY=|make release-lists|make test-long. runs it|` +
@@ -46,7 +47,14 @@ func suites() []suite {
 		}
 	}
 	return []suite{
-		{name: "ci", command: ".ci/run", proof: `^DONE [1-9]\d* tests`, excused: leftToOthers},
+		{name: "ci", command: ".ci/run", proof: gotestsumDone, excused: leftToOthers},
+		{name: "repeats", command: "make test-long ONLY=repeats", proof: gotestsumDone, excused: leftToOthers},
+		{name: "portable", command: "make test ONLY=portable", proof: gotestsumDone, excused: leftToOthers},
+		{name: "install", command: "make test ONLY=install", proof: `\b[1-9]\d* passed`},
+		{
+			name: "upgrade-held", proof: gotestsumDone, excused: "no tests to run",
+			command: "make test ONLY=upgrade 'PREVIOUS=$(OLDEST_HELD)' 'UPGRADES=TestUpdateAndRollback|TestTwoReleases'",
+		},
 		part("test-outside", "oracles", ""),
 		part("test-outside", "clients", `SKIP: \S+/lifion\S*fanout `), // it always calls AWS
 		part("test-outside", "lake", `SKIP: TestBuckets/s3 `),         // the suite disasters runs it

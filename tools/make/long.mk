@@ -7,7 +7,7 @@ test-long:
 
 ## The suites of `make test` with all their seeds, rounds and sizes, and the race detector (half an hour).
 test-long.repeats:
-	@$(MAKE) --no-print-directory test SHORT= JOBS=1 ONLY=unit,conformance,console,cluster,chaos,model,sweep,race
+	@$(MAKE) --no-print-directory test SHORT= JOBS=1 ONLY=unit,conformance,console,cluster,chaos,model,sweep,race,releases
 
 ## The long form of the end-to-end tests: 100 rounds of kill -9, larger inputs (about ten minutes).
 test-long.e2e: clients

@@ -1,5 +1,11 @@
-# Prints what `make test` skipped, grouped by the reason. It reads the output of `go test -json`,
-# and files PART.skipped with one reason on each line.
+# Prints what `make test` skipped for lack of a tool, grouped by the reason, and then one line of totals. It reads the output of
+# `go test -json`, and files PART.skipped with one reason on each line. The variable status is the exit status of the parts.
+
+# The reasons of the tests that belong to another part, to a long form or to a benchmark.
+BEGIN {
+	elsewhere = "make (test|test-long|test-outside|bench) ONLY=|make release-lists|make test-long. runs it|"
+	elsewhere = elsewhere "SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)([^A-Z_]|$)"
+}
 
 function member(name) {
 	if (!match($0, "\"" name "\":\"([^\"\\\\]|\\\\.)*")) return ""
@@ -7,6 +13,8 @@ function member(name) {
 }
 
 function add(name, reason) {
+	skipped++
+	if (reason ~ elsewhere) return
 	sub(/^ *[^ ]+\.go:[0-9]+: (SKIPPED: )?/, "", reason)
 	sub(/\\n$/, "", reason)
 	if (reason == "") reason = "the test gives no reason"
@@ -29,7 +37,13 @@ FILENAME ~ /\.skipped$/ {
 	add(substr(member("Package"), length("shardstream/") + 1) "." test, said[member("Package"), member("Test")])
 }
 
+/"Action":"pass".*"Test":/ { passed++ }
+/"Action":"fail".*"Test":/ { failed++ }
+
 END {
-	print (count ? "\nSkipped, and why:" : "\nNothing was skipped.")
+	if (count) print "\nSkipped, and why:"
 	for (i = 1; i <= count; i++) print "  " reasons[i] "\n     " names[reasons[i]]
+	if (status) print "\nSome tests failed. Search the output above for \"=== FAIL\" and \"***\"."
+	if (status && !failed) failed = 1 # a build, or a suite that is not written in Go
+	printf "\n%d passed, %d failed, %d skipped\n", passed, failed, skipped
 }

@@ -39,13 +39,13 @@ test-quick: $(GOTESTSUM)
 	  $$($(UNITS) | grep -vE '/(test|cmd/shardstream)(/|$$)')
 
 # The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
-## * Run all tests in their short form, and list what was skipped.
+## * Run all tests in their short form, and list what a missing tool left out.
 test:
 	@reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
 	  $(MAKE) -k -j$(JOBS) REPORTS="$$reports" $(call parts,unit cluster e2e console model sweep conformance compat packages chaos); status=$$?; \
 	  test -n "$$(ls "$$reports")" || exit $$status; \
-	  awk -f tools/make/skipped.awk "$$reports"/*; \
-	  test $$status = 0 || { echo 'Some tests failed. Search the output above for "=== FAIL" and "***".'; exit 1; }
+	  awk -v status=$$status -f tools/make/skipped.awk "$$reports"/*; \
+	  test $$status = 0
 
 ## The tests of every package, and the simulations.
 test.unit: build $(GOTESTSUM)
@@ -105,17 +105,19 @@ PLAIN := $(PLAIN)|/(gateway/kinesis|gateway/channels/iceberg.*|test|test/(sim|de
 # It slows these tests down most.
 LARGE := TestScannedPutsMatchTheExactDecoder|TestShardListsCoverOnce|TestGetRecordsSize|TestLargeBatchIsSplitIntoEvents|TestDistinctNamesCostNothing
 LARGE := $(LARGE)|TestExportsGiveTheSheetOrStopWithACure
-# The gateway's models run only three seeds, and property tests a fifth of their cases.
-RACED = GOGC=400 SHARDSTREAM_SEEDS=3 RAPID_CHECKS=20 RAPID_STEPS=15 $(RACE_ENV) $(GOTEST) -race
+# The gateway's models run only three seeds, and property tests a fifth of their cases, as they do with -short.
+RACED = GOGC=400 SHARDSTREAM_SEEDS=3 $(if $(SHORT),,RAPID_CHECKS=20 RAPID_STEPS=15) $(RACE_ENV) $(GOTEST) -race
 
-## On request and in CI: the tests of most packages with the race detector.
+RACE_IN := .
+## On request: the tests of most packages with the race detector. RACE_IN=/broker selects those that CI runs.
 test.race: $(GOTESTSUM)
-	@$(if $(RACE),$(RACED) -skip '$(LARGE)|^TestSweep$$' $$($(UNITS) | grep -vE '$(PLAIN)'),$(call skip,needs a C compiler))
+	@$(if $(RACE),$(RACED) $(SHORT) -skip '$(LARGE)|^TestSweep$$' $$($(UNITS) | grep -vE '$(PLAIN)' | grep -E '$(RACE_IN)'),$(call skip,needs a C compiler))
 	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/recordlog)
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.
-## On request and in CI: test the code that macOS uses, on Linux, with the build tag portable.
+## On request: vet the code for Linux on arm64, and test the code that macOS uses, on Linux, with the build tag portable.
 test.portable: $(GOTESTSUM)
+	GOOS=linux GOARCH=arm64 $(GO) vet ./...
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/function ./cmd/internal/playground ./internal/child
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
 	  ./test/chaos/powerfs ./test/e2e ./test/cluster
@@ -123,14 +125,14 @@ test.portable: $(GOTESTSUM)
 ifeq ($(UNKNOWN),)
 # -parallel, because the clusters mostly wait for raft's snapshots.
 ## On request and in CI: open the data and the backups of each release, and compare the protos with each release's.
-test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%)
+test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%) | build $(GOTESTSUM)
 	for name in $(NAMES); do $(TOOL) buf breaking --against $(RELEASED)/tree-$$name || exit 1; done
-	SHARDSTREAM_RELEASES='$(BINARIES)' $(GO) test -v -count=1 -parallel 8 -timeout 20m -run '^(TestDataOfReleases|TestBehaviourOfReleases)$$' ./test/compat
+	SHARDSTREAM_RELEASES='$(BINARIES)' $(GOTEST_EACH) $(SHORT) -count=1 -parallel 8 -run '^(TestDataOfReleases|TestBehaviourOfReleases)$$' ./test/compat
 
+UPGRADES := TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
-test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-$(OLDEST_HELD)
-	SHARDSTREAM_BEFORE=$< SHARDSTREAM_100=$(lastword $^) $(GO) test -v -count=1 -timeout 20m -run '^(TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*)$$' \
-	  ./test/cluster ./test/e2e
+test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-$(OLDEST_HELD) | build $(GOTESTSUM)
+	SHARDSTREAM_BEFORE=$< SHARDSTREAM_100=$(lastword $^) $(GOTEST_EACH) -count=1 -run '^($(UPGRADES))$$' ./test/cluster ./test/e2e
 else
 test.releases test.upgrade:
 	@$(call skip,needs the commits of the releases (git fetch --unshallow))

@@ -117,7 +117,7 @@ func registerBroker(
 		known := state.Broker(broker.NodeId).GetIncarnation()
 		last := mark.lastIncarnation(known)
 		var held hold
-		if cfg.HoldUpgrade || mark.Hold.Level == state.HeldLevel() { // a forgotten flag must not end the way back
+		if cfg.HoldUpgrade || mark.Hold.Level == state.HeldLevel() { // a forgotten flag must not prevent a rollback
 			if held, err = mark.Hold.next(state, c.Clock.Wall()); err != nil {
 				return mark, err
 			}

@@ -38,12 +38,16 @@ func TestDataOfReleases(t *testing.T) {
 			})
 		}
 		run("cluster", func(t *testing.T) { takeOver(t, newSite(t, release, f, three...)) })
-		run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
+		if !testing.Short() || !f.mappings { // for later releases, hold/dev also replays raft's whole log
+			run("dev", func(t *testing.T) { takeOver(t, newSite(t, release, f)) })
+		}
 		if f.backups {
 			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
 		}
 		if f.mappings { // since 1.0.0, the oldest release whose level a broker can hold
-			run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
+			if !testing.Short() { // the upgrade tests also roll a cluster back
+				run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
+			}
 			run("hold/dev", func(t *testing.T) { goBack(t, newSite(t, release, f)) })
 			run("hold/backup", func(t *testing.T) { restoreHeldBackup(t, newSite(t, release, f)) })
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"shardstream/admin/lag"
@@ -39,7 +40,12 @@ func (c *bubbleCluster) mirror() mirrored {
 		Mirror: &pb.Mirror{Id: "id"}, SourceCreatedMs: sourceCreated * 1000,
 		Shards: []*pb.SourceShard{{Number: sourceShard, CreatedS: sourceCreated, Range: metadata.NewHashRange(stream.UniformRanges(1)[0])}},
 	}}}}).StreamId
-	c.await("the mirror is active", func() bool { return c.state().Stream(id).GetStatus() == pb.StreamStatus_STREAM_STATUS_ACTIVE })
+	for _, n := range c.nodes {
+		c.await("the mirror is active at "+n.name, func() bool {
+			return n.broker().meta.State().Stream(id).GetStatus() == pb.StreamStatus_STREAM_STATUS_ACTIVE
+		})
+	}
+	synctest.Wait() // until the replicas have that metadata
 	c.awaitHealthy()
 	return mirrored{c, &pb.ShardRef{StreamId: id, Shard: sourceShard}}
 }

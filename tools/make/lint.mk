@@ -11,11 +11,10 @@ check:
 
 GO_FILES = $(shell git ls-files -co --exclude-standard '*.go' | grep -v '\.pb\.go$$')
 
-## Check formatting, vet (also for macOS on arm64), staticcheck, protos and white space.
+## Check formatting, vet, staticcheck, protos and white space.
 lint.go:
 	@out=$$($(TOOL) gofumpt -l $(GO_FILES)); test -z "$$out" || { echo "not gofumpt-formatted (make format):"; echo "$$out"; exit 1; }
 	$(GO) vet ./...
-	GOOS=darwin GOARCH=arm64 $(GO) vet $$(GOOS=darwin $(GO) list ./... | grep -v /test/chaos) # the chaos tests need Linux
 	$(TOOL) staticcheck ./...
 	$(TOOL) buf lint
 	@rm -rf $(CACHE)/proto && mkdir -p $(CACHE)/proto && $(TOOL) buf generate -o $(CACHE)/proto \

@@ -115,9 +115,10 @@ test.race: $(GOTESTSUM)
 	@$(if $(RACE),$(RACED) -short -run '^TestSweep$$' ./broker/recordlog)
 
 # The tag is in GOFLAGS, so that it also applies to the program that the tests build.
-## On request: vet the code for Linux on arm64, and test the code that macOS uses, on Linux, with the build tag portable.
+## On request: vet the code for Linux and macOS on arm64, and test the code that macOS uses, on Linux, with the build tag portable.
 test.portable: $(GOTESTSUM)
 	GOOS=linux GOARCH=arm64 $(GO) vet ./...
+	GOOS=darwin GOARCH=arm64 $(GO) vet $$(GOOS=darwin $(GO) list ./... | grep -v /test/chaos) # the chaos tests need Linux
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST) -count=1 ./cmd/internal/work ./cmd/internal/function ./cmd/internal/playground ./internal/child
 	@GOFLAGS="$$GOFLAGS -tags=portable" $(GOTEST_EACH) -count=1 -run '^(TestRecordLog|TestDev|TestKillUnderLoad|TestWork.*|TestPlayground)$$' \
 	  ./test/chaos/powerfs ./test/e2e ./test/cluster

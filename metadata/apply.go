@@ -59,6 +59,10 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.removeStream(op.RemoveStream)
 	case *pb.Command_ProtectStream:
 		return d.protectStream(op.ProtectStream)
+	case *pb.Command_TrimStream:
+		return d.trimStream(op.TrimStream)
+	case *pb.Command_SetMaxSize:
+		return d.setMaxSize(op.SetMaxSize)
 	case *pb.Command_SetCompression:
 		return d.setCompression(op.SetCompression)
 	case *pb.Command_UndeleteStream:

@@ -171,6 +171,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
 		Mappings: s.GetMappings(), Compression: s.GetCompression(), Mirror: s.GetMirror(),
+		TrimmedBeforeMs: s.GetTrimmedBeforeMs(), MaxBytes: s.GetMaxBytes(),
 	}
 }
 

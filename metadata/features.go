@@ -57,6 +57,8 @@ const (
 	FeatureMappingQuotas = FeatureVerdicts
 	// FeatureBackupLevels is the feature level at which a backup command reports the level that it knows.
 	FeatureBackupLevels = 13
+	// FeatureDiskSpace is the feature level that adds trims, size limits, and groups for disks of different sizes.
+	FeatureDiskSpace = FeatureBackupLevels
 )
 
 // FeatureLevel is the feature level of this release.
@@ -124,6 +126,8 @@ func (s *State) CheckFeature(c *pb.Command) error {
 		newer, level = true, FeatureVerdicts
 	case *pb.Command_SetCompression:
 		newer, level = true, FeatureCompression
+	case *pb.Command_TrimStream, *pb.Command_SetMaxSize:
+		newer, level = true, FeatureDiskSpace
 	case *pb.Command_SetQuotas:
 		newer, level = true, FeatureQuotas
 	case *pb.Command_FinishUpgrade:
@@ -150,6 +154,9 @@ func (s *State) CheckFeature(c *pb.Command) error {
 	}
 	if c.GetNoteBackup().GetOutcome().GetFeatureLevel() != 0 {
 		newer, level = true, FeatureBackupLevels
+	}
+	if len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0 {
+		newer, level = true, FeatureDiskSpace
 	}
 	if !newer || s.AllHave(level) {
 		return nil

@@ -52,7 +52,7 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	if IsLedger(s) {
 		return 0 // only the queue leader knows which records of a ledger are obsolete
 	}
-	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs())
+	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
 }
 
 // LivedSince subtracts a duration from nowMs, skipping gaps. The result is in
@@ -191,6 +191,7 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	// Retention is at least a day, so records of the last day must not count as
 	// expired.
 	limit(&s.ExpiredBeforeMs, to-dayMs)
+	limit(&s.TrimmedBeforeMs, to) // or new records would count as trimmed
 	for _, times := range []*[]int64{&s.ModeChangesMs, &s.CountChangesMs, &s.EncryptionStartsMs, &s.EncryptionStopsMs} {
 		*times = slices.Clone(*times)
 		for i := range *times {

@@ -58,6 +58,8 @@ var newFeatures = map[uint32][]string{
 		"the rescue of records that only a follower still has",
 	},
 	metadata.FeatureBackupLevels: {
+		"stream trim, and size limits of streams",
+		"groups of brokers that follow the sizes of their disks",
 		"the warning about backups that an older release makes",
 	},
 }

@@ -1,0 +1,73 @@
+package metadata
+
+import (
+	"time"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A trim only moves the time of ExpiredBefore. So every reader treats trimmed records as expired, on every
+// replica and in the archive (I32).
+
+const (
+	// TrimLag is how far a trim must stay behind the cluster's time, because a new record's arrival time can be that far behind.
+	TrimLag = time.Second
+	// MinMaxBytes is the smallest size limit. A smaller number probably lacks its unit.
+	MinMaxBytes = 1 << 20
+)
+
+// TrimObstacle returns why nobody may trim a stream or limit its size, or "".
+func TrimObstacle(s *pb.Stream) string {
+	switch {
+	case s.GetProtected():
+		return "stream " + s.GetName() + " is protected: an operator can run 'shardstream stream unprotect " + s.GetName() + "'"
+	case s.GetMirror() != nil:
+		return "stream " + s.GetName() + " is a mirror, which keeps its records for the retention of its source: promote it first"
+	}
+	return ""
+}
+
+// trimmable returns a stream that clients see, or a refusal.
+func (d *draft) trimmable(id uint64) (*pb.Stream, *pb.CommandResult) {
+	s := d.Stream(id)
+	if s == nil || IsLedger(s) || IsDeleted(s) {
+		return nil, refuse(stream.NotFound, "the stream no longer exists")
+	}
+	return s, nil
+}
+
+func (d *draft) trimStream(c *pb.TrimStream) *pb.CommandResult {
+	s, refusal := d.trimmable(c.GetStreamId())
+	switch limit := c.GetForMaxBytes(); {
+	case refusal != nil:
+		return refusal
+	case limit != 0 && limit != s.GetMaxBytes():
+		return refuse(stream.Stale, "the size limit of stream %s has changed", s.GetName())
+	case limit == 0 && TrimObstacle(s) != "":
+		return refuse(stream.Invalid, "%s", TrimObstacle(s))
+	case c.GetBeforeMs() > d.now-TrimLag.Milliseconds():
+		return refuse(stream.Invalid, "a trim needs a time in the past, and the cluster time is %s", time.UnixMilli(d.now).UTC().Format(time.RFC3339))
+	case c.GetBeforeMs() > s.GetTrimmedBeforeMs():
+		d.editStream(s.GetId()).TrimmedBeforeMs = c.GetBeforeMs()
+	}
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+func (d *draft) setMaxSize(c *pb.SetMaxSize) *pb.CommandResult {
+	s, refusal := d.trimmable(c.GetStreamId())
+	switch limit := c.GetMaxBytes(); {
+	case refusal != nil:
+		return refusal
+	case limit != 0 && limit < MinMaxBytes:
+		return refuse(stream.Invalid, "a size limit must be at least 1 MiB")
+	case Tightens(s.GetMaxBytes(), limit) && TrimObstacle(s) != "":
+		return refuse(stream.Invalid, "%s", TrimObstacle(s))
+	case limit != s.GetMaxBytes():
+		d.editStream(s.GetId()).MaxBytes = limit
+	}
+	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+// Tightens reports whether a new size limit can delete records that the old one keeps. 0 is no limit.
+func Tightens(old, limit int64) bool { return limit != 0 && (old == 0 || limit < old) }

@@ -16,8 +16,8 @@ type Group []stream.NodeID
 // Groups returns the groups for these brokers, the oldest first. With fewer than GroupSize brokers,
 // there is one group of all.
 //
-// Each group spans as many zones as possible. Shards can be divided among the groups so that all
-// brokers have the same share, as far as the zones allow. Groups overlap only where that needs it,
+// Each group spans as many zones as possible. Shards can be divided among the groups so that each
+// broker has the share of its weight, as far as the zones allow. Groups overlap only where that needs it,
 // and there are at most as many groups as brokers.
 //
 // Groups keeps the previous groups where it can, and keeps together the brokers that remain of a group.
@@ -78,15 +78,7 @@ func newDivider(brokers []Broker) *divider {
 			seats += min(n, d.perZone)
 		}
 	}
-	// A large zone can't take an even share for each of its brokers. The smaller zones take what it leaves.
-	order := d.positions()
-	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(inZone[d.brokers[y].Zone], inZone[d.brokers[x].Zone]) })
-	d.room = make([]float64, len(brokers))
-	replicas := float64(d.size)
-	for done, i := range order {
-		d.room[i] = min(replicas/float64(len(order)-done), float64(d.perZone)/float64(inZone[d.brokers[i].Zone]))
-		replicas -= d.room[i]
-	}
+	d.room = shares(d.brokers, d.size, d.perZone)
 	return d
 }
 

@@ -13,6 +13,8 @@ type Shard struct {
 	Factor   int       // how many replicas the shard should have
 	Replicas []Replica // in the order of the Placer: the first is the preferred leader
 	Closed   bool      // the shard takes no more records; only FollowLoad reads it
+	Bytes    int64     // of one replica; 0 if unknown
+	Urgency  Urgency   // only Repair reads it
 }
 
 type Replica struct {

@@ -2,13 +2,12 @@ package placement
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"shardstream/stream"
 )
 
-// A Mover moves shards into groups, and from one group to another. A shard moves in two steps. First
+// A Mover moves shards into groups, and evens out the groups' numbers of shards. A shard moves in two steps. First
 // it gets all the replicas that it lacks in its new group. When those are in sync, the controller
 // drops the others. So the replicas of a shard show where it is going, and a move needs no other state.
 type Mover struct {
@@ -44,7 +43,7 @@ func NewMover(shards []Shard, groups []Group) *Mover {
 		for i, sh := range m.shards {
 			if len(sh.Replicas) > sh.Factor == moving {
 				m.homes[i] = -1
-				m.settle(i, m.homeOf(sh))
+				m.settle(i, m.groups.homeOf(sh, func(g int) float64 { return float64(-m.wants[g]) }))
 			}
 		}
 	}
@@ -53,15 +52,15 @@ func NewMover(shards []Shard, groups []Group) *Mover {
 }
 
 // homeOf returns a group in which all brokers have a replica of the shard, or -1. Of several groups, it
-// prefers those with most of the added replicas, and then the group that lacks most shards.
-func (m *Mover) homeOf(sh Shard) int {
+// prefers those with most of the added replicas, and then the group with the least load.
+func (x groupIndex) homeOf(sh Shard, load func(group int) float64) int {
 	added := Shard{Replicas: sh.Replicas[min(sh.Factor, len(sh.Replicas)):]}
 	best := -1
 	for _, r := range sh.Replicas {
-		for _, g := range m.groups.of[r.Node] {
-			nodes := m.groups.all[g]
-			if sh.overlap(nodes) == sh.Factor && (best < 0 || cmp.Or(
-				cmp.Compare(added.overlap(nodes), added.overlap(m.groups.all[best])), cmp.Compare(m.wants[g], m.wants[best])) > 0) {
+		for _, g := range x.of[r.Node] {
+			nodes := x.all[g]
+			if g != best && sh.overlap(nodes) == sh.Factor && (best < 0 || cmp.Or(
+				cmp.Compare(added.overlap(nodes), added.overlap(x.all[best])), cmp.Compare(load(best), load(g))) > 0) {
 				best = g
 			}
 		}
@@ -98,23 +97,18 @@ func (m *Mover) differs(even *Placer) bool {
 
 // Home returns the group that a shard is in or going to, or nil.
 func (m *Mover) Home(id stream.ShardID) Group {
-	i, ok := slices.BinarySearchFunc(m.shards, id, func(sh Shard, id stream.ShardID) int { return compareIDs(sh.ID, id) })
+	i, ok := m.find(id)
 	if !ok || m.homes[i] < 0 {
 		return nil
 	}
 	return m.groups.all[m.homes[i]]
 }
 
-// Moves returns the new replicas for shards that are in no group. With rebalance, shards then also leave
-// groups that have too many. Only shards for which movable returns true move. brokers, underway and
-// limits are as for Repair, except that the replicas of the last shard may exceed limits.Total.
+// Plan returns the moves of shards that are in no group. With rebalance, shards then also leave groups that have too
+// many. Only shards for which movable returns true move, and only to brokers that are listed and have room.
 //
 // A shard goes to a group that lacks shards. The moves that copy least come first.
-func (m *Mover) Moves(rebalance bool, movable func(stream.ShardID) bool, brokers []Broker, underway map[stream.NodeID]int, limits Limits) (places []Place) {
-	busy := maps.Clone(underway)
-	if busy == nil {
-		busy = make(map[stream.NodeID]int)
-	}
+func (m *Mover) Plan(rebalance bool, movable func(stream.ShardID) bool, brokers []Broker, space *Space) (moves []Relocation) {
 	brokers = sortBrokers(brokers)
 	var waiting []int
 	for i, sh := range m.shards {
@@ -122,7 +116,6 @@ func (m *Mover) Moves(rebalance bool, movable func(stream.ShardID) bool, brokers
 			waiting = append(waiting, i)
 		}
 	}
-	// A shard that must wait for a busy broker counts as moved too, so that no dearer move takes its place.
 	for _, stray := range []bool{true, false} {
 		for copies := 1; copies <= GroupSize; copies++ {
 			for k, i := range waiting {
@@ -130,37 +123,40 @@ func (m *Mover) Moves(rebalance bool, movable func(stream.ShardID) bool, brokers
 					continue
 				}
 				sh := m.shards[i]
-				g := m.destination(sh, copies, brokers)
+				g := m.destination(sh, copies, brokers, space)
 				if g < 0 {
 					continue
 				}
 				m.settle(i, g)
 				waiting[k] = -1
-				added := slices.DeleteFunc(slices.Clone(m.groups.all[g]), sh.has)
-				if slices.ContainsFunc(added, func(node stream.NodeID) bool { return busy[node] >= limits.PerBroker }) {
-					continue
-				}
-				for _, node := range added {
-					busy[node]++
-					places = append(places, Place{sh.ID, node})
-				}
-				if len(places) >= limits.Total {
-					return places
-				}
+				moves = append(moves, Relocation{sh, m.groups.all[g]})
 			}
 		}
 	}
-	return places
+	return moves
+}
+
+// Assume counts the moves that a Balancer has planned.
+func (m *Mover) Assume(moves []Relocation) {
+	for _, move := range moves {
+		if i, ok := m.find(move.ID); ok {
+			m.settle(i, slices.IndexFunc(m.groups.all, func(g Group) bool { return slices.Equal(g, move.To) }))
+		}
+	}
+}
+
+func (m *Mover) find(id stream.ShardID) (int, bool) {
+	return slices.BinarySearchFunc(m.shards, id, func(sh Shard, id stream.ShardID) int { return compareIDs(sh.ID, id) })
 }
 
 // destination returns a group that lacks shards, and that the shard reaches with this many copies to
 // brokers, or -1. It prefers the groups of the shard's stream, and then the group that lacks most.
-func (m *Mover) destination(sh Shard, copies int, brokers []Broker) int {
+func (m *Mover) destination(sh Shard, copies int, brokers []Broker, space *Space) int {
 	best := -1
 	for g, nodes := range m.groups.all {
 		if m.wants[g] <= 0 || len(nodes)-sh.overlap(nodes) != copies || slices.ContainsFunc(nodes, func(node stream.NodeID) bool {
 			_, takes := findBroker(brokers, node)
-			return !takes && !sh.has(node)
+			return !sh.has(node) && !(takes && space.fits(sh.Bytes, CopyLimit, node))
 		}) {
 			continue
 		}

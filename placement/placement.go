@@ -19,6 +19,7 @@ type Broker struct {
 	Zone     string // brokers without a zone share the zone ""
 	Replicas int    // how many replicas the broker has
 	Leaders  int    // how many shards have the broker as preferred leader
+	Weight   int64  // the broker's share is proportional to this; 0 for all brokers if their shares are equal
 }
 
 // Each group of a stream adds a round of messages and syncs to a PutRecords, so a stream gets only as
@@ -37,6 +38,8 @@ type Placer struct {
 	// SpreadLeaders rotates the order of the shards' brokers. That evens out the leaderships, and different
 	// brokers take over from one that fails. Otherwise all shards of a group have the group's order.
 	SpreadLeaders bool
+	// Space keeps new shards from full disks. The Placer only reads it.
+	Space *Space
 
 	groups  []Group
 	members [][]int  // for each group, the positions of its brokers in brokers
@@ -57,7 +60,7 @@ func NewPlacer(groups []Group, brokers []Broker) *Placer {
 
 // Place returns the nodes for new shards of one stream, each with its first leader first. open has
 // the groups of the stream's open shards. Each shard goes to the group with the fewest replicas. If the
-// stream has as many groups as it may use, Place considers only those.
+// stream has as many groups as it may use, Place considers only those, unless they lack room and another group has some.
 func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 	placed := make([][]stream.NodeID, shards)
 	if len(p.groups) == 0 {
@@ -74,8 +77,12 @@ func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 		}
 	}
 	a := assigner{brokers: p.brokers, pairs: make(map[pair]int)}
+	hasRoom := p.roomiest()
 	for i := range placed {
-		g := p.take(func(g int) bool { return f.allows(g, p.members[g]) })
+		g := p.take(func(g int) bool { return hasRoom[g] && f.allows(g, p.members[g]) })
+		if g < 0 {
+			g = p.take(func(g int) bool { return hasRoom[g] })
+		}
 		f.add(g, p.members[g])
 		placed[i], a.picks = p.groups[g], append(a.picks, p.members[g])
 	}
@@ -89,17 +96,37 @@ func (p *Placer) Place(shards int, open []Group) [][]stream.NodeID {
 	return placed
 }
 
-// take counts a shard for the allowed group that has the fewest replicas, and returns that group.
+// roomiest marks the groups below the high-water mark, or else those in which a replica fits, or else all. Clients can
+// create streams and reshard even if all disks are full, because an empty shard takes no space.
+func (p *Placer) roomiest() []bool {
+	if p.Space != nil {
+		for _, limit := range []float64{p.Space.HighWater, CopyLimit, blockedCopyLimit} {
+			hasRoom := make([]bool, len(p.groups))
+			for g, nodes := range p.groups {
+				hasRoom[g] = p.Space.fits(0, limit, nodes...)
+			}
+			if slices.Contains(hasRoom, true) {
+				return hasRoom
+			}
+		}
+	}
+	return slices.Repeat([]bool{true}, len(p.groups))
+}
+
+// take counts a shard for the allowed group that has the fewest replicas for its weight. It returns that group, or -1.
 func (p *Placer) take(allowed func(group int) bool) int {
-	best, least := -1, 0
+	best, least := -1, 0.0
 	for g, members := range p.members {
-		replicas := 0
+		replicas := 0.0
 		for _, i := range members {
-			replicas += p.brokers[i].Replicas
+			replicas += float64(p.brokers[i].Replicas) / p.brokers[i].weight()
 		}
 		if (best < 0 || replicas < least) && allowed(g) {
 			best, least = g, replicas
 		}
+	}
+	if best < 0 {
+		return best
 	}
 	for _, i := range p.members[best] {
 		p.brokers[i].Replicas++

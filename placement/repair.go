@@ -13,27 +13,30 @@ type Place struct {
 	Node  stream.NodeID
 }
 
-// Limits bounds the new replicas that Repair and Mover.Moves return.
+// Limits bounds the new replicas that Repair and Start return.
 type Limits struct {
-	Total     int // new replicas in one call
-	PerBroker int // replicas that a broker copies at a time, including those of earlier calls
+	Total     int    // new replicas in one call
+	PerBroker int    // replicas that a broker copies at a time, including those of earlier calls
+	Space     *Space // gets the copies that begin, and those that do not fit
 }
 
 // Repair returns new replicas for shards that have fewer than Factor replicas, not counting lost
-// replicas. Each call adds at most one replica to a shard. The shards that lack most come first.
+// replicas. Each call adds at most one replica to a shard. The most urgent shards come first, and then those that lack most.
 // brokers lists the brokers that may get replicas, and underway has the number of replicas that each
 // broker is still copying.
 //
 // A new replica goes to the zone that has the fewest replicas of the shard. There it goes to a broker
 // that is in a group with most of the other replicas, and then to the one with the fewest replicas. If
 // all such brokers are busy, the shard waits, because a replica elsewhere would have to move again.
+//
+// Brokers without room do not count. But a planned copy waits for room instead of going to a worse zone.
 func Repair(shards []Shard, groups []Group, brokers []Broker, underway map[stream.NodeID]int, limits Limits) []Place {
 	shards = slices.SortedFunc(slices.Values(shards), func(x, y Shard) int {
-		return cmp.Or(cmp.Compare(y.missing(), x.missing()), compareIDs(x.ID, y.ID))
+		return cmp.Or(cmp.Compare(y.Urgency, x.Urgency), cmp.Compare(y.missing(), x.missing()), compareIDs(x.ID, y.ID))
 	})
 	r := repairer{
 		groups: indexGroups(groups), brokers: sortBrokers(brokers),
-		busy: make(map[stream.NodeID]int), limit: limits.PerBroker,
+		busy: make(map[stream.NodeID]int), limit: limits.PerBroker, space: limits.Space,
 	}
 	for _, b := range brokers {
 		r.busy[b.Node] = underway[b.Node]
@@ -41,7 +44,7 @@ func Repair(shards []Shard, groups []Group, brokers []Broker, underway map[strea
 	var places []Place
 	for _, sh := range shards {
 		if sh.missing() <= 0 || len(places) >= limits.Total {
-			break
+			continue
 		}
 		if node, ok := r.place(sh); ok {
 			places = append(places, Place{sh.ID, node})
@@ -65,6 +68,7 @@ type repairer struct {
 	brokers []Broker              // sorted by node; the counts include the new replicas
 	busy    map[stream.NodeID]int // how many replicas each broker is copying
 	limit   int                   // a broker that copies this many replicas gets no more
+	space   *Space
 }
 
 func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
@@ -81,28 +85,44 @@ func (r *repairer) place(sh Shard) (stream.NodeID, bool) {
 			}
 		}
 	}
-	best := -1
-	for i, b := range r.brokers {
+	// Small differences of usage say less about the future than the number of replicas does.
+	fill := func(b *Broker) int { return int(20 * r.space.disk(b.Node).Usage()) }
+	isBetter := func(b, than *Broker) bool {
+		return than == nil || cmp.Or(
+			cmp.Compare(inZone[b.Zone], inZone[than.Zone]),
+			-cmp.Compare(mates[b.Node], mates[than.Node]),
+			compareBool(r.busy[b.Node] >= r.limit, r.busy[than.Node] >= r.limit),
+			cmp.Compare(fill(b), fill(than)),
+			cmp.Compare(b.Replicas, than.Replicas),
+			cmp.Compare(b.Leaders, than.Leaders)) < 0
+	}
+	var ideal, best *Broker // of all brokers, and of those with room
+	for i := range r.brokers {
+		b := &r.brokers[i]
 		// Lost replicas count here, because they may come back.
 		if slices.ContainsFunc(sh.Replicas, func(old Replica) bool { return old.Node == b.Node }) {
 			continue
 		}
-		if best < 0 || cmp.Or(
-			cmp.Compare(inZone[b.Zone], inZone[r.brokers[best].Zone]),
-			-cmp.Compare(mates[b.Node], mates[r.brokers[best].Node]),
-			compareBool(r.busy[b.Node] >= r.limit, r.busy[r.brokers[best].Node] >= r.limit),
-			cmp.Compare(b.Replicas, r.brokers[best].Replicas),
-			cmp.Compare(b.Leaders, r.brokers[best].Leaders)) < 0 {
-			best = i
+		if isBetter(b, ideal) {
+			ideal = b
+		}
+		if r.space.fits(sh.Bytes, r.space.limitFor(sh, b.Node), b.Node) && (b == ideal || isBetter(b, best)) {
+			best = b
 		}
 	}
-	if best < 0 || r.busy[r.brokers[best].Node] >= r.limit {
+	switch {
+	case ideal == nil:
+		return "", false
+	case best == nil, sh.Urgency == Planned && inZone[best.Zone] > inZone[ideal.Zone]:
+		r.space.await(sh.Bytes, r.space.limitFor(sh, ideal.Node), ideal.Node)
+		return "", false
+	case r.busy[best.Node] >= r.limit:
 		return "", false
 	}
-	b := &r.brokers[best]
-	b.Replicas++
-	r.busy[b.Node]++
-	return b.Node, true
+	best.Replicas++
+	r.busy[best.Node]++
+	r.space.reserve(sh.Bytes, best.Node)
+	return best.Node, true
 }
 
 func compareBool(x, y bool) int {

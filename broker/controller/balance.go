@@ -50,7 +50,9 @@ func (p *planner) balance() {
 }
 
 // rebalancing reports whether an operator has asked for a rebalance.
-func (p *planner) rebalancing() bool { return p.state.Cluster().GetRebalancingSinceMs() != 0 }
+func (p *planner) rebalancing() bool {
+	return p.view.dryRun || p.state.Cluster().GetRebalancingSinceMs() != 0
+}
 
 // awaitsBroker reports whether a broker is down that will probably return soon. Until then,
 // its shards can't move, and it can't get its share.

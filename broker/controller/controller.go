@@ -47,7 +47,10 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// SpreadLeaders keeps leaderships evenly spread at any load. By default they follow the load.
 	SpreadLeaders bool
-	OnDemand      ondemand.Rules
+	// HighWater is the usage above which a disk gets no new shards. With AutoBalance, shards also leave such a disk.
+	HighWater   float64
+	AutoBalance bool
+	OnDemand    ondemand.Rules
 	// Holds reports whether this node's disk has replicas of a stream.
 	Holds func(stream uint64) bool
 	// Lag returns this node's scheduling lag. Nil means that the node has no lag.
@@ -81,10 +84,14 @@ type controller struct {
 	sessions       map[string]uint64 // number of each node's newest session
 	lastSession    uint64            // number of the newest session
 	frames         frameKeeper
-	healthChanged  bool // a broker's health has changed since the last plan
+	healthChanged  bool // a broker's health or disk usage has changed since the last plan
 	voters         voterKeeper
+	disks          diskTable
+	rebalance      rebalanceStart
 	loads          map[string]*pb.BrokerLoad // of each node's last beat; nil if its release is older
 	groups         placement.LeaderGroups    // of the last plan that could balance; nil before the first
+
+	outlook atomic.Pointer[outlook] // of the last full plan that knew the disks
 
 	votersLock chan struct{}          // capacity 1: held while a voter changes or a broker is removed
 	votersWait atomic.Pointer[string] // why the next change of the voters waits; "" or nil if none waits
@@ -165,6 +172,7 @@ func newController(ctl *link.Control, servers raftServers, cfg Config, previousL
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
 		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64), loads: make(map[string]*pb.BrokerLoad),
 		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
+		disks: newDiskTable(now),
 	}
 }
 
@@ -336,6 +344,12 @@ func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.St
 		c.full.begin(c, func() planOutcome {
 			began := time.Now()
 			p := fullPlan(state, view)
+			if p.outlook != nil {
+				c.outlook.Store(p.outlook)
+			}
+			if p.aborts > 0 {
+				c.cfg.Logger.Warn("aborting unfinished copies, because they would fill their disks", "replicas", p.aborts)
+			}
 			out := planOutcome{state: state, next: p.next, took: time.Since(began), balanced: p.balances}
 			if waiting && len(state.Brokers()) > 1 {
 				out.next = min(out.next, time.Second)
@@ -348,11 +362,18 @@ func (c *controller) plan(ctx context.Context, now time.Time, state *metadata.St
 // view returns what a plan needs besides the state. waiting reports whether leaderships
 // may have to move later although the state does not change.
 func (c *controller) view(now time.Time, state *metadata.State) (view planView, waiting bool) {
+	view, waiting = c.sharedView(now, state)
+	view.balance = now.Sub(c.balancedAt) >= balanceEvery || c.leadersDue || state.Cluster().GetRebalancingSinceMs() != 0
+	return view, waiting || !view.balance
+}
+
+// sharedView is the part of view that any goroutine may call.
+func (c *controller) sharedView(now time.Time, state *metadata.State) (view planView, waiting bool) {
 	view = planView{
 		nowMs: c.control.Clock.ClusterMs(), replaceAfter: c.cfg.ReplaceAfter, holds: c.cfg.Holds,
 		inRaft:   c.inRaft(),
 		eligible: make(map[string]bool), health: make(map[string]link.Health), away: make(map[string]time.Duration),
-		balance: now.Sub(c.balancedAt) >= balanceEvery || c.leadersDue || state.Cluster().GetRebalancingSinceMs() != 0,
+		highWater: c.cfg.HighWater, autoBalance: c.cfg.AutoBalance,
 	}
 	view.startedMs = view.nowMs - now.Sub(c.cfg.started).Milliseconds()
 	c.mu.Lock()
@@ -363,7 +384,10 @@ func (c *controller) view(now time.Time, state *metadata.State) (view planView, 
 		view.away[b.NodeId] = c.detector.away(b.NodeId, now)
 		waiting = waiting || b.State == pb.BrokerState_BROKER_STATE_LIVE && !view.eligible[b.NodeId]
 	}
-	return view, waiting || !view.balance
+	c.rebalance.follow(state)
+	view.rebalance = c.rebalance
+	view.disks, view.awaitsDisks = c.disks.current(now, state, view.nowMs)
+	return view, waiting
 }
 
 // carryOut proposes a plan's commands one after the other. It returns out, and sets

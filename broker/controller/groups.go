@@ -15,10 +15,11 @@ import (
 // chooseGroups sets p.groups for the brokers that stay in the cluster, and stores them if they have
 // changed. Up to three brokers are one group, which needs no record.
 func (p *planner) chooseGroups() {
+	p.chooseWeights()
 	var brokers []placement.Broker
 	for _, b := range p.state.Brokers() {
 		if p.brokerStays(b.NodeId) {
-			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone})
+			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Weight: placement.WeightOf(p.weights, b.NodeId)})
 		}
 	}
 	stored := metadata.Groups(p.state.Cluster())
@@ -28,8 +29,21 @@ func (p *planner) chooseGroups() {
 		previous = p.groupsInUse()
 	}
 	p.groups = placement.Groups(previous, brokers)
-	if stores && (!slices.EqualFunc(p.groups, stored, slices.Equal) || p.halted() && p.rebalancing()) {
+	reweighed := !maps.Equal(p.weights, p.state.Cluster().GetGrouping().GetWeights())
+	if stores && (reweighed || !slices.EqualFunc(p.groups, stored, slices.Equal) || p.halted() && p.rebalancing()) {
 		p.storeGroups("")
+	}
+}
+
+// chooseWeights sets p.weights. Only a rebalance changes them, because other files can take a disk's capacity for a while,
+// and new groups make shards move.
+func (p *planner) chooseWeights() {
+	p.weights = p.state.Cluster().GetGrouping().GetWeights()
+	if !p.rebalancing() || p.view.awaitsDisks || p.awaitsBroker() || p.copying() > 0 || !p.state.AllHave(metadata.FeatureDiskSpace) {
+		return
+	}
+	if capacities := p.capacities(); placement.SizesMatter(p.storedBytes, capacities) {
+		p.weights = placement.Weights(p.weights, capacities)
 	}
 }
 
@@ -52,7 +66,7 @@ func (p *planner) groupsInUse() []placement.Group {
 }
 
 func (p *planner) storeGroups(haltedBy string) {
-	p.grouping = &pb.Grouping{HaltedBy: haltedBy}
+	p.grouping = &pb.Grouping{HaltedBy: haltedBy, Weights: p.weights}
 	for _, g := range p.groups {
 		p.grouping.Groups = append(p.grouping.Groups, &pb.BrokerGroup{NodeIds: metadata.NodeIDs(g)})
 	}

@@ -13,7 +13,8 @@ import (
 // loadCounter counts each broker's replicas and preferred leaderships. It follows the differences between
 // the states that it gets, so placing a stream does not visit the others. The zero value is ready for use.
 type loadCounter struct {
-	spreadLeaders atomic.Bool // Config.SpreadLeaders: the order of new replicas evens out the leaderships
+	spreadLeaders atomic.Bool                     // Config.SpreadLeaders: the order of new replicas evens out the leaderships
+	space         atomic.Pointer[placement.Space] // nil if no disk is known
 
 	mu                sync.Mutex // guards the fields below
 	seen              *metadata.State
@@ -27,7 +28,10 @@ func (l *loadCounter) liveBrokers(state *metadata.State) (live []placement.Broke
 	l.followLocked(state)
 	for _, b := range state.Brokers() {
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE {
-			live = append(live, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Replicas: l.replicas[b.NodeId], Leaders: l.leaders[b.NodeId]})
+			live = append(live, placement.Broker{
+				Node: stream.NodeID(b.NodeId), Zone: b.Zone, Replicas: l.replicas[b.NodeId], Leaders: l.leaders[b.NodeId],
+				Weight: placement.WeightOf(state.Cluster().GetGrouping().GetWeights(), b.NodeId),
+			})
 		}
 	}
 	return live

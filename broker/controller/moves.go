@@ -2,6 +2,7 @@ package controller
 
 import (
 	"slices"
+	"time"
 
 	"shardstream/broker/link"
 	"shardstream/metadata"
@@ -10,21 +11,54 @@ import (
 	"shardstream/stream"
 )
 
-// regroupsPerNode replaces addsPerNode for the moves that no operator has asked for.
-const regroupsPerNode = 4
+const (
+	// regroupsPerNode replaces addsPerNode for the moves that no operator has asked for.
+	regroupsPerNode = 4
+	// reliefCalm is how long no broker must have come or gone before shards leave a filling disk.
+	reliefCalm = 30 * time.Second
+)
 
 // moveShards starts moves of shards between brokers. It only adds replicas; finishMove drops the old ones.
-// Shards move into groups by themselves. They move to emptier groups only during a rebalance.
+// By themselves, shards move into groups and away from disks above the high-water mark. A rebalance evens out all groups.
 func (p *planner) moveShards() {
-	switch {
-	case p.rebalancing():
-		p.startMoves(addsPerNode, func(*pb.Shard) bool { return true })
-		if p.copying() == 0 && !p.awaitsBroker() && len(p.commands()) == 0 {
+	if p.rebalancing() {
+		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), addsPerNode)
+		if p.copying() == 0 && !p.awaitsBroker() && len(p.commands())+len(p.waitingMoves) == 0 {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: true, SinceMs: p.state.Cluster().GetRebalancingSinceMs()}}})
 		}
-	case len(p.groups) > 1 && slices.ContainsFunc(p.steady, p.regroups) && p.mayRegroup():
-		p.startMoves(regroupsPerNode, p.regroups)
+		return
 	}
+	// The groups must be stored, and repairs come first.
+	if len(p.groups) < 2 || p.state.Cluster().GetGrouping() == nil || p.grouping != nil || len(p.places) > 0 {
+		return
+	}
+	regroups := slices.ContainsFunc(p.steady, p.regroups) && p.mayRegroup()
+	goal := placement.Goal{Shedding: p.shedding(), Regroups: func(id stream.ShardID) bool { return regroups && p.regroups(p.shardOf(id)) }}
+	if regroups || len(goal.Shedding) > 0 {
+		p.startMoves(p.planMoves(goal), regroupsPerNode)
+	}
+}
+
+func (p *planner) shardOf(id stream.ShardID) *pb.Shard {
+	return p.state.Shard(uint64(id.Stream), id.Number)
+}
+
+// shedding returns the brokers from which shards should move now, because their disks are above the high-water mark.
+func (p *planner) shedding() (nodes []stream.NodeID) {
+	for node, report := range p.view.disks {
+		mark := p.view.highWater
+		if report.EvictBeforeMs != 0 { // the archive makes room without a copy, as long as it keeps up
+			mark = placement.CopyLimit
+		}
+		if p.view.autoBalance && report.disk().Usage() > mark {
+			nodes = append(nodes, stream.NodeID(node))
+		}
+	}
+	// While a broker is down, its repair may need the room.
+	if len(nodes) == 0 || p.awaitsBroker() || !p.calmFor(reliefCalm) {
+		return nil
+	}
+	return nodes
 }
 
 // regroups reports whether a shard is in no group, and should move to one.
@@ -32,41 +66,89 @@ func (p *planner) regroups(shard *pb.Shard) bool {
 	return !metadata.InGroup(shard, p.groups) && metadata.Regroups(p.state.Stream(shard.StreamId), shard)
 }
 
-// mayRegroup reports whether the groups are stored, nothing is being repaired, and all brokers have been
-// well for some time. That time lets an operator finish an update, or add more brokers, before shards move.
+// mayRegroup reports whether all brokers have been well for some time.
 func (p *planner) mayRegroup() bool {
-	if p.state.Cluster().GetGrouping() == nil || p.grouping != nil || p.halted() || len(p.places) > 0 {
-		return false
-	}
-	calm := min(p.view.replaceAfter, defaultReplaceAfter)
-	wait := int64(0)
 	for node, b := range p.brokers {
+		health := p.view.health[node]
+		if p.view.disks[node].DiskReport != nil {
+			health.Crowded = false // the sizes decide
+		}
 		switch {
 		case b.State == pb.BrokerState_BROKER_STATE_GONE:
-		case b.State != pb.BrokerState_BROKER_STATE_LIVE, b.Maintenance, p.givenUp[node], p.view.health[node] != link.Health{}:
+		case b.State != pb.BrokerState_BROKER_STATE_LIVE, b.Maintenance, p.givenUp[node], health != link.Health{}:
 			return false
-		default:
-			wait = max(wait, (calm - unchanged(p.state, b, p.view.nowMs)).Milliseconds())
 		}
 	}
-	return p.dueOrSchedule(p.view.nowMs + wait)
+	return !p.halted() && p.calmFor(defaultReplaceAfter)
 }
 
-// startMoves adds the replicas for the next moves of those shards that need no other change, and for which
-// may returns true.
-func (p *planner) startMoves(perNode int, may func(*pb.Shard) bool) {
-	movable := make(map[stream.ShardID]*pb.Shard)
-	for _, shard := range p.steady {
-		// A replica on a full disk can't catch up, and the move relieves that disk.
-		if may(shard) && canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.full(r.NodeId) }) {
-			movable[metadata.ShardID(shard)] = shard
+// calmFor reports whether no broker has changed its state for a time, or for replaceAfter if that is shorter. That
+// lets an operator finish an upgrade, or add more brokers, before shards move.
+func (p *planner) calmFor(calm time.Duration) bool {
+	var wait time.Duration
+	for _, b := range p.brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_GONE {
+			wait = max(wait, min(calm, p.view.replaceAfter)-unchanged(p.state, b, p.view.nowMs))
 		}
 	}
-	brokers, underway := p.targets()
+	return p.dueOrSchedule(p.view.nowMs + wait.Milliseconds())
+}
+
+// planMoves returns the moves that reach a goal, of the shards that need no other change.
+func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
+	movable := make(map[stream.ShardID]bool)
+	for _, shard := range p.steady {
+		// A replica on a full disk can't catch up, and the move relieves that disk.
+		lags := func(r *pb.Replica) bool { return !p.healthy(shard, r) && !p.full(r.NodeId) }
+		movable[metadata.ShardID(shard)] = canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, lags)
+	}
+	goal.HighWater = p.view.highWater
+	goal.Movable = func(id stream.ShardID) bool { return movable[id] && !p.hasMoved(p.shardOf(id)) }
+	goal.Brokers, _ = p.targets()
+	bySize := p.balancer().Plan(goal)
+
+	p.mover().Assume(bySize)
+	isLight := func(id stream.ShardID) bool {
+		return movable[id] && !p.balancer().Decides(id) && (goal.Rebalance || goal.Regroups(id))
+	}
+	// Equal numbers of shards would overload the small ones among disks of different sizes.
+	evensCounts := goal.Rebalance && (len(p.weights) == 0 || !placement.SizesMatter(p.storedBytes, p.capacities()))
+	return append(bySize, p.mover().Plan(evensCounts, isLight, goal.Brokers, p.space)...)
+}
+
+// hasMoved reports whether a shard has reached a group during the running rebalance.
+func (p *planner) hasMoved(shard *pb.Shard) bool {
+	first := p.view.rebalance.firstReplica
+	isNew := func(r *pb.Replica) bool { return r.Id >= first }
+	return first != 0 && slices.ContainsFunc(shard.Replicas, isNew) && metadata.InGroup(shard, p.groups)
+}
+
+// rebalanceStart notes where a rebalance began. It is zero without one.
+type rebalanceStart struct {
+	sinceMs      int64
+	brokers      int
+	firstReplica uint64 // the id of the first replica that was created since
+}
+
+// follow begins again if a broker has joined, which needs its share of the moved shards too.
+func (r *rebalanceStart) follow(state *metadata.State) {
+	switch since, brokers := state.Cluster().GetRebalancingSinceMs(), len(state.Brokers()); {
+	case since == 0:
+		*r = rebalanceStart{}
+	case since != r.sinceMs || brokers != r.brokers:
+		*r = rebalanceStart{since, brokers, state.Cluster().GetNextReplicaId()}
+	}
+}
+
+// startMoves adds the replicas of those moves that can begin now.
+func (p *planner) startMoves(moves []placement.Relocation, perNode int) {
+	_, underway := p.targets()
+	limits := placement.Limits{Total: itemsPerCommand - len(p.places) - placement.GroupSize, PerBroker: perNode, Space: p.space}
+	var places []placement.Place
+	places, p.waitingMoves = placement.Start(moves, underway, limits)
 	moving := make(map[stream.ShardID]bool)
-	for _, place := range p.mover().Moves(p.rebalancing(), func(id stream.ShardID) bool { return movable[id] != nil },
-		brokers, underway, placement.Limits{Total: itemsPerCommand - len(p.places) - placement.GroupSize, PerBroker: perNode}) {
-		p.addReplica(movable[place.Shard], place.Node)
+	for _, place := range places {
+		p.addReplica(p.shardOf(place.Shard), place.Node)
 		moving[place.Shard] = true
 	}
 	// No shard may be in two commands of a plan.
@@ -77,27 +159,38 @@ func (p *planner) startMoves(perNode int, may func(*pb.Shard) bool) {
 
 // mover returns the plan's Mover. Only a plan that has something to move pays for it.
 func (p *planner) mover() *placement.Mover {
-	if p.shardMover != nil {
-		return p.shardMover
+	if p.shardMover == nil {
+		p.shardMover = placement.NewMover(p.placedShards(), p.groups)
 	}
-	var shards []placement.Shard
-	for _, s := range p.state.Streams() {
-		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
-			continue
-		}
-		for _, shard := range p.state.Shards(s.Id) {
-			if len(shard.Replicas) == 0 {
-				continue
-			}
-			placed := placement.Shard{ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Replicas: make([]placement.Replica, len(shard.Replicas))}
-			for i, r := range shard.Replicas {
-				placed.Replicas[i] = placement.Replica{Node: stream.NodeID(r.NodeId), Lost: !p.staysIn(shard, r)}
-			}
-			shards = append(shards, placed)
-		}
-	}
-	p.shardMover = placement.NewMover(shards, p.groups)
 	return p.shardMover
+}
+
+// balancer is like mover for the plan's Balancer.
+func (p *planner) balancer() *placement.Balancer {
+	if p.shardBalancer == nil {
+		p.shardBalancer = placement.NewBalancer(p.placedShards(), p.groups, p.capacities())
+	}
+	return p.shardBalancer
+}
+
+func (p *planner) placedShards() (shards []placement.Shard) {
+	for shard := range p.storedShards {
+		placed := placement.Shard{ID: metadata.ShardID(shard), Factor: int(shard.ReplicationFactor), Bytes: p.sizeOf(shard)}
+		placed.Replicas = make([]placement.Replica, len(shard.Replicas))
+		for i, r := range shard.Replicas {
+			placed.Replicas[i] = placement.Replica{Node: stream.NodeID(r.NodeId), Lost: !p.staysIn(shard, r)}
+		}
+		shards = append(shards, placed)
+	}
+	return shards
+}
+
+// home returns the group that a shard is in or going to, or nil.
+func (p *planner) home(id stream.ShardID) placement.Group {
+	if p.balancer().Decides(id) {
+		return p.balancer().Home(id)
+	}
+	return p.mover().Home(id)
 }
 
 // finishMove plans the next step of a shard that has replicas in a whole group and elsewhere. It waits
@@ -107,7 +200,10 @@ func (p *planner) finishMove(shard *pb.Shard) bool {
 	if len(shard.Replicas) <= int(shard.ReplicationFactor) || len(p.groups) < 2 || p.state.HasHole(shard) {
 		return false
 	}
-	home := p.mover().Home(metadata.ShardID(shard))
+	if p.view.awaitsDisks { // the sizes decide which replica leaves
+		return true
+	}
+	home := p.home(metadata.ShardID(shard))
 	if home == nil {
 		return false
 	}

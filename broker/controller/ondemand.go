@@ -12,7 +12,6 @@ import (
 	"shardstream/metadata"
 	"shardstream/placement/ondemand"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // notePause is the smallest number of intervals between two commands that store the
@@ -252,18 +251,10 @@ func (c *controller) reshardOnDemand(ctx context.Context, name string, re *pb.Re
 
 // ReportLoads receives the write loads of the on-demand shards that a node leads.
 func (s *Service) ReportLoads(_ context.Context, report *pb.LoadReport) (*pb.LoadReportAnswer, error) {
-	const op = "broker.ReportLoads"
-	if err := s.sameCluster(op, report.ClusterId); err != nil {
-		return nil, err
-	}
-	c, err := s.leading(op)
+	c, err := s.forReport("broker.ReportLoads", report)
 	if err != nil {
 		return nil, err
 	}
-	state := c.control.Meta.State()
-	if known := state.Broker(report.NodeId); known.GetIncarnation() != report.Incarnation {
-		return nil, stream.Errorf(stream.Stale, op, "node %s is not registered in incarnation %d", report.NodeId, report.Incarnation)
-	}
-	c.scaler.addReport(state, report, c.control.Clock.ClusterMs())
+	c.scaler.addReport(c.control.Meta.State(), report, c.control.Clock.ClusterMs())
 	return &pb.LoadReportAnswer{}, nil
 }

@@ -21,6 +21,8 @@ const (
 	addsPerNode = 16
 	// itemsPerCommand bounds the size of a raft entry: an item has about 30 bytes.
 	itemsPerCommand = 20_000
+	// retryShortage is the time between two plans while copies wait for space.
+	retryShortage = 5 * time.Second
 )
 
 // planView is what a plan needs besides the metadata. The maps are by node.
@@ -39,12 +41,21 @@ type planView struct {
 	balance bool
 	// leaders returns those moves. If it is nil, the preferred leaders lead.
 	leaders func([]placement.Shard) []placement.Move
+
+	disks       map[string]diskReport
+	awaitsDisks bool    // a running broker has not reported its disk yet, so no copy may begin
+	highWater   float64 // see Config
+	autoBalance bool    // shards leave disks above highWater by themselves
+	rebalance   rebalanceStart
+	dryRun      bool // plan as if an operator had asked for a rebalance
 }
 
 type planned struct {
 	commands []*pb.Command
 	next     time.Duration // time until the next plan, if the state does not change
 	balances bool          // the plan moves leaderships to balance them
+	aborts   int           // copies that no longer fit
+	outlook  *outlook      // nil while the disks are unknown
 }
 
 // fullPlan compares the metadata with what it should be, and returns the commands that close the
@@ -55,6 +66,26 @@ type planned struct {
 // shard is in two commands of a plan.
 func fullPlan(state *metadata.State, view planView) planned {
 	p := newPlanner(state, view)
+	p.examine()
+	p.balance()
+	var left *outlook
+	if view.awaitsDisks {
+		p.next = min(p.next, time.Second)
+	} else {
+		p.repair()
+		p.moveShards()
+		left = &outlook{p.space, p.waitingMoves}
+	}
+	if len(p.space.Shortages()) > 0 {
+		p.next = min(p.next, retryShortage)
+	}
+	p.purge()
+	return planned{commands: p.commands(), next: p.next, balances: len(p.balanceMoves) > 0, aborts: len(p.aborted), outlook: left}
+}
+
+// examine plans the changes of brokers and streams, and those of shards that need no new replica.
+func (p *planner) examine() {
+	state := p.state
 	p.beginStops()
 	p.giveUpBrokers()
 	p.repeatStops()
@@ -68,17 +99,13 @@ func fullPlan(state *metadata.State, view planView) planned {
 	// Placement sorts the shards by id. That costs little if they are sorted already.
 	slices.SortFunc(p.changeable, func(x, y *pb.Stream) int { return cmp.Compare(x.Id, y.Id) })
 	p.countReplicas()
+	p.measureSpace()
 	p.chooseGroups()
 	for _, s := range p.changeable {
 		for _, shard := range state.Shards(s.Id) {
 			p.shard(shard)
 		}
 	}
-	p.repair()
-	p.balance()
-	p.moveShards()
-	p.purge()
-	return planned{commands: p.commands(), next: p.next, balances: len(p.balanceMoves) > 0}
 }
 
 func newPlanner(state *metadata.State, view planView) *planner {
@@ -111,8 +138,15 @@ type planner struct {
 	incomplete []*pb.Shard     // shards that need another replica
 	steady     []*pb.Shard     // shards that need no change
 
-	groups     []placement.Group // of the brokers that stay; only the full plan sets them
-	shardMover *placement.Mover  // see mover
+	groups        []placement.Group   // of the brokers that stay; only the full plan sets them
+	shardMover    *placement.Mover    // see mover
+	weights       map[string]int64    // of the groups
+	shardBalancer *placement.Balancer // see balancer
+	waitingMoves  []placement.Relocation
+
+	space       *placement.Space // nil if no disk is known
+	storedBytes int64            // of one replica of each shard
+	aborted     map[uint64]bool  // ids of the copies that no longer fit
 
 	// These are the planned changes, in the order of their commands.
 	urgent        []*pb.Command
@@ -370,6 +404,7 @@ func (p *planner) shard(shard *pb.Shard) {
 			p.incomplete = append(p.incomplete, shard)
 		}
 	case p.moveLeader(shard):
+	case p.abortCopies(shard):
 	case p.replaceSuspect(shard):
 	case p.raiseFactor(shard):
 	case p.finishMove(shard):

@@ -15,7 +15,7 @@ func (p *planner) repair() {
 	var shards []placement.Shard
 	byID := make(map[stream.ShardID]*pb.Shard, len(p.incomplete))
 	for _, shard := range p.incomplete {
-		s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard)}
+		s := placement.Shard{ID: metadata.ShardID(shard), Factor: neededReplicas(shard), Bytes: p.sizeOf(shard), Urgency: p.urgency(shard)}
 		for _, r := range shard.Replicas {
 			if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
 				continue // the broker has lost this replica, and can get a new replica
@@ -30,7 +30,8 @@ func (p *planner) repair() {
 		byID[s.ID] = shard
 	}
 	brokers, underway := p.targets()
-	for _, place := range placement.Repair(shards, p.groups, brokers, underway, placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode}) {
+	limits := placement.Limits{Total: itemsPerCommand, PerBroker: addsPerNode, Space: p.space}
+	for _, place := range placement.Repair(shards, p.groups, brokers, underway, limits) {
 		p.addReplica(byID[place.Shard], place.Node)
 	}
 }
@@ -44,9 +45,13 @@ func (p *planner) addReplica(shard *pb.Shard, node stream.NodeID) {
 func (p *planner) targets() (brokers []placement.Broker, underway map[stream.NodeID]int) {
 	underway = make(map[stream.NodeID]int)
 	for _, b := range p.state.Brokers() {
-		if node, h := stream.NodeID(b.NodeId), p.view.health[b.NodeId]; b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && !h.Full && !h.Stopping && !p.givenUp[b.NodeId] {
+		node, h := stream.NodeID(b.NodeId), p.view.health[b.NodeId]
+		isMeasured := p.view.disks[b.NodeId].DiskReport != nil // then p.space refuses a copy, and notes what is missing
+		if b.State == pb.BrokerState_BROKER_STATE_LIVE && !h.Stalled && (!h.Full || isMeasured) && !h.Stopping && !p.givenUp[b.NodeId] {
 			brokers = append(brokers, placement.Broker{Node: node, Zone: b.Zone, Replicas: p.replicas[b.NodeId]})
-			underway[node] = p.catchingUp[b.NodeId]
+			if !h.Full {
+				underway[node] = p.catchingUp[b.NodeId]
+			}
 		}
 	}
 	return brokers, underway

@@ -235,6 +235,7 @@ const placeAttempts = 3
 // placement and the commit, and stop a broker or free a quota. The metadata then refuses the
 // placement as Stale, and proposeShards places the shards again.
 func (s *Service) proposeShards(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
+	s.loads.space.Store(s.space())
 	for attempt := 1; ; attempt++ {
 		stampCommand(s.Control.Meta.State(), &s.loads, s.Control.Clock.AgreedMs(), cmd)
 		result, err := s.Control.Meta.Propose(ctx, cmd)

@@ -64,6 +64,8 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	}
 	c.clocks.set(s.node, b.ClockMs, monotonic)
 	c.loads[s.node] = b.Load
+	changed = changed || c.disks.silent[s.node] == b.ReportsDisk
+	c.disks.silent[s.node] = !b.ReportsDisk
 	c.frames.update(s.node, s.incarnation, b.JournalFrame)
 	offset, ok := c.clocks.median(c.clocksExpected, c.control.Clock.ClusterMs()-monotonic)
 	c.healthChanged = c.healthChanged || changed

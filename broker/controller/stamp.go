@@ -91,6 +91,7 @@ func placeShards(state *metadata.State, loads *loadCounter, shards int, existing
 	}
 	// While a broker is down, these groups differ from the stored ones. The shards later move to those.
 	placer := placement.NewPlacer(placement.Groups(metadata.Groups(state.Cluster()), brokers), brokers)
+	placer.Space = loads.space.Load()
 	// Older brokers report no load, and a large group never gathers. These shards would move at once.
 	placer.SpreadLeaders = loads.spreadLeaders.Load() || !state.AllHave(metadata.FeatureCopies) || shards > placement.MaxGathered*max(1, len(brokers)/placement.GroupSize)
 	var nodes []*pb.ReplicaNodes

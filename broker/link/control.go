@@ -40,6 +40,7 @@ type Controller interface {
 	Propose(context.Context, *pb.Command) (*pb.CommandResult, error)
 	Beat(context.Context, *pb.Beat) (*pb.BeatAnswer, error)
 	ReportLoads(context.Context, *pb.LoadReport) (*pb.LoadReportAnswer, error)
+	ReportDisk(context.Context, *pb.DiskReport) (*pb.DiskReportAnswer, error)
 }
 
 // Control sends commands and metadata queries to the raft leader. If there is no leader, Control
@@ -143,6 +144,23 @@ func (c *Control) ReportLoads(ctx context.Context, report *pb.LoadReport) error 
 		_, err = pb.NewControllerClient(conn).ReportLoads(ctx, report)
 		return rpc.FromStatus("broker.sendLoads", err)
 	})
+}
+
+// ReportDisk sends the sizes of this node's disk and replicas to the raft leader.
+func (c *Control) ReportDisk(ctx context.Context, report *pb.DiskReport) (response *pb.DiskReportAnswer, err error) {
+	err = c.atLeader(ctx, true, func(ctx context.Context, leader string) (err error) {
+		if leader == c.Node {
+			response, err = c.Here.ReportDisk(ctx, report)
+			return err
+		}
+		conn, err := c.Conns.To(ctx, leader, c.Address(leader))
+		if err != nil {
+			return err
+		}
+		response, err = pb.NewControllerClient(conn).ReportDisk(ctx, report)
+		return rpc.FromStatus("broker.ReportDisk", err)
+	})
+	return response, err
 }
 
 // leader returns the node that leads raft, empty if none is known.

@@ -57,6 +57,8 @@ type SessionConfig struct {
 	Control     *Control
 	Incarnation uint64
 	Health      func() Health
+	// ReportsDisk makes the raft leader wait for this node's first ReportDisk before it starts copies.
+	ReportsDisk bool
 	// Frame returns the journal's last durable frame. The field may be nil.
 	Frame func() uint64
 	// Load returns how busy this node has been. The field may be nil.
@@ -267,7 +269,7 @@ func (s *Session) beat(number uint64) *pb.Beat {
 	beat := &pb.Beat{
 		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
 		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
-		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping,
+		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping, ReportsDisk: s.cfg.ReportsDisk,
 	}
 	if s.cfg.Frame != nil {
 		beat.JournalFrame = s.cfg.Frame()

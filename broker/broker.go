@@ -303,12 +303,12 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.watchdog = &watchdog{fail: b.fail, stalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) }}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
-		AcknowledgeTwo: b.cfg.AcknowledgeTwo,
-		LoadsEvery:     b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
+		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater,
+		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
 	}
 	if b.group != nil {
 		b.session = link.NewSession(link.SessionConfig{
-			Control: b.control, Incarnation: incarnation,
+			Control: b.control, Incarnation: incarnation, ReportsDisk: true,
 			Health: func() link.Health {
 				return link.Health{Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load()}
 			},
@@ -328,7 +328,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
-	b.cluster.syncs = b.syncs
+	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
 	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
 	if b.group != nil {
 		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
@@ -364,6 +364,7 @@ func (b *Broker) serve(running context.Context) {
 	b.running.Go(func() { b.sweepMappings(trusted) })
 	controls := controller.Config{
 		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
+		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance,
 	}
 	if b.session != nil {
 		controls.Lag = b.session.Lag

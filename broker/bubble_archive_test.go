@@ -918,7 +918,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"no grace", "Expires", mutants.Edit{sweep, "a.sweep(ctx, swept, old)", "a.sweep(ctx, nil, a.control.Meta.State())"}},
 		{"no ownership key", "Replaced", mutants.Edit{sweep, "key > ownershipKey(cluster)", "false"}},
 		{"sure successor", "Successor", mutants.Edit{"metadata/archive.go", "Unsure: true", "Unsure: false"}},
-		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.wanted:", "case false:"}},
+		{"successor skips", "SuccessorLacks", mutants.Edit{upload, "case afterMs >= j.Cutoff || j.allowed:", "case false:"}},
 		{"one era", "RecoveredShard", mutants.Edit{"metadata/archive.go", "if r.BehindEnd {", "if r == nil {"}},
 		{"no comparison", "BackInTime", mutants.Edit{upload, "err == nil && differs", "err == nil && differs && false"}},
 		{"marks of the log", "Readers", mutants.Edit{"broker/shards/marks.go", "h.Archive.Start(h.whole(s))", "s.Start(h.cutoff(s))"}},
@@ -929,7 +929,7 @@ func TestArchiveMutants(t *testing.T) {
 		{"copy of the disks deletes", "CopyOfDisks", mutants.Edit{sweep, "return false, nil // the rounds", "return true, nil // the rounds"}},
 		{"objection ignored", "Objection", mutants.Edit{sweep, "rival == nil || time.Since(rival.at) >= grace", "rival == nil || true"}},
 		{"archive unknown to a successor", "OlderMetadata", mutants.Edit{"broker/refound.go", "b.cfg.Archive.Bucket != nil", "false"}},
-		{"loss taken for expiry", "MissingUnlessExpired", mutants.Edit{upload, "j.Cutoff || j.wanted:", "j.Cutoff:"}},
+		{"loss taken for expiry", "MissingUnlessExpired", mutants.Edit{upload, "j.Cutoff || j.allowed:", "j.Cutoff:"}},
 		{"outage taken for a loss", "GiveUp", mutants.Edit{check, "err = a.noMarker(cluster)", "err = nil"}},
 		{"more skipped than given up", "GiveUp", mutants.Edit{keys, "min(c.To, span.End, until)", "min(c.To, span.End, max(until, c.To))"}},
 	} {

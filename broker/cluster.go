@@ -57,8 +57,9 @@ type clusterService struct {
 	version   string
 	startedMs int64
 	members   func() []*pb.Member // according to gossip; nil on a lone node
-	stalled   func() bool         // whether the disk hangs
-	forgotten func() string       // Broker.forgottenNote
+	placement func(dryRun bool) *pb.PlacementStatus
+	stalled   func() bool   // whether the disk hangs
+	forgotten func() string // Broker.forgottenNote
 	// votersWait returns why a change of raft's voters has to wait, empty if none does. It
 	// is nil on a lone node.
 	votersWait func() string
@@ -335,6 +336,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	}
 	if s.leaders != nil {
 		response.LeadersStatus = s.leaders()
+	}
+	if req.Replicas {
+		response.Disk, response.Placement = s.host.DiskStatus(), s.placement(req.RebalanceDryRun)
 	}
 	if req.Lag {
 		response.Lag = s.lags.Totals()

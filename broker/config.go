@@ -20,6 +20,7 @@ import (
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	"shardstream/internal/tracing"
+	"shardstream/placement"
 	"shardstream/placement/ondemand"
 	"shardstream/stream"
 )
@@ -79,6 +80,10 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// SpreadLeaders keeps leaderships evenly spread at any load. It only matters while this node is the controller.
 	SpreadLeaders bool
+	// HighWater is the share of its capacity above which a disk sheds load. The default is placement.DefaultHighWater.
+	HighWater float64
+	// NoAutoBalance keeps shards on a disk above HighWater. It only matters while this node is the controller.
+	NoAutoBalance bool
 	// KeepDeleted is how long an operator can bring a deleted stream back. The value of the
 	// controller at the time of the deletion counts. With 0, brokers delete the records at once.
 	KeepDeleted time.Duration
@@ -128,6 +133,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.JournalBudget = cmp.Or(c.JournalBudget, 2<<30)
 	c.TailCache = cmp.Or(c.TailCache, 64<<20)
+	c.HighWater = cmp.Or(c.HighWater, placement.DefaultHighWater)
 	c.DiskReserve = cmp.Or(c.DiskReserve, 512<<20)
 	c.CatchUpRate = cmp.Or(c.CatchUpRate, 64<<20)
 	c.OnDemand = c.OnDemand.WithDefaults()

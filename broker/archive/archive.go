@@ -21,7 +21,6 @@ import (
 	"shardstream/broker/replica"
 	"shardstream/internal/bucket"
 	"shardstream/internal/foreign"
-	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -44,6 +43,7 @@ type Config struct {
 	Bucket     bucket.Bucket // nil if the node has no archive
 	Location   string        // of Bucket, for messages
 	After      time.Duration // how long records stay on the brokers' disks
+	WhenFull   bool          // a disk above its high-water mark also archives the streams that After leaves out
 	CacheBytes int64         // memory for readers; default 256 MiB
 	ChunkBytes int           // the unpacked size at which a chunk is complete; default 8 MiB
 }
@@ -70,7 +70,10 @@ type Archive struct {
 	logger      *slog.Logger
 	cache       *cache
 	damaged     damagedKeys
-	encoding    chan struct{} // has one element per chunk that is being encoded
+	encoding    chan struct{}                    // has one element per chunk that is being encoded
+	wake        chan struct{}                    // capacity 1; starts a round
+	evictions   atomic.Pointer[map[string]int64] // see Evict
+	evictedAt   time.Time                        // owned by the caller of Evict
 
 	// Owned by the goroutine that runs the rounds.
 	newID    string // the id that this node proposes if the cluster has no archive
@@ -96,6 +99,7 @@ func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Log
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
 	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
 	a.encoding = make(chan struct{}, chunk.AtOnce())
+	a.wake = make(chan struct{}, 1)
 	a.doubt.Store(&failure{err: postponed("it has just started")})
 	return a
 }
@@ -108,7 +112,7 @@ func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 	if a.cfg.Bucket != nil {
 		sweeping.Go(func() { a.sweepForever(ctx) })
 	}
-	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
+	for pause := time.Duration(0); a.rest(ctx, pause) == nil; {
 		more, err := a.round(ctx, leading)
 		if ctx.Err() != nil {
 			return

@@ -33,6 +33,7 @@ type progress struct {
 	epoch     uint32
 	compared  bool // the bucket's newest chunks match the log
 	expiredAt time.Time
+	expiredMs int64 // the cutoff at expiredAt
 	// verify has found the chunks below the offset reached, and all of them if verified is set. lack is
 	// its last error, from the time lackAt.
 	verified bool
@@ -48,15 +49,18 @@ type progress struct {
 type job struct {
 	Shard
 	*progress
-	id       stream.ShardID
-	meta     *pb.Shard
-	start    uint64 // of the log, from before meta was read
-	dir      string // for new chunks
-	wanted   bool   // the stream keeps records for longer than the local time
-	change   *pb.ArchiveChange
-	uploaded uint64 // bytes of the change's chunks
-	more     bool   // the round ended before the shard's work
-	err      error
+	id        stream.ShardID
+	meta      *pb.Shard
+	start     uint64 // of the log, from before meta was read
+	dir       string // for new chunks
+	allowed   bool   // see Archive.Takes
+	wanted    bool   // the stream keeps records for longer than the local time, or a disk needs room
+	evictMs   int64  // records before this time leave the disks now
+	trimmedMs int64  // the stream's TrimmedBeforeMs
+	change    *pb.ArchiveChange
+	uploaded  uint64 // bytes of the change's chunks
+	more      bool   // the round ended before the shard's work
+	err       error
 }
 
 // round uploads the records that are due, commits them to the metadata, and then trims the logs (T1).
@@ -151,9 +155,10 @@ func (a *Archive) jobs(shards []Shard) (jobs []*job, lacking map[stream.ShardID]
 			p = &progress{epoch: sh.Epoch}
 		}
 		a.progress[id] = p
+		allowed, evictMs := a.Takes(of), a.evictBefore(sh)
 		jobs = append(jobs, &job{
 			Shard: s, progress: p, id: id, meta: sh, start: uint64(status.Start), dir: dirOf(state.Cluster().GetId(), id, metadata.Era(sh)),
-			wanted: a.cfg.Bucket != nil && time.Duration(of.RetentionHours)*time.Hour > a.cfg.After,
+			allowed: allowed, wanted: allowed && (a.outlasts(of) || evictMs != 0), evictMs: evictMs, trimmedMs: of.TrimmedBeforeMs,
 		})
 		for _, r := range sh.Replicas {
 			if r.State != pb.ReplicaState_REPLICA_STATE_LOST && !slices.Contains(state.Cluster().GetArchive().GetNodes(), r.NodeId) {
@@ -195,7 +200,8 @@ func (a *Archive) findOldest(j *job) error {
 
 // mayBeIncomplete reports whether a shard's next chunk must not wait for more records.
 func (a *Archive) mayBeIncomplete(j *job) bool {
-	return j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
+	return j.meta.State == pb.ShardState_SHARD_STATE_CLOSED || j.oldestMs < j.evictMs ||
+		a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
 }
 
 // isDue reports whether a shard's next chunk should be uploaded now. It counts the bytes on the disk, so
@@ -364,10 +370,9 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 // records that have not expired. They arrived between afterMs and beforeMs, which is 0 if unknown.
 func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs int64) bool {
 	switch {
-	case slices.ContainsFunc(j.meta.Recoveries, func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End }):
-		// An operator has given up these records.
+	case isGivenUp(j.meta, from, to):
 	case beforeMs != 0 && beforeMs < j.Cutoff:
-	case afterMs >= j.Cutoff || j.wanted: // records that are not archived leave the log only when they expire
+	case afterMs >= j.Cutoff || j.allowed: // records that are not archived leave the log only when they expire
 		a.logger.Warn("the archive lacks chunks of the previous cluster, and readers wait for them: "+remedy, "shard", j.id, "from", from, "to", to, "directory", dir)
 		return true
 	}
@@ -377,11 +382,12 @@ func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
 func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
-	if len(old.GetSpans()) == 0 && j.wanted && j.start > end && j.change == nil {
+	if len(old.GetSpans()) == 0 && j.allowed && j.start > end && j.change == nil {
 		// These records have expired before their upload. A successor must not take them for lost chunks.
 		j.edit().Start = j.start
 	}
-	if len(old.GetSpans()) == 0 || old.Unsure || old.FirstMs >= j.Cutoff || time.Since(j.expiredAt) < expireEvery {
+	isDue := time.Since(j.expiredAt) >= expireEvery || j.expiredMs < j.trimmedMs
+	if len(old.GetSpans()) == 0 || old.Unsure || old.FirstMs >= j.Cutoff || !isDue {
 		return nil
 	}
 	if !time.Now().Before(until) {
@@ -405,16 +411,16 @@ func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 		change := j.edit()
 		change.Start, change.FirstMs, change.Size = start, firstMs, size
 	}
-	j.expiredAt = time.Now()
+	j.expiredAt, j.expiredMs = time.Now(), j.Cutoff
 	return nil
 }
 
 // trim deletes the records from the log that are archived according to the metadata (T1), and older
-// than the local time.
+// than the local time or evicted.
 func (a *Archive) trim(j *job) {
 	sh := a.shardOf(j.id)
-	end, before := stream.Offset(metadata.ArchivedEnd(sh)), a.control.Clock.ArrivalMs()-a.cfg.After.Milliseconds()
-	if j.Log.End() > end {
+	end, before := stream.Offset(metadata.ArchivedEnd(sh)), max(j.evictMs, a.control.Clock.ArrivalMs()-a.cfg.After.Milliseconds())
+	if j.Log.End() > end && j.evictMs == 0 {
 		// If the time ends the trim, the log learns its first arrival time, which each read needs.
 		before = min(before, metadata.ArchivedMs(sh))
 	}

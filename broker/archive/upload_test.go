@@ -24,7 +24,7 @@ func TestMissingUnlessExpired_T3(t *testing.T) {
 		{"given up", cutoff, cutoff, []*pb.Recovery{{Start: 0, End: 5}}, true, false},
 	} {
 		a := &Archive{logger: slog.New(slog.DiscardHandler)}
-		j := &job{Shard: Shard{Cutoff: cutoff}, meta: &pb.Shard{Recoveries: c.recoveries}, wanted: c.wanted}
+		j := &job{Shard: Shard{Cutoff: cutoff}, meta: &pb.Shard{Recoveries: c.recoveries}, allowed: c.wanted}
 		if got := a.missing(j, "", 0, 5, c.afterMs, c.beforeMs); got != c.missing {
 			t.Errorf("%s: missing is %v", c.name, got)
 		}

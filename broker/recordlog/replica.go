@@ -25,6 +25,7 @@ type Replica struct {
 	key stream.ReplicaKey
 
 	usesReserve atomic.Bool
+	expectedKiB atomic.Int32 // see ExpectSize
 	retention   atomic.Int64 // a time.Duration; see SetRetention
 
 	// files serializes the changes to the replica's directory, and keeps pieces from being added
@@ -365,13 +366,7 @@ func (r *Replica) Bytes() int64 {
 	defer r.mu.Unlock()
 	total := r.unspilled
 	for i := range r.segs {
-		s := &r.segs[i]
-		bytes := s.size()
-		if s.base < r.start && s.end > s.base {
-			// Estimate the visible bytes from the share of visible records.
-			bytes = int64(float64(bytes) * float64(s.end-min(r.start, s.end)) / float64(s.end-s.base))
-		}
-		total += bytes
+		total += r.segs[i].sizeFrom(r.start)
 	}
 	return total
 }

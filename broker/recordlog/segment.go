@@ -51,6 +51,14 @@ type segment struct {
 
 func (s *segment) size() int64 { return s.bytes - int64(s.pos) }
 
+// sizeFrom estimates the size of the batches from an offset on, by their share of the records.
+func (s *segment) sizeFrom(o stream.Offset) int64 {
+	if o <= s.base || s.end <= s.base {
+		return s.size()
+	}
+	return int64(float64(s.size()) * float64(s.end-min(o, s.end)) / float64(s.end-s.base))
+}
+
 // segID identifies a segment's file.
 type segID struct {
 	key    stream.ReplicaKey

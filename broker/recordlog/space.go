@@ -32,10 +32,11 @@ type space struct {
 	disks                   []*disk
 	journalDisk, shardsDisk *disk
 
-	free      atomic.Int64 // free bytes on the fullest disk at the last check
-	full      atomic.Bool  // a write found a disk full; checkSpace clears the flag
-	stored    atomic.Int64 // bytes of all replicas at the last Measure
-	inReserve atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
+	free         atomic.Int64 // free bytes on the fullest disk at the last check
+	full         atomic.Bool  // a write found a disk full; checkSpace clears the flag
+	stored       atomic.Int64 // bytes of all replicas at the last Measure
+	replicaShare atomic.Int64 // the capacity for each replica at the last Measure; 0 before the first
+	inReserve    atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
 
 	// outOfFiles is the number of checks of the free space for which OutOfFiles still holds.
 	outOfFiles atomic.Int64
@@ -49,16 +50,34 @@ func (l *Log) lacks(bytes int64) bool { return l.full.Load() || l.free.Load() < 
 // Crowded reports whether the free space above the reserve is less than a quarter of the replicas' size at the last Measure.
 func (l *Log) Crowded() bool { return l.lacks(l.cfg.DiskReserve + l.stored.Load()/4) }
 
-// Measure adds up the sizes of all replicas, for Crowded.
-func (l *Log) Measure() {
+// Usage is the space of the replicas on the disk that holds their segments, in bytes.
+type Usage struct {
+	Used     int64
+	Capacity int64            // the value of Used at which the log would refuse appends; at least 1
+	Replicas map[uint64]int64 // by replica id, without empty replicas
+}
+
+// Measure adds up the sizes of all replicas. Crowded and the size of new segments follow the result.
+func (l *Log) Measure() Usage {
 	l.mu.RLock()
 	all := slices.Collect(maps.Values(l.replicas))
 	l.mu.RUnlock()
-	var total int64
+	u := Usage{Replicas: make(map[uint64]int64)}
 	for _, r := range all {
-		total += r.Bytes()
+		if bytes := r.Bytes(); bytes > 0 {
+			u.Replicas[uint64(r.key.Replica)] = bytes
+			u.Used += bytes
+		}
 	}
-	l.stored.Store(total)
+	unspilled := l.unspilled.Load()
+	free, err := l.fs.Free(l.shardsDisk.folder) // during a copy, the flusher's value is too old
+	if err != nil {
+		free = l.shardsDisk.free.Load() // checkSpace reports the error
+	}
+	u.Capacity = max(1, u.Used+free-unspilled-l.cfg.DiskReserve)
+	l.stored.Store(u.Used)
+	l.replicaShare.Store(max(1, u.Capacity/int64(max(1, len(all)))))
+	return u
 }
 
 // Disks returns the file systems that the disk reserve protects, the fullest first.

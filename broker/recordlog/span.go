@@ -55,3 +55,21 @@ func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, saving
 	}
 	return end, int64(math.Round(bytes))
 }
+
+// A Period is the size of the records that arrived between two times, in Unix ms.
+type Period struct{ FirstMs, LastMs, Bytes int64 }
+
+// AppendPeriods appends a Period for each of the replica's segments, and one for its records that are only in memory.
+func (r *Replica) AppendPeriods(periods []Period) []Period {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.segs {
+		if s := &r.segs[i]; s.end > r.start {
+			periods = append(periods, Period{min(max(s.firstMs, r.startMs), s.lastMs), s.lastMs, s.sizeFrom(r.start)})
+		}
+	}
+	if i := r.recentAt(r.spilled); i < len(r.recent) {
+		periods = append(periods, Period{r.recent[i].batch.Arrival(), r.lastMs, r.unspilled})
+	}
+	return periods
+}

@@ -295,7 +295,7 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 	now := l.cfg.Now().UnixMilli()
 	isOld := ages && max(now-last.created, last.created-now) >= r.segmentAge().Milliseconds()
 	if last.bytes > 0 {
-		if !last.sealed && last.end == base && last.bytes+run.size <= l.cfg.SegmentSize && !isOld {
+		if !last.sealed && last.end == base && r.segmentMayHave(last.bytes+run.size) && !isOld {
 			return last, false, nil
 		}
 		if !last.sealed {

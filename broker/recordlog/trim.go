@@ -1,6 +1,8 @@
 package recordlog
 
 import (
+	"cmp"
+	"math"
 	"sort"
 	"time"
 
@@ -76,3 +78,24 @@ const UntilTrimmed time.Duration = -1
 // SetRetention sets how long the replica's records stay on this disk; 0 means unknown. The log
 // keeps records together that expire together. The value is not durable.
 func (r *Replica) SetRetention(d time.Duration) { r.retention.Store(int64(d)) }
+
+// ExpectSize announces that trims will keep the replica at about this size; 0 means unknown. The value is not durable.
+func (r *Replica) ExpectSize(bytes int64) {
+	r.expectedKiB.Store(int32(min((bytes+1023)>>10, math.MaxInt32)))
+}
+
+const (
+	// segmentsPerReplica is the number of segments into which a replica is divided at least, if space is scarce.
+	segmentsPerReplica = 16
+	minSegmentSize     = 256 << 10
+)
+
+// segmentMayHave reports whether the replica's last segment may grow to a size. A trim frees only whole segments. So they
+// must be small compared to the replica, or to the space that it can expect.
+func (r *Replica) segmentMayHave(bytes int64) bool {
+	expected := cmp.Or(r.log.replicaShare.Load(), math.MaxInt64)
+	if kib := r.expectedKiB.Load(); kib > 0 {
+		expected = min(expected, int64(kib)<<10)
+	}
+	return bytes <= r.log.cfg.SegmentSize && (bytes <= max(minSegmentSize, expected/segmentsPerReplica) || bytes <= r.Bytes()/segmentsPerReplica)
+}

@@ -20,11 +20,10 @@ const (
 	trimSlack = 10 * time.Minute
 )
 
-// expire removes expired records of the shards that this node leads, and measures what is left, until ctx ends.
+// expire removes expired records of the shards that this node leads, until ctx ends.
 func (h *Host) expire(ctx context.Context) {
 	for wait.For(ctx, trimEvery) == nil {
 		h.each(func(s *hosted) { h.trim(s, h.cutoff(s)) })
-		h.records.Measure()
 	}
 }
 
@@ -32,7 +31,7 @@ func (h *Host) expire(ctx context.Context) {
 func (h *Host) trim(s *hosted, cutoff int64) {
 	oldest, _ := s.log.Arrival(s.log.Start())
 	if oldest > cutoff-trimSlack.Milliseconds() && s.log.LastArrival() >= cutoff && !h.records.DiskFull() {
-		cutoff = 0
+		cutoff = min(cutoff, s.stream.trimmedMs.Load()) // applyTrims misses a shard that has no leader at that moment
 	}
 	s.Expire(cutoff)
 	expired, id := s.log.Start(), s.Key().Shard

@@ -188,6 +188,9 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 		}
 		return stream.Errorf(kind, "broker.Append", "stream %s is a mirror, and is read-only until an operator promotes it", of.Name)
 	}
+	if err := s.Host.checkNotTrimmed(of, options.Now); err != nil {
+		return err
+	}
 	if !s.hasDataKey(b) {
 		return stream.Errorf(stream.Stale, "broker.Append", "the metadata of shard %s does not have data key %d", shard, b.DataKey())
 	}

@@ -34,6 +34,8 @@ type Host struct {
 	meta         link.Metadata
 	env          *env
 	loads        *loadReporter
+	disk         *diskReporter
+	wakeTrims    chan struct{} // capacity 1; has a value if a stream has been trimmed
 	clock        *link.Clock
 	logger       *slog.Logger
 	wakeRestore  chan struct{}   // capacity 1; has a value if unrestored has replicas
@@ -81,6 +83,9 @@ type hostedStream struct {
 	leases    bool
 	onDemand  atomic.Bool
 	onDiskFor time.Duration // see Host.onDiskFor; owned by run
+
+	trimmedMs  atomic.Int64 // the stream's TrimmedBeforeMs
+	shardBytes atomic.Int64 // an open shard's share of the size limit; 0 without a limit
 }
 
 // cutoff returns the arrival time (Unix ms) before which a shard's records have expired, by the
@@ -106,15 +111,15 @@ func (h *Host) whole(s *hosted) archive.Shard {
 }
 
 // archiveShards archives the shards that this node leads, until ctx ends.
-func (h *Host) archiveShards(ctx context.Context) {
-	h.Archive.Run(ctx, func() (led []archive.Shard) {
-		h.each(func(s *hosted) {
-			if s.Leading() {
-				led = append(led, h.whole(s))
-			}
-		})
-		return led
+func (h *Host) archiveShards(ctx context.Context) { h.Archive.Run(ctx, h.leadingShards) }
+
+func (h *Host) leadingShards() (led []archive.Shard) {
+	h.each(func(s *hosted) {
+		if s.Leading() {
+			led = append(led, h.whole(s))
+		}
 	})
+	return led
 }
 
 type Config struct {
@@ -127,6 +132,7 @@ type Config struct {
 	Archive     archive.Config
 	CatchUpRate int64         // bytes per second for followers that are behind
 	LoadsEvery  time.Duration // time between two reports of the load of on-demand streams
+	HighWater   float64       // the usage above which archived records leave the disk early
 	Logger      *slog.Logger
 	// AcknowledgeTwo lets the shards that this node leads commit on any two of three disks.
 	AcknowledgeTwo bool
@@ -151,6 +157,7 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 		host: h, every: cfg.LoadsEvery, since: ctl.Clock.Since, send: ctl.ReportLoads,
 		cluster: ctl.ClusterID(), node: ctl.Node, incarnation: cfg.Incarnation,
 	}
+	h.disk = &diskReporter{host: h, control: ctl, highWater: cfg.HighWater}
 	e.peers = newPeers(running, node, ctl.ClusterID(), cfg.Incarnation, h, ctl.Conns, ctl.Clock.Since, cfg.CatchUpRate, cfg.Logger)
 	state, _ := h.meta.Watch()
 	h.findChanges(state)
@@ -163,7 +170,10 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 func (h *Host) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	running.Go(func() { h.notifier.run(ctx, h.meta) })
-	for _, work := range []func(context.Context){h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.dropLeftovers, h.loads.run, h.archiveShards} {
+	for _, work := range []func(context.Context){
+		h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.dropLeftovers,
+		h.loads.run, h.disk.run, h.applyTrims, h.archiveShards,
+	} {
 		running.Go(func() { work(ctx) })
 	}
 	running.Wait()
@@ -176,10 +186,10 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 	h := &Host{
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
 		Memory: &replica.Memory{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
-		wakeDamage: make(chan struct{}, 1),
-		shards:     make(shardTable),
-		streams:    make(map[stream.StreamID]*hostedStream),
-		leftovers:  make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),
+		wakeDamage: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
+		shards:    make(shardTable),
+		streams:   make(map[stream.StreamID]*hostedStream),
+		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),
 		pending: make(map[stream.ShardID]struct{}), suspected: make(map[stream.ShardID]struct{}),
 	}
 	records.OnSound(func() { wait.Wake(h.wakeDamage) })

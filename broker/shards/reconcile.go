@@ -113,6 +113,7 @@ func (h *Host) updateStream(state *metadata.State, s *pb.Stream) {
 	}
 	h.mu.Unlock()
 	shared.onDemand.Store(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND)
+	h.followLimits(state, s, shared)
 	if d := h.onDiskFor(s); d != shared.onDiskFor {
 		shared.onDiskFor = d
 		for _, shard := range state.Shards(s.Id) {
@@ -406,6 +407,7 @@ func (h *Host) serve(key stream.ReplicaKey) *hosted {
 		stream:  h.streams[key.Shard.Stream],
 	}
 	s.log.SetRetention(s.stream.onDiskFor)
+	s.log.ExpectSize(s.stream.shardBytes.Load())
 	if s.stream.leases { // consumers can't read without their leases
 		h.records.Replica(key).UseReserve()
 	}

@@ -53,6 +53,7 @@ type BrokerCmd struct {
 	acknowledgeFlag
 	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
 	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
+	AutoRebalance   string        `enum:"on,off" default:"on" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
 	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
 	Leaders         string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
 	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
@@ -197,6 +198,7 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
 	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
 	cfg.SpreadLeaders = c.Leaders == "spread"
+	cfg.NoAutoBalance = c.AutoRebalance == "off"
 	for _, j := range c.Join {
 		if host, port, err := net.SplitHostPort(j); err != nil || host == "" || port == "" {
 			return cfg, fmt.Errorf("--join %s: want HOST:PORT, the gossip port of another node", j)
@@ -296,12 +298,15 @@ type storageFlags struct {
 
 	ShardLimits   string        `enum:"aws,off" default:"off" help:"Enforce AWS's limits per shard and second (aws): 1 MiB and 1,000 records written, 2 MiB read, five calls of GetRecords and of GetShardIterator. The leader of a shard counts for all gateways. Give all brokers the same value."`
 	TailCache     int64         `default:"67108864" placeholder:"BYTES" help:"Memory for recent records (${default})."`
+	DiskHighWater int           `default:"80" placeholder:"PERCENT" help:"Disk usage, from 20 to 90, above which archived records leave the disk early, and shards go to other brokers. Give all brokers the same value (${default})."`
 	ScrubInterval time.Duration `default:"168h" help:"How often the node reads and verifies all stored records. The first pass begins at the start, where the last one stopped."`
 
 	Archive string `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
 	connect.ArchiveFlags
 	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
 	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default})."`
+
+	ArchiveWhenFull bool `help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
 
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
 }
@@ -312,6 +317,10 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
 		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
+		HighWater: float64(f.DiskHighWater) / 100,
+	}
+	if f.DiskHighWater < 20 || f.DiskHighWater > 90 {
+		return cfg, cli.Usagef("--disk-high-water %d: want a percentage from 20 to 90", f.DiskHighWater)
 	}
 	if err := cli.CheckAccount(f.AccountID); err != nil {
 		return cfg, err
@@ -328,6 +337,8 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 	switch {
 	case f.Archive == "" && f.ArchiveEndpoint != "":
 		return cfg, errors.New("--archive-endpoint needs --archive s3://BUCKET/PREFIX")
+	case f.Archive == "" && f.ArchiveWhenFull:
+		return cfg, cli.Usagef("--archive-when-full needs --archive")
 	case f.Archive == "":
 		return cfg, nil
 	case f.ArchiveAfter <= 0:
@@ -337,7 +348,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 	case f.ArchiveAfter < stream.RepeatWindow:
 		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")
 	}
-	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, CacheBytes: f.ArchiveCache}
+	cfg = archive.Config{Location: f.Archive, After: f.ArchiveAfter, WhenFull: f.ArchiveWhenFull, CacheBytes: f.ArchiveCache}
 	if cfg.Bucket, err = f.OpenArchive(context.Background(), f.Archive); err != nil {
 		return cfg, cli.Usagef("--archive: %w", err)
 	}

@@ -1,0 +1,110 @@
+package shards
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"shardstream/broker/recordlog"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// A stream's current rate is its average over rateWindow, or over the age of its records if that is at least minRateWindow.
+	rateWindow    = 15 * time.Minute
+	minRateWindow = time.Minute
+	// forecastRange is the longest retention.
+	forecastRange = 365 * 24 * time.Hour
+	shownStreams  = 3
+)
+
+// streamGrowth describes one stream's records on this disk. It follows from their arrival times, so a restart does not
+// reset it, and a copy does not count as growth.
+type streamGrowth struct {
+	id            uint64
+	bytes, recent float64 // all, and those of the last rateWindow
+	age           float64 // of the oldest record, in seconds
+	keep          float64 // how long records stay on the disk, in seconds
+	most          float64 // bytes to which a size limit or the archive keeps the stream
+}
+
+func (g *streamGrowth) add(p recordlog.Period, nowMs int64) {
+	inWindow := float64(p.LastMs+1-(nowMs-rateWindow.Milliseconds())) / float64(max(0, p.LastMs-p.FirstMs)+1)
+	g.bytes += float64(p.Bytes)
+	g.recent += float64(p.Bytes) * min(max(inWindow, 0), 1)
+	g.age = max(g.age, float64(nowMs-p.FirstMs)/1000)
+}
+
+func (g *streamGrowth) rate() float64 {
+	return g.recent / min(max(g.age, minRateWindow.Seconds()), rateWindow.Seconds())
+}
+
+// sizeIn returns the stream's bytes after some seconds. It assumes that the present records arrived evenly.
+func (g *streamGrowth) sizeIn(seconds float64) float64 {
+	left := min(max((g.keep-seconds)/max(min(g.age, g.keep), 1), 0), 1)
+	return min(g.bytes*left+g.rate()*min(seconds, g.keep), g.most)
+}
+
+// fullIn returns after how many seconds the streams have grown by room, to within a twentieth, or 0 if they never do.
+func fullIn(streams []*streamGrowth, room int64) float64 {
+	for seconds := 1.0; seconds < forecastRange.Seconds(); seconds = math.Ceil(seconds * 1.05) {
+		growth := 0.0
+		for _, g := range streams {
+			growth += g.sizeIn(seconds) - g.bytes
+		}
+		if growth >= float64(room) {
+			return seconds
+		}
+	}
+	return 0
+}
+
+// DiskStatus describes this node's disk, and predicts when it will be full.
+func (h *Host) DiskStatus() *pb.DiskStatus {
+	usage, streams := h.records.Measure(), h.growth()
+	seconds := fullIn(streams, usage.Capacity-usage.Used)
+	status := &pb.DiskStatus{
+		Capacity: usage.Capacity, Used: usage.Used, FullInSeconds: int64(seconds),
+		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: h.disk.evicts.Load(),
+	}
+	size := func(g *streamGrowth) float64 { return max(g.bytes, g.sizeIn(seconds)) }
+	slices.SortFunc(streams, func(x, y *streamGrowth) int { return cmp.Or(cmp.Compare(size(y), size(x)), cmp.Compare(x.id, y.id)) })
+	for _, g := range streams[:min(len(streams), shownStreams)] {
+		status.Streams = append(status.Streams, &pb.StreamUsage{StreamId: g.id, Bytes: int64(g.bytes), BytesPerSecond: int64(g.rate())})
+	}
+	return status
+}
+
+// growth returns the streams that have records on this disk, except ledgers, which compaction keeps small.
+func (h *Host) growth() []*streamGrowth {
+	state, nowMs, archiveWorks := h.meta.State(), h.clock.ArrivalMs(), h.Archive.Works()
+	byID := make(map[uint64]*streamGrowth)
+	var periods []recordlog.Period
+	h.each(func(s *hosted) {
+		of := state.Stream(uint64(s.Key().Shard.Stream))
+		if periods = s.log.AppendPeriods(periods[:0]); len(periods) == 0 || of == nil || metadata.IsLedger(of) {
+			return
+		}
+		g := byID[of.Id]
+		if g == nil {
+			g = &streamGrowth{id: of.Id, keep: float64(of.RetentionHours) * time.Hour.Seconds()}
+			byID[of.Id] = g
+		}
+		for _, p := range periods {
+			g.add(p, nowMs)
+		}
+		switch {
+		case archiveWorks && h.Archive.Takes(of): // its records give way to others
+		case metadata.IsDeleted(of):
+			g.most = g.bytes
+		case of.MaxBytes > 0:
+			g.most = min(max(g.most+float64(s.stream.shardBytes.Load()), g.bytes), float64(of.MaxBytes))
+		default:
+			g.most = math.Inf(1)
+		}
+	})
+	return slices.Collect(maps.Values(byID))
+}

@@ -62,6 +62,9 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	from, _ := peer.FromContext(ctx)
 	who := from.AuthInfo.(caller)
 	if who.name == "" && b.cfg.TLS.Mode() != mtls.Require {
+		if r, _ := request.(*pb.ProposeRequest); r.GetCommand().GetTrimStream() != nil || r.GetCommand().GetSetMaxSize() != nil {
+			b.logger.Info("a caller without a certificate gives up records", "from", from.Addr.String(), "request", request)
+		}
 		return nil
 	}
 	// Brokers and gateways keep their connections after a renewal, so their expiry here can be old.
@@ -77,7 +80,7 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		roles = operators
 	} else if r.GetCommand().GetNoteBackup() != nil {
 		roles = mtls.Roles
-	} else if r.GetCommand().GetSetCompression() != nil && who.role == mtls.Operator {
+	} else if isForOwners(r.GetCommand()) && who.role == mtls.Operator {
 		roles = operators // gateways may send it too, and have their own audit log
 	}
 	lease, _ := request.(*pb.LeaseRequest)
@@ -105,6 +108,11 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		b.logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.name, "request", request)
 	}
 	return nil
+}
+
+// isForOwners reports whether both a stream's owner, through a gateway, and an operator may send a command.
+func isForOwners(c *pb.Command) bool {
+	return c.GetSetCompression() != nil || c.GetTrimStream() != nil || c.GetSetMaxSize() != nil
 }
 
 // caller identifies the client of a gRPC connection. It is empty for a client without TLS.

@@ -30,6 +30,7 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
+	"shardstream/broker/sizelimit"
 	"shardstream/internal/openfiles"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -362,6 +363,8 @@ func (b *Broker) serve(running context.Context) {
 	b.running.Go(func() { b.queues.Run(running) })
 	b.running.Go(func() { b.leases.Run(running) })
 	b.running.Go(func() { b.sweepMappings(trusted) })
+	limits := &sizelimit.Keeper{Control: b.control, Cluster: b.lagCluster(), Logger: b.logger}
+	b.running.Go(func() { limits.Run(trusted) })
 	controls := controller.Config{
 		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
 		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance,

@@ -71,3 +71,13 @@ func (d *draft) setMaxSize(c *pb.SetMaxSize) *pb.CommandResult {
 
 // Tightens reports whether a new size limit can delete records that the old one keeps. 0 is no limit.
 func Tightens(old, limit int64) bool { return limit != 0 && (old == 0 || limit < old) }
+
+// SizeLimited returns the ids of the streams that have a size limit, except deleted ones.
+func (s *State) SizeLimited() (ids []uint64) {
+	s.each(func(e *entry) {
+		if e.stream.GetMaxBytes() > 0 && !IsDeleted(e.stream) {
+			ids = append(ids, e.stream.GetId())
+		}
+	})
+	return ids
+}

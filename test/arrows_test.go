@@ -84,7 +84,7 @@ var arrows = map[string][]string{
 	"gateway/sts":                       {"gateway/access/credentials", "gateway/awsquery", "gateway/kinesis", "gateway/operation", "gateway/transport", "internal/lazy", "stream"},
 	"gateway/transport":                 {"gateway/kinesis", "gateway/metrics", "internal/tcp", "stream"},
 
-	"broker":                 {"admin/lag", "admin/support", "broker/archive", "broker/ballast", "broker/controller", "broker/datadir", "broker/founding", "broker/leases", "broker/link", "broker/load", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/restart", "broker/shards", "internal/durable", "internal/mappingstate", "internal/mtls", "internal/openfiles", "internal/rpc", "internal/tcp", "internal/tracing", "internal/wait", "metadata", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
+	"broker":                 {"admin/lag", "admin/support", "broker/archive", "broker/ballast", "broker/controller", "broker/datadir", "broker/founding", "broker/leases", "broker/link", "broker/load", "broker/member", "broker/queues", "broker/recordlog", "broker/recordlog/vfs", "broker/restart", "broker/shards", "broker/sizelimit", "placement", "internal/durable", "internal/mappingstate", "internal/mtls", "internal/openfiles", "internal/rpc", "internal/tcp", "internal/tracing", "internal/wait", "metadata", "placement/ondemand", "proto/shardstream/v1", "raftfsm", "stream"},
 	"broker/archive":         {"broker/archive/chunk", "broker/link", "broker/recordlog", "broker/replica", "internal/bucket", "internal/foreign", "internal/parallel", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 	"broker/archive/chunk":   {"stream"},
 	"broker/backup":          {"admin", "admin/health", "broker", "broker/archive", "broker/archive/chunk", "broker/recordlog", "internal/bucket", "internal/mtls", "internal/parallel", "internal/shardread", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
@@ -104,7 +104,8 @@ var arrows = map[string][]string{
 	"broker/recordlog/vfs":   {"internal/durable"},
 	"broker/replica":         {"broker/recordlog", "internal/prefetch", "proto/shardstream/v1", "stream"},
 	"broker/restart":         {"internal/text", "metadata", "proto/shardstream/v1", "raftfsm", "stream"},
-	"broker/shards":          {"broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/text", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
+	"broker/sizelimit":       {"admin/lag", "broker/link", "internal/parallel", "internal/wait", "metadata", "proto/shardstream/v1"},
+	"broker/shards":          {"placement", "broker/archive", "broker/link", "broker/recordlog", "broker/replica", "internal/prefetch", "internal/rpc", "internal/text", "internal/throttle", "internal/wait", "metadata", "proto/shardstream/v1", "stream"},
 
 	"admin":                   {"internal/mtls", "proto/shardstream/v1"},
 	"admin/health":            {"admin", "admin/lag", "internal/jsonmatch", "internal/mtls", "internal/parallel", "internal/text", "metadata", "placement", "proto/shardstream/v1", "stream"},
@@ -185,7 +186,7 @@ var arrows = map[string][]string{
 	"test/flood":                       {},
 	"test/harness/bubble":              {},
 	"test/harness/certs":               {"internal/mtls", "internal/mtls/authority"},
-	"test/harness/cluster":             {"internal/wait", "test/harness/proctest"},
+	"test/harness/cluster":             {"internal/wait", "test/chaos/network", "test/harness/proctest"},
 	"test/harness/datadir":             {"stream"},
 	"test/harness/fileerrors":          {},
 	"test/harness/form":                {},

@@ -23,12 +23,19 @@ type Size struct {
 // MeasureSizes returns the sizes of streams by id. It makes one call for each leader, and reads
 // nothing from the archive.
 func (c Cluster) MeasureSizes(ctx context.Context, streams ...*metadata.Stream) map[uint64]Size {
+	return c.MeasureSizesFrom(ctx, 0, streams...)
+}
+
+// MeasureSizesFrom is like MeasureSizes for the records from an arrival time on, in Unix ms. If that time is in the
+// archive, each shard's leader loads a chunk.
+func (c Cluster) MeasureSizesFrom(ctx context.Context, fromMs int64, streams ...*metadata.Stream) map[uint64]Size {
 	sizes, probes := make(map[uint64]Size), make(probes)
 	for _, s := range streams {
 		sizes[s.Id] = Size{}
 		for _, shard := range listed(s) {
 			q := &probes.of(shard).query
 			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
+			q.FromMs = fromMs
 		}
 	}
 	c.ask(ctx, probes, "")

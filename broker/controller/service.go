@@ -12,6 +12,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"shardstream/broker/link"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -214,6 +216,11 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 			return refusal, nil
 		}
 	}
+	if trim := cmd.GetTrimStream(); trim != nil {
+		if err := s.awaitTrimTime(ctx, trim); err != nil {
+			return nil, err
+		}
+	}
 	if d := cmd.GetDeleteStream(); d != nil {
 		d.KeepMs = s.KeepDeleted.Milliseconds() // whatever the caller has asked for
 	}
@@ -226,6 +233,17 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		return nil, err
 	}
 	return c.remove(ctx, cmd)
+}
+
+// awaitTrimTime lets a trim up to the present wait until the metadata accepts it. It does not wait for a time in the future,
+// beyond the usual difference of two clocks.
+func (s *Service) awaitTrimTime(ctx context.Context, trim *pb.TrimStream) error {
+	lagMs, nowMs := metadata.TrimLag.Milliseconds(), s.Control.Clock.AgreedMs()
+	if trim.BeforeMs <= nowMs-lagMs || trim.BeforeMs > nowMs+lagMs {
+		return nil
+	}
+	const marginMs = 50 // the agreed time can step back a little
+	return wait.For(ctx, time.Duration(trim.BeforeMs+lagMs+marginMs-nowMs)*time.Millisecond)
 }
 
 // placeAttempts limits how many times proposeShards places the shards of one command.

@@ -96,7 +96,8 @@ func serverGroups(own ...cli.Group) []cli.Group {
 		{Title: "Archive", Names: "archive*"},
 		{
 			Title: "Storage and replication",
-			Names: "node-id hold-upgrade acknowledge leaders tail-cache journal-budget disk-reserve scrub-interval replace-after catch-up-rate",
+			Names: "node-id hold-upgrade acknowledge leaders tail-cache journal-budget disk-* scrub-interval replace-after catch-up-rate " +
+				"auto-rebalance",
 		},
 		{Title: "Requests and shutdown", Names: "request-timeout max-in-flight shutdown-*"},
 		{Title: forTests, Names: testFlags},

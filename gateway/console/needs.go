@@ -31,6 +31,7 @@ var (
 	toRead       = needs(theStream, kinesis.GetShardIterator, kinesis.GetRecords)
 	toSeeShards  = needs(theStream, kinesis.DescribeStreamSummary, kinesis.ListShards)
 	toSeeTraffic = needs(theStream, trafficRight)
+	toDelete     = needs(theStream, kinesis.DeleteStream)
 
 	// A change of a mirror also needs rights to its role and its tables, which only the handler knows.
 	toSeeMirror    = needs(theStream, kinesis.DescribeStreamSummary)

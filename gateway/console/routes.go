@@ -17,6 +17,8 @@ func (s *Console) routes() []route {
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
 		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
 		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
+		{pattern: "POST streams/{stream}/trim", name: "TrimStream", serve: trimStream, needs: toDelete},
+		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toDelete},
 
 		// Live tail
 		{pattern: "POST streams/{stream}/tail", name: "Tail", serve: s.pollTail, needs: toRead, readOnly: true},

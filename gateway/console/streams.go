@@ -29,6 +29,7 @@ type streamSummary struct {
 	OfflineShards  int               `json:"offlineShards"`
 	Tags           map[string]string `json:"tags,omitzero"` // only on request
 	streamCompression
+	streamBounds
 }
 
 type streamMap struct {
@@ -179,6 +180,7 @@ func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) st
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
 		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
+		streamBounds: streamBounds{v.MaxBytes, v.TrimmedBeforeMs},
 	}
 	for _, s := range v.Shards {
 		if metadata.IsOffline(s) {

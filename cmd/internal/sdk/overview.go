@@ -62,7 +62,7 @@ type StreamOverview struct {
 	OnDemand, Auto, Protected            bool
 	OpenShards, AllShards, OfflineShards int
 	RetentionHours                       uint32
-	CreatedMs                            int64
+	CreatedMs, MaxBytes, TrimmedBeforeMs int64
 	Tags                                 map[string]string // nil if the key may not list them
 	Shards                               []struct {
 		Number      uint32
@@ -188,4 +188,16 @@ func (s *Stream) Compression(ctx context.Context) (string, error) {
 func (s *Stream) SetCompression(ctx context.Context, setting string) error {
 	route := "streams/" + url.PathEscape(*s.StreamName) + "/compression"
 	return CallConsole(ctx, s.client, http.MethodPut, route, map[string]string{"compression": setting}, new(struct{}))
+}
+
+// Trim deletes a stream's records that arrived before a time. Unless id is 0, it fails if another stream has taken the name.
+func Trim(ctx context.Context, client *kinesis.Client, name string, id uint64, before time.Time) error {
+	route := "streams/" + url.PathEscape(name) + "/trim"
+	return CallConsole(ctx, client, http.MethodPost, route, map[string]any{"id": id, "beforeMs": before.UnixMilli()}, new(struct{}))
+}
+
+// SetMaxSize sets a stream's size limit. 0 removes it. id is as for Trim.
+func SetMaxSize(ctx context.Context, client *kinesis.Client, name string, id uint64, bytes int64) error {
+	route := "streams/" + url.PathEscape(name) + "/max-size"
+	return CallConsole(ctx, client, http.MethodPut, route, map[string]any{"id": id, "maxBytes": bytes}, new(struct{}))
 }

@@ -32,7 +32,8 @@ type StreamCmd struct {
 	Scale       streamScaleCmd       `cmd:"" help:"Change the number of shards."`
 	Split       streamSplitCmd       `cmd:"" help:"Split one shard in two."`
 	Merge       streamMergeCmd       `cmd:"" help:"Merge two neighbouring shards."`
-	Retention   streamRetentionCmd   `cmd:"" help:"Show or change how long a stream keeps records."`
+	Retention   streamRetentionCmd   `cmd:"" help:"Show or change how long and how much a stream keeps."`
+	Trim        streamTrimCmd        `cmd:"" help:"Delete a stream's older records now."`
 	Mode        streamModeCmd        `cmd:"" help:"Show or change who chooses the shards: on-demand or provisioned."`
 	Tags        streamTagsCmd        `cmd:"" aliases:"tag" help:"Show, set and remove tags."`
 	Encryption  streamEncryptionCmd  `cmd:"" help:"Show the encryption, or turn it on or off."`
@@ -79,6 +80,8 @@ type streamRow struct {
 	Compression      string `json:"compression,omitempty"`
 	compressionInUse string // empty if unknown
 	MirrorOf         string `json:"mirrorOf,omitempty"` // the source of a mirror; set only by 'stream describe'
+	MaxBytes         int64  `json:"maxBytes,omitempty"`
+	TrimmedBeforeMs  int64  `json:"trimmedBeforeMs,omitempty"`
 }
 
 func rowOf(s *metadata.Stream) streamRow {
@@ -87,7 +90,7 @@ func rowOf(s *metadata.Stream) streamRow {
 		Shards:  new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
-		Compression: metadata.CompressionName(s.Compression),
+		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, TrimmedBeforeMs: s.TrimmedBeforeMs,
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -319,6 +322,12 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	fmt.Fprintf(w, "mode: %s, record size: up to %s, encryption: %s\n",
 		s.Mode, values.FormatSize(limits.MaxRecord), cell(cmp.Or(limits.KeyID, "off")))
 	printCompression(w, s, limits.KeyID != "")
+	if s.MaxBytes > 0 {
+		fmt.Fprintln(w, "size limit:", values.FormatSize(s.MaxBytes))
+	}
+	if s.TrimmedBeforeMs > 0 {
+		fmt.Fprintln(w, "trimmed before:", text.Time(s.TrimmedBeforeMs))
+	}
 	if len(s.Tags) > 0 {
 		fmt.Fprintln(w, "tags:", strings.Join(tagTexts(s.Tags), ", "))
 	}

@@ -21,7 +21,7 @@ func rowOfOverview(o sdk.StreamOverview) streamRow {
 		Name: o.Name, ID: &o.ID, Status: o.Status, Open: o.OpenShards, Shards: &o.AllShards, Offline: &o.OfflineShards,
 		Retention: o.RetentionHours,
 		Created:   text.Time(o.CreatedMs), Tags: o.Tags, Protected: &o.Protected, Auto: o.Auto, Mode: modeName(o.OnDemand),
-		Compression: o.Compression, compressionInUse: o.CompressionInUse,
+		Compression: o.Compression, compressionInUse: o.CompressionInUse, MaxBytes: o.MaxBytes, TrimmedBeforeMs: o.TrimmedBeforeMs,
 	}
 }
 

@@ -86,43 +86,6 @@ func updating(e *cli.Env, change func(*sdk.Stream) error) func(*sdk.Stream) erro
 	}
 }
 
-type streamRetentionCmd struct {
-	settingFlags
-	Time string `arg:"" optional:"" help:"How long to keep records, from 24h to 365d in whole hours."`
-	yesFlag
-}
-
-func (streamRetentionCmd) Help() string {
-	return `A shorter retention deletes the older records for good, so the command asks first.
-
-Examples:
-  shardstream stream retention orders
-  shardstream stream retention orders 7d
-  shardstream stream retention orders 24h --yes`
-}
-
-func (c *streamRetentionCmd) Run(e *cli.Env) error {
-	keep, err := values.Duration(c.Time)
-	switch {
-	case c.Time == "":
-	case err != nil:
-		return cli.Usagef("%s: %v", c.Time, err)
-	case keep%time.Hour != 0 || keep < 24*time.Hour || keep > 365*24*time.Hour:
-		return cli.Usagef("%s: want whole hours from 24h to 365d", c.Time)
-	}
-	hours := int32(keep / time.Hour)
-	return c.showOrSet(e, c.Time, func(s *sdk.Stream) error {
-		if hours < *s.RetentionPeriodHours {
-			loss := fmt.Sprintf("Stream %s at %s keeps records for %s. This deletes those older than %s for good",
-				*s.StreamName, c.Endpoint, retentionText(int(*s.RetentionPeriodHours)), retentionText(int(hours)))
-			if err := c.ask(e, loss, "yes"); err != nil {
-				return err
-			}
-		}
-		return updating(e, func(s *sdk.Stream) error { return s.SetRetention(e.Ctx, hours) })(s)
-	}, func(r settingsRow) string { return "keeps records for " + retentionText(int(r.Retention)) })
-}
-
 func retentionText(hours int) string {
 	if hours > 24 && hours%24 == 0 {
 		return text.Plural(hours/24, "day")

@@ -105,6 +105,9 @@ func (s *step) beginAtSequence() *kinesis.Error {
 		return foreign
 	}
 	expired := notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.", s.stream.Name, s.stream.RetentionHours)
+	if s.stream.TrimmedBeforeMs != 0 {
+		expired = notFound("The record with this sequence number has expired, or a trim of stream %s has deleted it.", s.stream.Name)
+	}
 	if listed.Forgotten && metadata.MayBeCreatedAt(s.stream.Stream, listed, n.Created) {
 		return expired
 	}

@@ -1,0 +1,125 @@
+package use
+
+import (
+	"fmt"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/values"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+type streamRetentionCmd struct {
+	settingFlags
+	Time    string  `arg:"" optional:"" help:"How long to keep records, from 24h to 365d in whole hours."`
+	MaxSize *string `env:"-" placeholder:"SIZE" help:"Also delete the oldest records whenever one copy of all shards exceeds this size, such as 500GiB. 'off' removes the limit."`
+	yesFlag
+}
+
+func (streamRetentionCmd) Help() string {
+	return `A shorter retention or a lower size limit deletes the older records permanently, so the command asks first.
+A size limit needs the permission DeleteStream, or the brokers.
+
+Examples:
+  shardstream stream retention orders
+  shardstream stream retention orders 7d
+  shardstream stream retention orders 24h --yes
+  shardstream stream retention clicks --max-size 500GiB`
+}
+
+// retentionRow is what --json prints after a change of only the size limit.
+type retentionRow struct {
+	Name     string `json:"name"`
+	Hours    uint32 `json:"retentionHours"`
+	MaxBytes int64  `json:"maxBytes"`
+}
+
+func (r retentionRow) String() string {
+	line := fmt.Sprintf("stream %s keeps records for %s", r.Name, retentionText(int(r.Hours)))
+	if r.MaxBytes > 0 {
+		line += ", up to " + values.FormatSize(r.MaxBytes)
+	}
+	return line
+}
+
+func (c *streamRetentionCmd) Run(e *cli.Env) error {
+	keep, err := values.Duration(c.Time)
+	switch {
+	case c.Time == "":
+	case err != nil:
+		return cli.Usagef("%s: %v", c.Time, err)
+	case keep%time.Hour != 0 || keep < 24*time.Hour || keep > 365*24*time.Hour:
+		return cli.Usagef("%s: want whole hours from 24h to 365d", c.Time)
+	}
+	limit, err := c.limit()
+	if err != nil {
+		return err
+	}
+	if c.MaxSize != nil && c.Time == "" {
+		row, err := c.setMaxSize(e, limit)
+		if err != nil {
+			return err
+		}
+		return c.Printf(e, row, "%s", row)
+	}
+	s, err := c.find(e)
+	if err == nil && c.Time != "" {
+		err = c.setHours(e, s, int32(keep/time.Hour))
+	}
+	if err != nil {
+		return err
+	}
+	if c.MaxSize != nil { // last, so that a refused command sets no limit
+		if _, err := c.setMaxSize(e, limit); err != nil {
+			return fmt.Errorf("the time is set, but not the size limit: %w", err)
+		}
+	}
+	overview, _ := s.Overview(e.Ctx) // AWS and gateways without a console report no size limit
+	row := struct {
+		settingsRow
+		MaxBytes int64 `json:"maxBytes,omitempty"`
+	}{settingsRowOf(s), overview.MaxBytes}
+	return c.Printf(e, row, "%s", retentionRow{row.Name, row.Retention, row.MaxBytes})
+}
+
+func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) error {
+	if hours < *s.RetentionPeriodHours {
+		loss := fmt.Sprintf("Stream %s at %s keeps records for %s. This deletes those older than %s permanently",
+			*s.StreamName, c.Endpoint, retentionText(int(*s.RetentionPeriodHours)), retentionText(int(hours)))
+		if err := c.ask(e, loss, "yes"); err != nil {
+			return err
+		}
+	}
+	return updating(e, func(s *sdk.Stream) error { return s.SetRetention(e.Ctx, hours) })(s)
+}
+
+// limit returns the bytes of --max-size, or 0.
+func (c *streamRetentionCmd) limit() (int64, error) {
+	if c.MaxSize == nil || values.Word(*c.MaxSize) == "off" {
+		return 0, nil
+	}
+	limit, err := values.Size(*c.MaxSize)
+	if err != nil || limit < metadata.MinMaxBytes {
+		return 0, cli.Usagef("--max-size %q: want a size of at least 1MiB, such as 500GiB, or off", *c.MaxSize)
+	}
+	return limit, nil
+}
+
+func (c *streamRetentionCmd) setMaxSize(e *cli.Env, limit int64) (row retentionRow, err error) {
+	s, err := c.findToTrim(e)
+	if err != nil {
+		return row, err
+	}
+	if metadata.Tightens(s.MaxBytes, limit) {
+		s.warnOfUnread(e, time.Now(), "loses unread records beyond the limit")
+		loss := fmt.Sprintf("Whenever stream %s at %s exceeds %s, this permanently deletes its oldest records, even unread ones",
+			s.Name, s.place, values.FormatSize(limit))
+		if err := c.ask(e, loss, "yes"); err != nil {
+			return row, err
+		}
+	}
+	set := &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: s.id, MaxBytes: limit}}}
+	return retentionRow{s.Name, s.Hours, limit}, s.change(e, set, func() error { return sdk.SetMaxSize(e.Ctx, s.client, s.Name, s.id, limit) })
+}

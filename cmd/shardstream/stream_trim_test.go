@@ -1,0 +1,43 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestTrimNeedsThePermissionToDelete(t *testing.T) {
+	n := startNode(t, append(withKeys(t, nodeKeys), "--stream", "orders:1", "--stream", "other:1", "--audit-log=-")...)
+	n.fill()
+	const trim, limit = "POST streams/orders/trim", "PUT streams/orders/max-size"
+	now := fmt.Sprintf(`{"beforeMs":%d}`, time.Now().UnixMilli()+1)
+	for _, key := range []string{"VIEWER", "ELSEWHERE"} {
+		n.expect(key, trim, now, "403", "DeleteStream")
+		n.expect(key, limit, `{"maxBytes":1048576}`, "403", "DeleteStream")
+	}
+	n.expect("ADMIN", trim, `{}`, "400")
+	n.expect("ADMIN", trim, `{"beforeMs":9223372036854775807}`, "400", "in the past")
+	n.expect("ADMIN", trim, `{"id":99,`+now[1:], "404")
+	n.expect("ADMIN", limit, `{}`, "400")
+	n.expect("ADMIN", limit, `{"maxBytes":500}`, "400", "1 MiB")
+	n.expect("ADMIN", "GET stream-sizes?fresh=1", "", `"orders":{"records":3`)
+
+	n.expect("ADMIN", trim, now, "200")
+	n.expect("ADMIN", "GET stream-sizes?fresh=1&stream=orders", "", `"orders":{"records":0`)
+	n.printed(`console:TrimStream.*orders/before/`)
+	n.expect("ELSEWHERE", "PUT streams/other/max-size", `{"maxBytes":1048576}`, "200")
+	n.expect("ELSEWHERE", "GET streams", "", `"maxBytes":1048576`)
+	n.printed(`console:SetMaxSize.*other/max-size/1048576`)
+}
+
+func TestTrimAndLimitRefuseSlips(t *testing.T) {
+	for line, want := range map[string]string{
+		"trim s --before=6": "add a unit", "trim s --before=2999-01-01": "in the past",
+		"retention s --max-size=": "at least 1MiB", "retention s 48h --max-size=500": "at least 1MiB",
+	} {
+		if code, _, errs := runCLI(t, "", strings.Fields("stream "+line+" --yes")...); code != exitUsage || !strings.Contains(errs, want) {
+			t.Errorf("%s: status %d: %s", line, code, errs)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package console
+
+import (
+	"fmt"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// streamBounds has the settings that end records before their retention.
+type streamBounds struct {
+	MaxBytes        int64 `json:"maxBytes,omitempty"`
+	TrimmedBeforeMs int64 `json:"trimmedBeforeMs,omitempty"`
+}
+
+func trimStream(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in struct {
+		ID       uint64 `json:"id,omitempty"`
+		BeforeMs int64  `json:"beforeMs"`
+	}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	if in.BeforeMs <= 0 {
+		return nil, kinesis.InvalidArgument(`Pass "beforeMs", a time in Unix milliseconds.`)
+	}
+	return in, giveUpRecords(c, r.Path["stream"], in.ID, fmt.Sprint("before/", in.BeforeMs), func(id uint64) *pb.Command {
+		return &pb.Command{Op: &pb.Command_TrimStream{TrimStream: &pb.TrimStream{StreamId: id, BeforeMs: in.BeforeMs}}}
+	})
+}
+
+func setMaxSize(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in struct {
+		ID       uint64 `json:"id,omitempty"`
+		MaxBytes *int64 `json:"maxBytes"`
+	}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	if in.MaxBytes == nil {
+		return nil, kinesis.InvalidArgument(`Pass "maxBytes", or 0 there for no limit.`)
+	}
+	return in, giveUpRecords(c, r.Path["stream"], in.ID, fmt.Sprint("max-size/", *in.MaxBytes), func(id uint64) *pb.Command {
+		return &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: id, MaxBytes: *in.MaxBytes}}}
+	})
+}
+
+// giveUpRecords proposes a command for a stream, which must have the id unless that is 0.
+// detail follows the stream's name in the audit log.
+func giveUpRecords(c *operation.Call, name string, id uint64, detail string, command func(id uint64) *pb.Command) *kinesis.Error {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return failure
+	}
+	v, account := operation.Address{Name: name}.Find(m)
+	if v == nil || id != 0 && v.Id != id {
+		return kinesis.StreamNotFound(name, account)
+	}
+	c.AuditResources("stream", []string{name + "/" + detail})
+	if metadata.Lacking(m.Brokers, metadata.FeatureDiskSpace) != nil {
+		return kinesis.InvalidArgument("Trims and size limits are not available " + metadata.UntilUpdated + ".")
+	}
+	subject := operation.Subject{Name: name, Account: account}
+	result, err := c.Metacache.Propose(c.Context(), command(v.Id))
+	switch {
+	case err != nil:
+		return c.Fail(err, subject)
+	case stream.Kind(result.Error) == stream.Invalid:
+		return kinesis.InvalidArgument("Nothing was changed, because " + result.Detail + ".")
+	}
+	return c.Refused(result, subject)
+}

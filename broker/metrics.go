@@ -36,6 +36,13 @@ var metrics = []struct {
 	{"shardstream_log_shared_bytes", "Bytes of the files in which the records of slow shards wait for a write of their own. From 3 GiB on, puts slow down.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.SharedBytes) }},
 	{"shardstream_log_scrubbed_bytes_total", "Bytes of cold segments that the scrub has read and verified.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.log.ScrubbedBytes) }},
 	{"shardstream_disk_free_bytes", "Free bytes on the fullest file system that the node writes to.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.log.DiskFree) }},
+	{"shardstream_disk_usage_ratio", "Share of this node's capacity that its replicas use. At 1, it refuses puts.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.host.DiskUsage() }},
+	{"shardstream_disk_missing_bytes", "On the raft leader: bytes of disk space that are missing for the copies that wait.", prometheus.GaugeValue, func(s scrape) (bytes float64) {
+		for _, shortage := range s.b.controller.Placement(false).GetShortages() {
+			bytes += float64(shortage.MissingBytes)
+		}
+		return bytes
+	}},
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},

@@ -25,6 +25,8 @@ var adviceTests = map[string]string{
 	"brokers.go: cluster status":          onlyShows,
 	"brokers.go: cluster undrain":         "TestAdviceCancelsABlockedDrain",
 	"brokers.go: stream purge":            "TestFullDiskIsCurable_I30",
+	"brokers.go: stream trim":             "TestTrimCuresFullDisks",
+	"disks.go: stream trim":               "TestRepairWaitsForDiskSpace",
 	"channels.go: channel list":           onlyShows,
 	"channels.go: channel update":         "TestChannelBesideCopyOfItsNode",
 	"consumers.go: channel list":          onlyShows,

@@ -54,7 +54,8 @@ func (x *examiner) nodes() {
 			if n.Status.DiskFolder != "" {
 				where = " at " + n.Status.DiskFolder
 			}
-			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, or purge deleted streams "+
+			x.find(Critical, "free disk space, add brokers and rebalance, shorten the retention of streams, "+
+				"delete old records (shardstream stream trim NAME --before TIME), or purge deleted streams "+
 				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
 		}
 		if note := n.Status.ForgottenNote; note != "" {

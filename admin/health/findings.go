@@ -63,6 +63,7 @@ func Examine(v *View) *Report {
 		x.answers[b.NodeId] = v.Nodes[b.NodeId].Answers()
 		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
+	x.lacksSpace = len(v.Placement().GetShortages()) > 0
 	x.expiredPeers()
 	x.raft()
 	x.nodes()
@@ -79,6 +80,7 @@ func Examine(v *View) *Report {
 	x.barred()
 	x.progress()
 	x.regrouping()
+	x.disks()
 	x.channels()
 	x.consumers()
 	x.mirrors()
@@ -101,6 +103,7 @@ type examiner struct {
 	answers map[string]bool // nodes that answered
 	live    map[string]bool // nodes that answered and are not fenced
 
+	lacksSpace bool             // some copies wait for disk space
 	noMajority bool             // the metadata can't change
 	troubles   map[Consumer]int // the number of consumers with each kind and reason
 }

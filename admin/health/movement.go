@@ -78,11 +78,14 @@ func Drain(v *View, node string) Movement {
 		m.Blocked = append(m.Blocked, fmt.Sprintf("%s of it %s offline: see shardstream cluster status", text.Plural(offline, "shard"), choose(offline, "is", "are")))
 	}
 	m.Blocked = append(m.Blocked, fullDisks(v, node)...)
+	if !m.Done && m.UnderWay == 0 {
+		m.Blocked = append(m.Blocked, Shortages(v)...)
+	}
 	return m
 }
 
 // Rebalance estimates what a rebalance still has to move, from the replicas that are being copied
-// and the replicas that brokers have above an even share.
+// and the raft leader's plan. Without that plan, it counts the replicas that brokers have above an even share.
 func Rebalance(v *View) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}, Done: v.Meta.Cluster.GetRebalancingSinceMs() == 0}
 	if m.Done {
@@ -128,7 +131,10 @@ func Rebalance(v *View) Movement {
 		}
 	}
 	m.Replicas = max(m.Replicas, m.UnderWay)
-	if shards > 0 {
+	if planned := v.Placement(); planned != nil {
+		m.Replicas, m.Bytes = m.UnderWay+int(planned.Replicas), m.Bytes+uint64(planned.Bytes)
+		m.Blocked = append(m.Blocked, Shortages(v)...)
+	} else if shards > 0 {
 		m.Bytes += uint64(m.Replicas-m.UnderWay) * (bytes / shards)
 	}
 	if offline > 0 {
@@ -175,7 +181,7 @@ func (x *examiner) regrouping() {
 		return
 	}
 	m := Regroup(x.v)
-	do := "nothing: they move a few at a time, once all brokers have been up for some minutes and have a fifth of their disks free; shardstream cluster rebalance starts at once"
+	do := "nothing: they move a few at a time, once all brokers have been up for some minutes, as far as the disks stay below their high-water mark; shardstream cluster rebalance starts at once"
 	for _, b := range x.v.Meta.Brokers {
 		if b.State != pb.BrokerState_BROKER_STATE_GONE && (b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance) {
 			do = fmt.Sprintf("they wait until broker %s is back in service, or removed", b.NodeId)

@@ -20,7 +20,9 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 	}
 	if down := x.downHolders(shard); len(down) > 0 {
 		do := "start " + someOf(len(down), down)
-		if shard.Leader != 0 && !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
+		if x.lacksSpace {
+			do += ", or make room for the replicas that wait for disk space"
+		} else if shard.Leader != 0 && !slices.ContainsFunc(down, func(node string) bool { return x.brokers[node].GetMaintenance() }) {
 			do += "; otherwise other brokers copy the missing replicas after --replace-after (default: 10 minutes)"
 		}
 		return do
@@ -32,6 +34,8 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 		return "bring the shard online first"
 	case x.v.Meta.HasHole(shard):
 		return "other brokers can't copy a shard with records missing, until the gap has expired; split or merge it, so that new records get all their copies"
+	case x.lacksSpace && len(shard.Replicas) < int(shard.ReplicationFactor):
+		return "make room for the replicas that wait for disk space"
 	case x.places(shard) < int(shard.ReplicationFactor):
 		return "add a broker: the others are full, stalled or being drained"
 	}

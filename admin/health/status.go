@@ -17,13 +17,14 @@ type Status struct {
 	Nodes   []NodeStatus `json:"nodes"`
 	Archive string       `json:"archive,omitempty"` // its location, as most brokers name it
 	// EarlierChunks lists the archive's directories of earlier clusters from which this cluster still reads.
-	EarlierChunks []string    `json:"archiveNeeds,omitempty"`
-	Streams       int         `json:"streams"`
-	Shards        ShardCounts `json:"shards"`
-	Leaders       *Leaders    `json:"leaders,omitempty"`
-	Upgrade       *Upgrade    `json:"upgrade,omitempty"` // nil unless an update is in progress
-	CatchUp       []CatchUp   `json:"catchingUp"`
-	Findings      []Finding   `json:"findings"`
+	EarlierChunks []string     `json:"archiveNeeds,omitempty"`
+	Streams       int          `json:"streams"`
+	Shards        ShardCounts  `json:"shards"`
+	Leaders       *Leaders     `json:"leaders,omitempty"`
+	Upgrade       *Upgrade     `json:"upgrade,omitempty"` // nil unless an update is in progress
+	RepairRoom    []RepairRoom `json:"repairRoom"`
+	CatchUp       []CatchUp    `json:"catchingUp"`
+	Findings      []Finding    `json:"findings"`
 }
 
 type RaftStatus struct {
@@ -52,10 +53,11 @@ type NodeStatus struct {
 	TLS       string `json:"tlsMode,omitempty"`
 	ExpiryMs  int64  `json:"certificateExpiryMs,omitempty"`
 
-	Maintenance bool    `json:"maintenance,omitempty"`
-	FsyncMs     float64 `json:"fsyncMs,omitempty"`     // median of the recent syncs
-	Archive     string  `json:"archive,omitempty"`     // its --archive
-	Acknowledge string  `json:"acknowledge,omitempty"` // its --acknowledge
+	Maintenance bool       `json:"maintenance,omitempty"`
+	FsyncMs     float64    `json:"fsyncMs,omitempty"`     // median of the recent syncs
+	Archive     string     `json:"archive,omitempty"`     // its --archive
+	Acknowledge string     `json:"acknowledge,omitempty"` // its --acknowledge
+	Disk        *DiskUsage `json:"disk,omitempty"`
 }
 
 // StatusOf combines a view and its diagnosis.
@@ -67,7 +69,7 @@ func StatusOf(v *View, h *Report) Status {
 		Streams: len(v.Meta.StreamNames()), Shards: h.Shards, CatchUp: append([]CatchUp{}, h.CatchUp...), Findings: append([]Finding{}, h.Findings...),
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
-	r.Leaders = leadersOf(v, raft.Leader)
+	r.Leaders, r.RepairRoom = leadersOf(v, raft.Leader), RepairRooms(v)
 	if u := UpgradeOf(v); u.State == UpgradeRolling || u.State == UpgradeHeld {
 		r.Upgrade = &u
 	}
@@ -93,6 +95,7 @@ func StatusOf(v *View, h *Report) Status {
 			DiskFree: n.Status.GetDiskFree(), Applied: n.Status.GetRaft().GetAppliedIndex(), Version: n.Status.GetVersion(), StartedMs: n.Status.GetStartedMs(),
 			TLS: n.Status.GetTlsMode(), ExpiryMs: n.Status.GetCertificateExpiryMs(), Maintenance: b.Maintenance,
 			FsyncMs: float64(n.Status.GetFsyncNs()/1000) / 1000, Archive: n.Status.GetArchive().GetLocation(), Acknowledge: n.acknowledge(),
+			Disk: v.Disk(b.NodeId),
 		})
 	}
 	return r

@@ -33,7 +33,7 @@ type diskReporter struct {
 	host      *Host
 	control   *link.Control
 	highWater float64
-	evicts    atomic.Bool
+	last      atomic.Pointer[pb.DiskReport]
 
 	// Owned by run.
 	lastUsed int64
@@ -53,7 +53,7 @@ func (r *diskReporter) report(ctx context.Context) time.Duration {
 		ClusterId: r.control.ClusterID(), NodeId: r.control.Node, Incarnation: r.host.incarnation,
 		Capacity: usage.Capacity, Used: usage.Used, Replicas: usage.Replicas, EvictBeforeMs: r.evictBefore(disk),
 	}
-	r.evicts.Store(report.EvictBeforeMs != 0)
+	r.last.Store(report)
 	ctx, cancel := context.WithTimeout(ctx, 2*reportEvery)
 	defer cancel()
 	response, err := r.control.ReportDisk(ctx, report) // it fails without a raft leader, or with one of an older release
@@ -100,4 +100,10 @@ func oldest(periods []recordlog.Period, wanted int64) (beforeMs, bytes int64) {
 		beforeMs, bytes = p.LastMs+1, bytes+p.Bytes
 	}
 	return beforeMs, bytes
+}
+
+// DiskUsage returns the share of this node's capacity that its replicas used at the last report, at most 1.
+func (h *Host) DiskUsage() float64 {
+	r := h.disk.last.Load()
+	return min(1, placement.Disk{Capacity: r.GetCapacity(), Used: r.GetUsed()}.Usage())
 }

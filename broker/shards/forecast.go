@@ -62,13 +62,17 @@ func fullIn(streams []*streamGrowth, room int64) float64 {
 	return 0
 }
 
-// DiskStatus describes this node's disk, and predicts when it will be full.
+// DiskStatus describes this node's disk, and predicts when it will be full. It returns nil before the first report.
 func (h *Host) DiskStatus() *pb.DiskStatus {
-	usage, streams := h.records.Measure(), h.growth()
+	usage := h.disk.last.Load() // a new measurement would hang with the disk
+	if usage == nil {
+		return nil
+	}
+	streams := h.growth()
 	seconds := fullIn(streams, usage.Capacity-usage.Used)
 	status := &pb.DiskStatus{
 		Capacity: usage.Capacity, Used: usage.Used, FullInSeconds: int64(seconds),
-		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: h.disk.evicts.Load(),
+		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: usage.EvictBeforeMs != 0,
 	}
 	size := func(g *streamGrowth) float64 { return max(g.bytes, g.sizeIn(seconds)) }
 	slices.SortFunc(streams, func(x, y *streamGrowth) int { return cmp.Or(cmp.Compare(size(y), size(x)), cmp.Compare(x.id, y.id)) })

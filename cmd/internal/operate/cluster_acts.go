@@ -123,34 +123,6 @@ const removeTimeout = 2 * time.Minute
 
 const removeEvery = 500 * time.Millisecond
 
-type rebalanceCmd struct {
-	actFlags
-	waitFlags
-	Stop bool `env:"-" help:"Stop a rebalance. Unfinished copies are dropped, and replicas that have moved stay."`
-}
-
-func (rebalanceCmd) Help() string {
-	return `Spreads replicas and leaderships evenly over zones, and then over brokers. Afterwards, leaderships follow the load
-again, unless the brokers run with --leaders spread. Without this command, replicas move only to join a group. The
-copying has a limited rate, and an old copy is dropped when the new one is in sync.
-
-Examples:
-  shardstream cluster rebalance --wait
-  shardstream cluster rebalance --stop`
-}
-
-func (c *rebalanceCmd) Run(e *cli.Env) error {
-	cmd := &pb.Command{Op: &pb.Command_Rebalance{Rebalance: &pb.Rebalance{End: c.Stop}}}
-	if c.Stop {
-		return c.Change(e, c.JSON, cmd, "rebalancing is stopped")
-	}
-	w := &moveWatch{
-		actFlags: c.actFlags, waitFlags: c.waitFlags,
-		movement: health.Rebalance, started: "the cluster is being rebalanced", done: "the cluster is balanced",
-	}
-	return w.run(e, cmd)
-}
-
 // follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for LookAround.
 func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
 	for {

@@ -144,6 +144,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	if r.Leaders != nil {
 		fmt.Fprintf(w, "leaders:  %s\n", strings.ReplaceAll(r.Leaders.Summary, "; ", ";\n          "))
 	}
+	if lines := diskLines(r); len(lines) > 0 {
+		fmt.Fprintf(w, "disks:    %s\n", strings.Join(lines, "\n          "))
+	}
 	fmt.Fprintf(w, "shards:   %d in %s; %d offline, %d below min-in-sync, %d under-replicated\n\n", r.Shards.Total,
 		text.Plural(r.Streams, "stream"), r.Shards.Offline, r.Shards.BelowMinInSync, r.Shards.UnderReplicated)
 	table := cli.NewTable(w)
@@ -169,6 +172,21 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		endRow(cli.Dash(n.Archive))
 	}
 	return table.Flush()
+}
+
+// diskLines describes the disks that are not nearly empty, and the room for repairs.
+func diskLines(r health.Status) (lines []string) {
+	for _, n := range r.Nodes {
+		if d := n.Disk; d != nil && (d.Percent(d.Used) > 0 || d.FullInSeconds > 0) {
+			lines = append(lines, fmt.Sprintf("%s: %s", n.Node, d))
+		}
+	}
+	for _, room := range r.RepairRoom {
+		if len(lines) > 0 && room.Missing == 0 { // otherwise it is a finding
+			lines = append(lines, room.String())
+		}
+	}
+	return lines
 }
 
 // acknowledgeSummary returns the values of --acknowledge of the nodes that answer.

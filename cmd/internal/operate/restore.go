@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -11,11 +12,13 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/broker/backup"
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
 	"shardstream/internal/text"
 	"shardstream/internal/values"
+	"shardstream/placement"
 )
 
 // RestoreCmd is `shardstream restore`.
@@ -106,6 +109,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		report.ClusterID = health.SeedSuccessorID(report.ClusterID, c.Seed)
 	}
 	_, report.Bytes = k.Shares(nodes)
+	c.checkRoom(e, report.Bytes[c.NodeID])
 	done, err := c.withProgress(e, "read", func(p *backup.Progress) error {
 		if c.DryRun {
 			return k.Verify(e.Ctx, p)
@@ -137,6 +141,18 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 		lines = append(lines, "Some streams are encrypted: give the gateways the previous cluster's keyring or key service.")
 	}
 	return c.print(e, report, lines...)
+}
+
+// checkRoom warns if this broker's share does not fit. It does not refuse, because the size is that before compression.
+func (c *RestoreCmd) checkRoom(e *cli.Env, bytes int64) {
+	free, err := vfs.Disk{}.Free(c.DataDir)
+	if err != nil {
+		free, err = vfs.Disk{}.Free(filepath.Dir(filepath.Clean(c.DataDir)))
+	}
+	if disk := (placement.Disk{Capacity: max(1, free)}); err == nil && !c.DryRun && !disk.Fits(bytes, placement.CopyLimit) {
+		e.Log.Warn("the records fit on this disk only if they compress; consider more --nodes or a larger disk",
+			"missing", text.Bytes(bytes-disk.Room(placement.CopyLimit)))
+	}
 }
 
 // until returns the time of --until in UTC, or the zero time.

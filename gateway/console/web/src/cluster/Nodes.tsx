@@ -1,6 +1,6 @@
-import { formatAgo, formatBytes, formatNumber, plural } from "../lib/format";
+import { formatAgo, formatBytes, formatDuration, formatNumber, formatPercent, plural } from "../lib/format";
 import { Badge, Card, Fact } from "../ui";
-import { nodeLabel, type ClusterNode } from "./model";
+import { nodeLabel, type ClusterNode, type NodeDisk } from "./model";
 
 const raftRoles: Record<string, string> = {
   leader: "leads and votes",
@@ -55,6 +55,7 @@ function NodeTile({ node }: { node: ClusterNode }) {
         {!node.problem ? (
           <>
             <Fact label="Disk">{formatBytes(Math.max(0, node.diskFreeBytes))} free</Fact>
+            {node.disk && <DiskFacts disk={node.disk} />}
             <Fact label="Started">{formatAgo(node.startedMs)}</Fact>
             <Fact label="Version">{node.version}</Fact>
           </>
@@ -65,5 +66,23 @@ function NodeTile({ node }: { node: ClusterNode }) {
         )}
       </dl>
     </article>
+  );
+}
+
+function DiskFacts({ disk }: { disk: NodeDisk }) {
+  const usage = Math.min(1, Math.max(1, disk.usedBytes) / disk.capacityBytes);
+  const forecast = disk.fullInSeconds
+    ? `in about ${formatDuration(disk.fullInSeconds * 1000)}`
+    : "not at the current rate";
+  return (
+    <>
+      <Fact label="Usage">
+        {formatPercent(usage)} of {formatBytes(disk.capacityBytes)}
+      </Fact>
+      <Fact label="Full">{usage < 1 ? forecast : "now"}</Fact>
+      <Fact label="Filled by">
+        {disk.streams.map((s) => `${s.name} (${formatBytes(s.bytes)})`).join(", ") || "–"}
+      </Fact>
+    </>
   );
 }

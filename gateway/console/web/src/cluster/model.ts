@@ -20,6 +20,7 @@ export interface ClusterNode {
   replicas: number;
   inSync: number;
   diskFreeBytes: number;
+  disk?: NodeDisk;
   version: string;
   startedMs: number;
 }
@@ -96,3 +97,12 @@ export function remediesFirst(findings: Finding[]) {
 }
 
 export const shortenShardIds = (text: string) => text.replace(/\/shardId-0*(?=\d)/g, "/");
+
+/** The space that a broker has for replicas. */
+export interface NodeDisk {
+  capacityBytes: number;
+  usedBytes: number;
+  /** At the current rates and retentions; absent if the disk never fills. */
+  fullInSeconds?: number;
+  streams: { name: string; bytes: number }[];
+}

@@ -1,0 +1,82 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"shardstream/internal/text"
+	"shardstream/placement"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// RepairRoom says whether the other brokers could take the replicas of the broker or zone whose loss would be worst.
+type RepairRoom struct {
+	Kind    string `json:"kind"` // broker or zone
+	Name    string `json:"name"`
+	Bytes   int64  `json:"bytes"`
+	Missing int64  `json:"missingBytes"` // 0 if they fit
+}
+
+func (r RepairRoom) String() string {
+	if r.Missing == 0 {
+		return fmt.Sprintf("the replicas of any one lost %s would fit on the other disks", r.Kind)
+	}
+	return fmt.Sprintf("if %s %s is lost, its replicas (%s) will not fit on the other disks: about %s are missing",
+		r.Kind, r.Name, text.Bytes(r.Bytes), text.Bytes(r.Missing))
+}
+
+// RepairRooms returns the worst loss of a broker, and of a zone. It omits losses that leave too few brokers for a repair,
+// and returns nothing while a disk is unknown.
+func RepairRooms(v *View) []RepairRoom {
+	all := []RepairRoom{}
+	disks, brokers, zones := make(map[string]placement.Disk), make(map[string]string), make(map[string]string)
+	for _, b := range v.Meta.Brokers {
+		if b.State == pb.BrokerState_BROKER_STATE_GONE || b.Draining {
+			continue
+		}
+		d := v.Disk(b.NodeId)
+		if d == nil {
+			return all
+		}
+		disks[b.NodeId], brokers[b.NodeId], zones[b.NodeId] = d.space(), b.NodeId, b.Zone
+	}
+	if len(disks) <= placement.GroupSize {
+		return all
+	}
+	all = append(all, worstLoss(v, disks, "broker", brokers), worstLoss(v, disks, "zone", zones))
+	return slices.DeleteFunc(all, func(r RepairRoom) bool { return r.Name == "" })
+}
+
+// worstLoss examines the loss of each failure domain. domainOf has each broker's domain. A survivor can't take the shards
+// that it has already; the estimate takes their share of the bytes from their share of the replicas.
+func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf map[string]string) (worst RepairRoom) {
+	type pair struct{ domain, node string }
+	replicas, shared := make(map[string]int), make(map[pair]int)
+	eachShard(v, func(shard *pb.Shard) {
+		for _, r := range shard.Replicas {
+			replicas[domainOf[r.NodeId]]++
+			for _, other := range shard.Replicas {
+				shared[pair{domainOf[r.NodeId], other.NodeId}]++
+			}
+		}
+	})
+	for _, domain := range sortedKeys(replicas) {
+		r, survivors := RepairRoom{Kind: kind, Name: domain}, []string(nil)
+		for node, d := range disks {
+			if domainOf[node] == domain {
+				r.Bytes += d.Used
+			} else {
+				survivors = append(survivors, node)
+			}
+		}
+		r.Missing = r.Bytes
+		for _, node := range survivors {
+			eligible := r.Bytes - r.Bytes/int64(replicas[domain])*int64(shared[pair{domain, node}])
+			r.Missing -= min(r.Missing, eligible, max(0, disks[node].Room(placement.CopyLimit)))
+		}
+		if domain != "" && len(survivors) >= placement.GroupSize && (worst.Name == "" || r.Missing > worst.Missing) {
+			worst = r
+		}
+	}
+	return worst
+}

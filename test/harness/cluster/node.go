@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 type Node struct {
 	Role       Role
 	Name       string
+	Zone       string   // a broker gets it as --zone; Links reads it for all roles
 	Dir, Log   string   // the data directory, and the file with the output of all runs
 	Flags, Env []string // follow those of the cluster; the last value counts
 
@@ -40,6 +42,7 @@ type Node struct {
 	cluster *Cluster
 	seeds   []string
 	expect  int
+	wrapper []string // a command that ends by executing the program
 }
 
 // PortsOfNode is the number of ports that Listen takes.
@@ -78,6 +81,9 @@ func (n *Node) Args() []string {
 	case Broker:
 		args = append(args, "--raft-listen", n.Raft, "--gossip-listen", n.Gossip,
 			"--join", strings.Join(n.seeds, ","), "--bootstrap-expect", strconv.Itoa(n.expect))
+		if n.Zone != "" {
+			args = append(args, "--zone", n.Zone)
+		}
 		if n.WithGateway {
 			args = append(args, "--gateway-listen", n.API)
 		}
@@ -94,7 +100,8 @@ func (n *Node) Args() []string {
 
 // Command returns the command that Launch would start.
 func (n *Node) Command() *exec.Cmd {
-	cmd := exec.Command(cmp.Or(n.Program, n.cluster.Program), n.Args()...)
+	line := slices.Concat(n.wrapper, []string{cmp.Or(n.Program, n.cluster.Program)}, n.Args())
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = n.cluster.Env
 	cmd.Env = append(cmd.Environ(), "SHARDSTREAM_SHUTDOWN_DELAY=0s") // not a flag, because older releases would refuse it
 	cmd.Env = append(cmd.Env, n.Env...)

@@ -113,7 +113,7 @@ func TestRepairStaysInAGroup(t *testing.T) {
 	brokers[4].Replicas = 9
 	groups := []Group{{"d", "e", "g"}, {"a", "b", "f"}}
 	shards := []Shard{shard(0, 3, "a", "b", "c!"), shard(1, 3, "a", "b", "c!"), shard(2, 3, "e")}
-	if got := fmt.Sprint(Repair(shards, groups, brokers, nil, Limits{9, 1})); got != fmt.Sprint([]Place{{shards[2].ID, "d"}, {shards[0].ID, "f"}}) {
+	if got := fmt.Sprint(Repair(shards, groups, brokers, nil, Limits{Total: 9, PerBroker: 1})); got != fmt.Sprint([]Place{{shards[2].ID, "d"}, {shards[0].ID, "f"}}) {
 		t.Error(got)
 	}
 }
@@ -138,7 +138,9 @@ func TestMovesTable(t *testing.T) {
 		{"few at a time", []Shard{abc(0), abc(1), abc(2), abc(3), abc(4), abc(5)}, true, brokers, "[0d 0e 0f 1d 1e 1f]"},
 	} {
 		got := []string{}
-		for _, p := range NewMover(c.shards, groups).Moves(c.rebalance, func(stream.ShardID) bool { return true }, c.brokers, nil, Limits{100, 2}) {
+		moves := NewMover(c.shards, groups).Plan(c.rebalance, func(stream.ShardID) bool { return true }, c.brokers, nil)
+		places, _ := Start(moves, nil, Limits{Total: 100, PerBroker: 2})
+		for _, p := range places {
 			got = append(got, fmt.Sprint(p.Shard.Number, p.Node))
 		}
 		if fmt.Sprint(got) != c.want {

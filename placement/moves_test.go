@@ -188,9 +188,9 @@ func TestRepairTable(t *testing.T) {
 		{"a lost replica does not count", []Shard{shard(0, 3, "a", "c", "d!")}, nil, wide, "[0 on b]"},
 		{"one replica in each call", []Shard{shard(0, 4, "a")}, nil, wide, "[0 on d]"},
 		{"too few brokers", []Shard{shard(0, 5, "a", "b", "c", "d")}, nil, wide, "[]"},
-		{"the shard that lacks most comes first", []Shard{shard(0, 3, "a", "c"), shard(1, 3, "a")}, nil, Limits{1, 9}, "[1 on d]"},
-		{"busy brokers wait", []Shard{shard(0, 3, "a", "c"), shard(1, 3, "a", "c")}, nil, Limits{9, 1}, "[0 on d]"},
-		{"another in the zone is free", []Shard{shard(0, 2, "d")}, map[stream.NodeID]int{"a": 4}, Limits{9, 4}, "[0 on b]"},
+		{"the shard that lacks most comes first", []Shard{shard(0, 3, "a", "c"), shard(1, 3, "a")}, nil, Limits{Total: 1, PerBroker: 9}, "[1 on d]"},
+		{"busy brokers wait", []Shard{shard(0, 3, "a", "c"), shard(1, 3, "a", "c")}, nil, Limits{Total: 9, PerBroker: 1}, "[0 on d]"},
+		{"another in the zone is free", []Shard{shard(0, 2, "d")}, map[stream.NodeID]int{"a": 4}, Limits{Total: 9, PerBroker: 4}, "[0 on b]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
@@ -214,7 +214,7 @@ func TestRepairProperties(t *testing.T) {
 			underway[nodeName(i)] = rapid.IntRange(0, 3).Draw(t, "under way")
 		}
 		shards := withZones(drawShards(t, n), brokers)
-		limits := Limits{rapid.IntRange(0, 9).Draw(t, "total"), rapid.IntRange(1, 4).Draw(t, "per broker")}
+		limits := Limits{Total: rapid.IntRange(0, 9).Draw(t, "total"), PerBroker: rapid.IntRange(1, 4).Draw(t, "per broker")}
 		before := clone(shards)
 		places := Repair(shards, nil, brokers, underway, limits)
 		if !reflect.DeepEqual(before, shards) {

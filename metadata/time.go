@@ -90,7 +90,11 @@ func LivedUntil(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int6
 // RetentionUsed returns the share of its stream's retention that a record has used up. ageMs is the
 // time from the record's arrival to nowMs, including gaps.
 func RetentionUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
-	return Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
+	used := Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
+	if keptMs := nowMs - s.GetTrimmedBeforeMs(); s.GetMaxBytes() > 0 && keptMs > 0 && s.GetTrimmedBeforeMs() > 0 {
+		used = max(used, float64(ageMs)/float64(keptMs)) // the size limit ends records earlier
+	}
+	return used
 }
 
 // livedSince subtracts livedMs from nowMs, skipping gaps. gapsMs holds sorted

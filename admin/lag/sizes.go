@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"context"
 	"math"
 
@@ -23,19 +24,12 @@ type Size struct {
 // MeasureSizes returns the sizes of streams by id. It makes one call for each leader, and reads
 // nothing from the archive.
 func (c Cluster) MeasureSizes(ctx context.Context, streams ...*metadata.Stream) map[uint64]Size {
-	return c.MeasureSizesFrom(ctx, 0, streams...)
-}
-
-// MeasureSizesFrom is like MeasureSizes for the records from an arrival time on, in Unix ms. If that time is in the
-// archive, each shard's leader loads a chunk.
-func (c Cluster) MeasureSizesFrom(ctx context.Context, fromMs int64, streams ...*metadata.Stream) map[uint64]Size {
 	sizes, probes := make(map[uint64]Size), make(probes)
 	for _, s := range streams {
 		sizes[s.Id] = Size{}
 		for _, shard := range listed(s) {
 			q := &probes.of(shard).query
 			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
-			q.FromMs = fromMs
 		}
 	}
 	c.ask(ctx, probes, "")
@@ -66,4 +60,19 @@ func (s *Size) add(shard *pb.Shard, p *pb.ShardProgress) {
 	}
 	s.Records += records
 	s.Bytes += span.SpanBytes + uint64(float64(records-spanned)*float64(sampleBytes)/float64(max(1, sampleRecords)))
+}
+
+// BytesSince returns a lower bound of the stored bytes of a stream's records from an arrival time on, in Unix ms. Unlike
+// MeasureSizes, it assumes no average size of records. problem says why the bound omits a part, or is empty.
+func (c Cluster) BytesSince(ctx context.Context, s *metadata.Stream, ms int64) (bytes int64, problem string) {
+	probes := make(probes)
+	for _, shard := range listed(s) {
+		probes.of(shard).query.BytesSinceMs = ms
+	}
+	c.ask(ctx, probes, "")
+	for _, p := range probes {
+		bytes += int64(p.answer.BytesSince)
+		problem = cmp.Or(problem, p.answer.Problem)
+	}
+	return bytes, problem
 }

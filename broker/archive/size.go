@@ -2,7 +2,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"shardstream/broker/recordlog"
@@ -26,6 +28,78 @@ func Bytes(sh *pb.Shard, log *recordlog.Replica) uint64 {
 		_, local = log.Span(from, log.End(), math.MaxInt64/2)
 	}
 	return size.GetBytes() + uint64(max(0, local))
+}
+
+// BytesSince is like Bytes for the records from an arrival time on. The result is a lower bound, also after an error. It
+// omits the chunk in which the time lies, and so loads none.
+func (a *Archive) BytesSince(ctx context.Context, s Shard, ms int64) (uint64, error) {
+	id := s.Key().Shard
+	sh := a.shardOf(id)
+	size := sh.GetArchive().GetSize()
+	from, err := s.Replica.FindTime(ms, s.Cutoff)
+	if err != nil {
+		return 0, err
+	}
+	local := uint64(s.Log.BytesFrom(max(from, stream.Offset(size.GetEnd()))))
+	if size.GetBytes() == 0 || ms > metadata.ArchivedMs(sh) {
+		return local, nil
+	}
+	if err := a.usable(); err != nil {
+		return local, err
+	}
+	older, err := a.bytesBefore(ctx, sh, ms)
+	if err != nil {
+		return local, err
+	}
+	return local + size.Bytes - min(size.Bytes, older), nil
+}
+
+// bytesBefore adds up the chunks from the archive's start on that begin before an arrival time.
+func (a *Archive) bytesBefore(ctx context.Context, sh *pb.Shard, ms int64) (bytes uint64, _ error) {
+	for o := sh.Archive.Start; ms > sh.Archive.FirstMs && o < metadata.ArchivedEnd(sh); {
+		span, _ := spanAt(sh, o)
+		chunks, sizes, err := a.listSizes(ctx, dirOf(span.ClusterId, metadata.ShardID(sh), span.Era), o)
+		if err != nil {
+			return 0, err
+		}
+		if len(chunks) == 0 {
+			if !isGivenUp(sh, o, span.End) {
+				return 0, errUnlisted
+			}
+			o = span.End
+		}
+		for _, c := range chunks {
+			if !isGivenUp(sh, o, c.From) {
+				return 0, errUnlisted
+			}
+			if c.firstMs >= ms {
+				return bytes, nil
+			}
+			bytes, o = bytes+uint64(sizes[c.key]), min(c.To, span.End)
+		}
+	}
+	return bytes, nil
+}
+
+// errUnlisted keeps missing chunks from counting as newer records, for which a size limit would trim intact ones.
+var errUnlisted = errors.New("the archive does not list all its chunks")
+
+// isGivenUp reports whether the offsets [from, to) are none, or an operator has accepted their loss.
+func isGivenUp(sh *pb.Shard, from, to uint64) bool {
+	return from >= to || slices.ContainsFunc(sh.Recoveries, func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End })
+}
+
+// listSizes returns one page of the chunks that end after an offset, and their sizes by key.
+func (a *Archive) listSizes(ctx context.Context, dir string, o uint64) ([]object, map[string]int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	listed, err := a.cfg.Bucket.ListPage(ctx, dir, keyAfter(dir, o))
+	var keys []string
+	sizes := make(map[string]int64)
+	for _, o := range listed {
+		keys, sizes[o.Key] = append(keys, o.Key), o.Size
+	}
+	return parseKeys(dir, keys), sizes, err
 }
 
 // measure completes the size in a shard's change.
@@ -89,15 +163,7 @@ func (a *Archive) sizeFrom(ctx context.Context, j *job, start uint64) (*pb.Archi
 func (a *Archive) weigh(ctx context.Context, j *job, from, to uint64) (reached, bytes uint64, whole bool, _ error) {
 	span, _ := spanAt(j.meta, from)
 	dir, to := dirOf(span.ClusterId, j.id, span.Era), min(to, span.End)
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	listed, err := a.cfg.Bucket.ListPage(ctx, dir, keyAfter(dir, from))
-	var keys []string
-	sizes := make(map[string]int64)
-	for _, o := range listed {
-		keys, sizes[o.Key] = append(keys, o.Key), o.Size
-	}
-	rest := parseKeys(dir, keys)
+	rest, sizes, err := a.listSizes(ctx, dir, from)
 	if err != nil || len(rest) == 0 {
 		return to, 0, false, err
 	}

@@ -121,6 +121,16 @@ func (k *Backup) cut(ctx context.Context, p *part) error {
 
 func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, k.parts) }
 
+// Trimmed returns the names of the streams that a trim or a size limit had shortened at the time of the backup.
+func (k *Backup) Trimmed() (names []string) {
+	for s := range k.view.StreamsAfter("") {
+		if s.TrimmedBeforeMs >= metadata.ExpiredBefore(k.view.Cluster, s.Stream, k.view.Cluster.GetNowMs()) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
 // Encrypted reports whether the restored cluster needs the keys of the previous cluster.
 func (k *Backup) Encrypted() bool { return k.view.HasDataKeys() }
 

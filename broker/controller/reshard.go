@@ -75,6 +75,9 @@ func (p *planner) expire(s *pb.Stream) bool {
 		}
 	}
 	if len(old) == 0 {
+		if s.TrimmedBeforeMs != 0 { // a trim must not shorten the time in which consumers count what they have lost
+			expired = metadata.LivedSince(p.state.Cluster(), p.view.nowMs, time.Duration(s.RetentionHours)*time.Hour)
+		}
 		before := expired - metadata.ForgetAfter.Milliseconds()
 		if closedMs, ok := p.state.OldestForgettable(s.Id); ok && p.dueOrSchedule(p.view.nowMs+closedMs+1-before) {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ForgetShards{ForgetShards: &pb.ForgetShards{StreamId: s.Id, ClosedBeforeMs: before}}})

@@ -73,3 +73,38 @@ func (r *Replica) AppendPeriods(periods []Period) []Period {
 	}
 	return periods
 }
+
+// BytesFrom returns the stored size of the batches from an offset on. Unlike Span, it finds the offset in its segment, so
+// records of different sizes do not mislead it. It omits what it can't read of that segment.
+func (r *Replica) BytesFrom(o stream.Offset) (bytes int64) {
+	var partial segment
+	r.mu.Lock()
+	for _, s := range r.segs {
+		if s.base >= o {
+			bytes += s.size()
+		} else if s.end > o {
+			partial = s
+		}
+	}
+	for _, b := range r.recent[r.recentAt(max(o, r.spilled)):] {
+		bytes += int64(len(b.batch))
+	}
+	r.mu.Unlock()
+	if partial.end == 0 {
+		return bytes
+	}
+	f, err := r.log.cache.get(r.key, partial)
+	if err != nil {
+		return bytes
+	}
+	defer r.log.cache.release(f)
+	sc := newScanner(f.file, r.key, partial)
+	sc.chunk, sc.reuse = indexEvery, true
+	f.seek(sc, partial, atOrBefore(o))
+	for step := sc.step(); step.batch != nil; step = sc.step() {
+		if step.batch.End() > o {
+			return bytes + partial.bytes - step.pos
+		}
+	}
+	return bytes
+}

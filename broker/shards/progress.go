@@ -42,6 +42,10 @@ type progressCall struct {
 func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.ProgressResponse, error) {
 	c := progressCall{host: s.Host, consumer: req.Consumer, lazyStart: req.LazyStart, began: time.Now(), registered: make(map[uint64]map[consumerID]bool)}
 	response := &pb.ProgressResponse{NowMs: s.Host.clock.ArrivalMs()}
+	if len(req.Shards) > 0 && req.Shards[0].BytesSinceMs != 0 {
+		response.Shards = s.Host.bytesSince(ctx, req.Shards)
+		return response, nil
+	}
 	for _, q := range req.Shards {
 		if err := ctx.Err(); err != nil {
 			return nil, err

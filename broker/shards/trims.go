@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -44,21 +45,40 @@ func (h *Host) applyTrims(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-h.wakeTrims:
-			h.each(applyTrim)
+			h.each(h.applyTrim)
 		}
 	}
 }
 
-func applyTrim(s *hosted) {
+func (h *Host) applyTrim(s *hosted) {
 	if ms := s.stream.trimmedMs.Load(); ms != 0 {
-		s.TrimBefore(ms, ^stream.Offset(0))
+		s.TrimBefore(min(ms, h.cutoff(s)), ^stream.Offset(0)) // a corrected clock may have lowered the time since
 	}
 }
 
 // checkNotTrimmed refuses a put whose records would count as trimmed, because the clock has gone back since the trim (I32).
-func (h *Host) checkNotTrimmed(s *pb.Stream) error {
-	if ms := s.GetTrimmedBeforeMs(); ms != 0 && h.clock.ArrivalMs() < ms {
+func (h *Host) checkNotTrimmed(s *pb.Stream, arrivalMs int64) error {
+	if arrivalMs < s.GetTrimmedBeforeMs() {
 		return stream.Errorf(stream.Unavailable, "broker.Append", "the clock of node %s is behind the last trim of stream %s", h.node, s.Name)
 	}
 	return nil
+}
+
+// bytesSince measures shards for a size limit. After maxWeighTime, it counts only their logs.
+func (h *Host) bytesSince(ctx context.Context, queries []*pb.ProgressQuery) []*pb.ShardProgress {
+	const maxWeighTime, shardsAtOnce = 2 * time.Second, 32
+	ctx, cancel := context.WithTimeout(ctx, maxWeighTime)
+	defer cancel()
+	all := make([]*pb.ShardProgress, len(queries))
+	parallel.Each(queries, shardsAtOnce, func(i int, q *pb.ProgressQuery) {
+		all[i] = &pb.ShardProgress{}
+		s, err := h.reading(shardOf(q.Shard))
+		if err == nil {
+			all[i].BytesSince, err = h.Archive.BytesSince(ctx, h.whole(s), q.BytesSinceMs)
+		}
+		if err != nil {
+			all[i].Problem = err.Error()
+		}
+	})
+	return all
 }

@@ -1,5 +1,5 @@
-// Package sizelimit keeps streams within their size limits. The raft leader measures each such stream as `stream describe`
-// does, and trims all its shards at one arrival time.
+// Package sizelimit keeps streams within their size limits. The raft leader measures each such stream, and
+// trims all its shards at one arrival time.
 package sizelimit
 
 import (
@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"maps"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"shardstream/admin/lag"
 	"shardstream/broker/link"
@@ -19,8 +21,9 @@ import (
 const (
 	// checkEvery is the least pause between two checks. A slow check is followed by a pause of its own length.
 	checkEvery = time.Second
-	// timeout limits the measurement of all streams, and the search and the proposal for one.
-	timeout       = 10 * time.Second
+	// timeout limits one measurement or proposal, and searchTimeout all measurements for one trim.
+	timeout       = 3 * time.Second
+	searchTimeout = 10 * timeout
 	streamsAtOnce = 4
 )
 
@@ -31,8 +34,9 @@ type Keeper struct {
 	Logger  *slog.Logger
 
 	// within has, by stream id, the rough sizes that a search has shown to be within the limit. A rough size can count
-	// trimmed records in the archive. Without this memory, each check would load chunks to learn that again.
-	within map[uint64]*sizeRange
+	// trimmed records in the archive. Without this memory, each check would list chunks to learn that again.
+	within   map[uint64]*sizeRange
+	warnings rate.Sometimes
 }
 
 type sizeRange struct{ limit, from, to int64 }
@@ -40,6 +44,7 @@ type sizeRange struct{ limit, from, to int64 }
 // Run checks the streams until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	k.within = make(map[uint64]*sizeRange)
+	k.warnings.Interval = time.Minute
 	var seen *metadata.State
 	var limited []uint64
 	for pause := checkEvery; wait.For(ctx, pause) == nil; {
@@ -81,13 +86,20 @@ func (k *Keeper) check(ctx context.Context, ids []uint64) {
 }
 
 func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.Stream, rough int64) {
-	searching, cancel := context.WithTimeout(ctx, timeout)
+	searching, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	complete := true
 	sizeFrom := func(ms int64) int64 {
-		size := cluster.MeasureSizesFrom(searching, ms, s)[s.Id]
-		complete = complete && !size.Partial
-		return int64(size.Bytes)
+		probing, cancel := context.WithTimeout(searching, timeout)
+		defer cancel()
+		bytes, problem := cluster.BytesSince(probing, s, ms)
+		if problem != "" && ctx.Err() == nil {
+			complete = false
+			k.warnings.Do(func() {
+				k.Logger.Warn("a stream can exceed its size limit, because a part of it can't be measured", "stream", s.Name, "reason", problem)
+			})
+		}
+		return bytes
 	}
 	nowMs := k.Control.Clock.ClusterMs()
 	fromMs := max(s.CreatedMs-metadata.TrimLag.Milliseconds(), metadata.ExpiredBefore(cluster.Meta.Cluster, s.Stream, nowMs))
@@ -106,7 +118,7 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 	proposing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	trim := &pb.TrimStream{StreamId: s.Id, BeforeMs: beforeMs, ForMaxBytes: s.MaxBytes}
-	if _, err := k.Control.Propose(proposing, &pb.Command{Op: &pb.Command_TrimStream{TrimStream: trim}}); err != nil && ctx.Err() == nil {
+	if _, err := k.Control.Here.Propose(proposing, &pb.Command{Op: &pb.Command_TrimStream{TrimStream: trim}}); err != nil && ctx.Err() == nil {
 		k.Logger.Warn("can't trim a stream to its size limit yet; the node tries again", "stream", s.Name, "error", err)
 	}
 }

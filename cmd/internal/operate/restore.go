@@ -96,6 +96,9 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	if !until.IsZero() && k.Summary().Records == 0 {
 		e.Log.Warn("--until is before the backup's first record, so the streams will be empty")
 	}
+	if trimmed := k.Trimmed(); !until.IsZero() && len(trimmed) > 0 {
+		e.Log.Warn("--until does not undo a trim; to get trimmed records, name a backup from before the trim with --backup", "streams", trimmed)
+	}
 	report := struct {
 		backup.Summary
 		ClusterID string           `json:"clusterId"`

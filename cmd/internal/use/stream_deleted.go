@@ -51,6 +51,7 @@ type streamProtectCmd struct{ protectFlags }
 func (streamProtectCmd) Help() string {
 	return `DeleteStream fails for a protected stream with ResourceInUseException, and so does 'terraform destroy'. Only an
 operator can remove the protection: no access key can. Clients can still shorten the retention and delete queues.
+They can't trim the stream or lower its size limit, but an existing limit still applies.
 
 Examples:
   shardstream stream protect orders`

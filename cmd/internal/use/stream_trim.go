@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/health"
@@ -39,7 +40,9 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 	switch {
 	case err != nil:
 		return cli.Usagef("--before %s: %v", c.Before, err)
-	case before.After(time.Now()) || before.UnixMilli() <= 0:
+	case before.Year() < 2000: // a bare number is a Unix time
+		return cli.Usagef("--before %s is in the year %d, before any record: for an age, add a unit, as in 6h", c.Before, before.Year())
+	case before.After(time.Now()):
 		return cli.Usagef("--before %s: want a time in the past, or now", c.Before)
 	}
 	s, err := c.findToTrim(e)
@@ -56,7 +59,7 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 		return err
 	}
 	return c.Printf(e, map[string]any{"name": s.Name, "beforeMs": ms, "consumers": losers},
-		"deleted the records of stream %s that arrived before %s", s.Name, text.Time(ms))
+		"stream %s now has no records that arrived before %s", s.Name, text.Time(ms))
 }
 
 // A trimTarget is a stream whose owner gives up records. It has either view and brokers, or client and stream.
@@ -165,6 +168,9 @@ func (s *trimTarget) consumers(e *cli.Env) (list []*lag.Consumer, err error) {
 	}
 	list, _, err = sdk.ListConsumers(e.Ctx, s.client, s.Name)
 	_, channels, _ := s.stream.Dependants(e.Ctx)
+	if len(channels) < int(aws.ToInt32(s.stream.ChannelCount)) {
+		err = errors.Join(err, errors.New("the stream has channels that the gateway does not list for you"))
+	}
 	for _, name := range channels {
 		if ch, failed := sdk.FindChannel(e.Ctx, s.client, name); failed == nil {
 			addChannel(name, ch.Progress)

@@ -85,6 +85,11 @@ func (s *Service) ReportDisk(_ context.Context, report *pb.DiskReport) (*pb.Disk
 		return nil, err
 	}
 	state, response := c.control.Meta.State(), &pb.DiskReportAnswer{EvictBeforeMs: make(map[string]int64)}
+	for _, shortage := range s.space().Shortages() {
+		if string(shortage.Node) == report.NodeId {
+			response.MissingBytes = shortage.Missing
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.disks.add(report) {

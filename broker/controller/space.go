@@ -15,15 +15,17 @@ type unfinishedCopy struct {
 	id        uint64
 	size, has int64
 	urgency   placement.Urgency
+	limit     float64 // the usage above which the copy is aborted
 }
 
 // bytesOf returns the size that a replica's broker has reported.
 func (p *planner) bytesOf(r *pb.Replica) int64 { return p.view.disks[r.NodeId].GetReplicas()[r.Id] }
 
-// sizeOf returns the size of a complete replica of a shard.
+// sizeOf returns the size of a complete replica of a shard. A dead broker's last report counts only if the shard has no
+// leader, because the shard may have been trimmed since.
 func (p *planner) sizeOf(shard *pb.Shard) (bytes int64) {
 	for _, r := range shard.Replicas {
-		if inSync(shard, r) {
+		if inSync(shard, r) && (shard.Leader == 0 || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_FENCED) {
 			bytes = max(bytes, p.bytesOf(r))
 		}
 	}
@@ -51,12 +53,16 @@ func (p *planner) measureSpace() {
 	}
 	incoming, final := make(map[string]int64), make(map[string]int64) // final omits replicas that are about to be deleted
 	copies := make(map[string][]unfinishedCopy)
+	var blocked []*pb.Shard // lack a replica, and accept no writes
 	for shard := range p.storedShards {
 		size := p.sizeOf(shard)
 		if size == 0 {
 			continue
 		}
 		p.storedBytes += size
+		if p.stayingReplicas(shard) < int(shard.MinInSync) && p.urgency(shard) == placement.Blocked && canCatchUp(p.state, shard) {
+			blocked = append(blocked, shard)
+		}
 		for _, r := range shard.Replicas {
 			if r.State == pb.ReplicaState_REPLICA_STATE_LOST {
 				continue
@@ -65,8 +71,8 @@ func (p *planner) measureSpace() {
 			has := p.bytesOf(r)
 			incoming[r.NodeId] += max(0, size-has)
 			final[r.NodeId] += size
-			if p.mayAbort(shard, r, size) {
-				copies[r.NodeId] = append(copies[r.NodeId], unfinishedCopy{r.Id, size, has, p.urgency(shard)})
+			if limit := p.abortLimit(shard, r, size); limit != 0 {
+				copies[r.NodeId] = append(copies[r.NodeId], unfinishedCopy{r.Id, size, has, p.urgency(shard), limit})
 			}
 		}
 	}
@@ -79,7 +85,40 @@ func (p *planner) measureSpace() {
 			d.Used = max(d.Used, d.Capacity)
 		}
 		p.space.Disks[stream.NodeID(node)] = d
-		p.chooseAborts(placement.Disk{Capacity: d.Capacity, Used: final[node]}, copies[node])
+		p.chooseAborts(placement.Disk{Capacity: d.Capacity, Used: max(final[node], report.Used)}, copies[node])
+	}
+	for _, shard := range blocked {
+		if len(p.aborted) == 0 { // the next plan sees the freed space
+			p.makeRoomFor(shard, final, copies)
+		}
+	}
+}
+
+// makeRoomFor aborts less urgent copies on one broker, if only that lets a blocked shard's copy fit. The maps are by node.
+func (p *planner) makeRoomFor(shard *pb.Shard, final map[string]int64, copies map[string][]unfinishedCopy) {
+	var fewest []uint64
+	brokers, _ := p.targets()
+	for _, b := range brokers {
+		if metadata.ReplicaOn(shard, b.Node) != nil {
+			continue
+		}
+		d := placement.Disk{Capacity: p.space.Disks[b.Node].Capacity, Used: final[string(b.Node)]}
+		fits := func() bool { return d.Fits(p.sizeOf(shard), placement.Blocked.CopyLimit()) }
+		if fits() {
+			return
+		}
+		var ids []uint64
+		for _, c := range copies[string(b.Node)] { // in the order of chooseAborts
+			if c.urgency != placement.Blocked && !fits() {
+				ids, d.Used = append(ids, c.id), d.Used-c.size
+			}
+		}
+		if fits() && (fewest == nil || len(ids) < len(fewest)) {
+			fewest = ids
+		}
+	}
+	for _, id := range fewest {
+		p.aborted[id] = true
 	}
 }
 
@@ -97,22 +136,30 @@ func (p *planner) storedShards(yield func(*pb.Shard) bool) {
 	}
 }
 
-// mayAbort reports whether a replica is an unfinished copy. A replica that has only fallen behind stays, because its
-// records are a reserve. That includes each one that a full disk has stopped, unless it was added beside all the others.
-func (p *planner) mayAbort(shard *pb.Shard, r *pb.Replica, size int64) bool {
-	if inSync(shard, r) || !canCatchUp(p.state, shard) || p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE {
-		return false
+// abortLimit returns the usage above which the plan aborts the copy to a replica, or 0 if it never does. A replica that has
+// only fallen behind should stay, because its records are a reserve. The metadata can't always tell it from a new one, so
+// its size decides.
+func (p *planner) abortLimit(shard *pb.Shard, r *pb.Replica, size int64) float64 {
+	switch has := p.bytesOf(r); {
+	case inSync(shard, r), !canCatchUp(p.state, shard), p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE:
+	case p.urgency(shard) == placement.Blocked && has >= size/2: // it may be the only second copy of most records
+	case p.view.disks[r.NodeId].disk().IsNegligible(size) && !p.full(r.NodeId) && has < size/2:
+		return 1
+	case isAdded(shard, r), !p.full(r.NodeId) && has < size/2:
+		return p.urgency(shard).AbortLimit()
+	case !p.full(r.NodeId) && has < size/10*9:
+		return placement.Blocked.AbortLimit()
 	}
-	return isAdded(shard, r) || !p.full(r.NodeId) && p.bytesOf(r) < size/2
+	return 0
 }
 
 // chooseAborts gives up copies until the others fit on a disk. It begins with the least urgent, and of those with the least advanced.
 func (p *planner) chooseAborts(d placement.Disk, copies []unfinishedCopy) {
 	slices.SortFunc(copies, func(x, y unfinishedCopy) int {
-		return cmp.Or(cmp.Compare(x.urgency, y.urgency), cmp.Compare(x.has, y.has), cmp.Compare(y.id, x.id))
+		return cmp.Or(cmp.Compare(x.limit, y.limit), cmp.Compare(x.urgency, y.urgency), cmp.Compare(x.has, y.has), cmp.Compare(y.id, x.id))
 	})
 	for _, c := range copies {
-		if !d.Fits(0, c.urgency.AbortLimit()) {
+		if !d.Fits(0, c.limit) {
 			p.aborted[c.id] = true
 			d.Used -= c.size
 		}

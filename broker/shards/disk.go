@@ -36,6 +36,7 @@ type diskReporter struct {
 	last      atomic.Pointer[pb.DiskReport]
 
 	// Owned by run.
+	missing  int64 // bytes for copies that wait
 	lastUsed int64
 	lastAt   time.Duration
 }
@@ -57,7 +58,8 @@ func (r *diskReporter) report(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, 2*reportEvery)
 	defer cancel()
 	response, err := r.control.ReportDisk(ctx, report) // it fails without a raft leader, or with one of an older release
-	r.host.Archive.Evict(response.GetEvictBeforeMs())
+	r.host.Archive.Evict(response.GetEvictBeforeMs(), r.host.leadingShards)
+	r.missing = response.GetMissingBytes()
 	pause := reportEvery
 	if err == nil && (disk.Usage() > r.highWater/2 || len(response.EvictBeforeMs) > 0) {
 		pause = reportOften
@@ -73,8 +75,12 @@ func (r *diskReporter) evictBefore(disk placement.Disk) int64 {
 		soon = min(soon, disk.Capacity/4) // a burst must not empty the disk
 	}
 	r.lastUsed, r.lastAt = disk.Used, now
-	if disk.Fits(soon, r.highWater) {
+	wanted := max(r.missing, soon-disk.Room(r.highWater-evictionDepth), int64(2*minEviction*float64(disk.Capacity)))
+	switch {
+	case disk.Fits(soon, r.highWater) && r.missing == 0:
 		return 0
+	case !disk.Fits(0, placement.AbortLimit): // the oldest records may be in shards that can't be archived now
+		wanted = disk.Used
 	}
 	var periods []recordlog.Period
 	state := r.host.meta.State()
@@ -83,7 +89,7 @@ func (r *diskReporter) evictBefore(disk placement.Disk) int64 {
 			periods = s.log.AppendPeriods(periods)
 		}
 	})
-	ms, bytes := oldest(periods, soon-disk.Room(r.highWater-evictionDepth))
+	ms, bytes := oldest(periods, wanted)
 	if float64(bytes) < minEviction*float64(disk.Capacity) {
 		return 0
 	}

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/recordlog"
 	"shardstream/metadata"
+	"shardstream/placement"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -68,11 +69,13 @@ func (h *Host) DiskStatus() *pb.DiskStatus {
 	if usage == nil {
 		return nil
 	}
-	streams := h.growth()
+	disk := placement.Disk{Capacity: usage.Capacity, Used: usage.Used}
+	archiveKeepsUp := h.Archive.Works() && disk.Fits(0, h.disk.highWater+evictionDepth/2)
+	streams := h.growth(archiveKeepsUp)
 	seconds := fullIn(streams, usage.Capacity-usage.Used)
 	status := &pb.DiskStatus{
 		Capacity: usage.Capacity, Used: usage.Used, FullInSeconds: int64(seconds),
-		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: usage.EvictBeforeMs != 0,
+		HighWaterPercent: uint32(math.Round(100 * h.disk.highWater)), Evicts: usage.EvictBeforeMs != 0 && archiveKeepsUp,
 	}
 	size := func(g *streamGrowth) float64 { return max(g.bytes, g.sizeIn(seconds)) }
 	slices.SortFunc(streams, func(x, y *streamGrowth) int { return cmp.Or(cmp.Compare(size(y), size(x)), cmp.Compare(x.id, y.id)) })
@@ -83,8 +86,8 @@ func (h *Host) DiskStatus() *pb.DiskStatus {
 }
 
 // growth returns the streams that have records on this disk, except ledgers, which compaction keeps small.
-func (h *Host) growth() []*streamGrowth {
-	state, nowMs, archiveWorks := h.meta.State(), h.clock.ArrivalMs(), h.Archive.Works()
+func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
+	state, nowMs := h.meta.State(), h.clock.ArrivalMs()
 	byID := make(map[uint64]*streamGrowth)
 	var periods []recordlog.Period
 	h.each(func(s *hosted) {
@@ -101,7 +104,7 @@ func (h *Host) growth() []*streamGrowth {
 			g.add(p, nowMs)
 		}
 		switch {
-		case archiveWorks && h.Archive.Takes(of): // its records give way to others
+		case archiveKeepsUp && h.Archive.Takes(of): // its records give way to others
 		case metadata.IsDeleted(of):
 			g.most = g.bytes
 		case of.MaxBytes > 0:

@@ -451,10 +451,11 @@ type NodeStatusRequest struct {
 	OnDisk   bool                   `protobuf:"varint,3,opt,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`       // include the copies that are only on disk
 	// Omit the replicas that are sound and have no follower that catches up or is barred.
 	// Older brokers ignore this field.
-	OnlyTroubled  bool `protobuf:"varint,4,opt,name=only_troubled,json=onlyTroubled,proto3" json:"only_troubled,omitempty"`
-	Lag           bool `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"` // include the consumers' lag
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OnlyTroubled    bool `protobuf:"varint,4,opt,name=only_troubled,json=onlyTroubled,proto3" json:"only_troubled,omitempty"`
+	Lag             bool `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`                                                  // include the consumers' lag
+	RebalanceDryRun bool `protobuf:"varint,6,opt,name=rebalance_dry_run,json=rebalanceDryRun,proto3" json:"rebalance_dry_run,omitempty"` // placement describes a rebalance that would start now
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatusRequest) Reset() {
@@ -522,6 +523,13 @@ func (x *NodeStatusRequest) GetLag() bool {
 	return false
 }
 
+func (x *NodeStatusRequest) GetRebalanceDryRun() bool {
+	if x != nil {
+		return x.RebalanceDryRun
+	}
+	return false
+}
+
 type NodeStatusResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -546,16 +554,18 @@ type NodeStatusResponse struct {
 	CertificateExpiryMs int64            `protobuf:"varint,16,opt,name=certificate_expiry_ms,json=certificateExpiryMs,proto3" json:"certificate_expiry_ms,omitempty"` // when the node's certificate or its authority expires; 0 without TLS
 	Lag                 *LagTotals       `protobuf:"bytes,17,opt,name=lag,proto3" json:"lag,omitempty"`                                                               // only from the raft leader, and only if it has measured lately
 	// Median time of the journal's recent syncs. 0: the node was idle lately, or its release is older.
-	FsyncNs        int64          `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
-	Archive        *ArchiveStatus `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
-	MetadataCheck  *MetadataCheck `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
-	AcknowledgeTwo bool           `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
-	FeatureLevel   uint32         `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`       // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
-	HeldSinceMs    int64          `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`        // when the node began to hold an update; 0 if it held none at its start
-	UnlistedCopies []*KeepCopy    `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
-	ForgottenNote  string         `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
-	Alarms         []*Alarm       `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
-	LeadersStatus  *LeadersStatus `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
+	FsyncNs        int64            `protobuf:"varint,24,opt,name=fsync_ns,json=fsyncNs,proto3" json:"fsync_ns,omitempty"`
+	Archive        *ArchiveStatus   `protobuf:"bytes,30,opt,name=archive,proto3" json:"archive,omitempty"`                                      // absent if neither the node nor the cluster has an archive
+	MetadataCheck  *MetadataCheck   `protobuf:"bytes,31,opt,name=metadata_check,json=metadataCheck,proto3" json:"metadata_check,omitempty"`     // absent on a lone node, and if the node's release is older
+	AcknowledgeTwo bool             `protobuf:"varint,33,opt,name=acknowledge_two,json=acknowledgeTwo,proto3" json:"acknowledge_two,omitempty"` // the node runs with --acknowledge two
+	FeatureLevel   uint32           `protobuf:"varint,34,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`       // of the program, also if the node holds an update; 0 from 1.0.0 and earlier
+	HeldSinceMs    int64            `protobuf:"varint,35,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`        // when the node began to hold an update; 0 if it held none at its start
+	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
+	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
+	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
+	Disk           *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                            // only if the request has replicas; absent if the node's release is older
+	Placement      *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                                  // only from the raft leader, once it knows the disks
+	LeadersStatus  *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -782,6 +792,20 @@ func (x *NodeStatusResponse) GetForgottenNote() string {
 func (x *NodeStatusResponse) GetAlarms() []*Alarm {
 	if x != nil {
 		return x.Alarms
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetDisk() *DiskStatus {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetPlacement() *PlacementStatus {
+	if x != nil {
+		return x.Placement
 	}
 	return nil
 }
@@ -2176,7 +2200,7 @@ var File_shardstream_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\x1a shardstream/v1/replication.proto\"C\n" +
+	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a shardstream/v1/replication.proto\"C\n" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
@@ -2204,13 +2228,15 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\fsession_keys\x18\v \x03(\fR\vsessionKeys\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x9c\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xc8\x01\n" +
 	"\x11NodeStatusRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x12\x17\n" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
-	"\x03lag\x18\x05 \x01(\bR\x03lag\"\xc3\t\n" +
+	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xb2\n" +
+	"\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2244,7 +2270,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12A\n" +
 	"\x0funlisted_copies\x18$ \x03(\v2\x18.shardstream.v1.KeepCopyR\x0eunlistedCopies\x12%\n" +
 	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
-	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12D\n" +
+	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12.\n" +
+	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
+	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
 	"\rLeadersStatus\x12\x17\n" +
 	"\aheld_by\x18\x01 \x01(\tR\x06heldBy\x12\x1a\n" +
@@ -2437,8 +2465,10 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Broker)(nil),               // 32: shardstream.v1.Broker
 	(*MetadataCheck)(nil),        // 33: shardstream.v1.MetadataCheck
 	(*KeepCopy)(nil),             // 34: shardstream.v1.KeepCopy
-	(*ReplicaRef)(nil),           // 35: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 36: shardstream.v1.EpochStart
+	(*DiskStatus)(nil),           // 35: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 36: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 37: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 38: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	27, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -2456,39 +2486,41 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	33, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
 	34, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
 	24, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	9,  // 15: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	12, // 16: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	12, // 17: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 18: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 19: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	35, // 20: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 21: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 22: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	36, // 23: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 24: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	35, // 25: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 26: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 27: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	35, // 28: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 29: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 30: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 31: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 32: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 33: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 34: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 35: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 36: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 37: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 38: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 39: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 40: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 41: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 42: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	35, // 15: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	36, // 16: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	9,  // 17: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	12, // 18: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	12, // 19: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 20: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 21: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	37, // 22: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 23: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 24: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	38, // 25: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 26: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	37, // 27: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 28: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 29: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	37, // 30: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 31: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 32: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 33: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 34: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 35: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 36: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 37: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 38: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 39: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 40: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 41: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 42: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 43: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 44: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	38, // [38:45] is the sub-list for method output_type
+	31, // [31:38] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2497,6 +2529,7 @@ func file_shardstream_v1_cluster_proto_init() {
 		return
 	}
 	file_shardstream_v1_command_proto_init()
+	file_shardstream_v1_disk_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_replication_proto_init()
 	type x struct{}

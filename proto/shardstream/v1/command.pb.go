@@ -293,6 +293,8 @@ type Command struct {
 	//	*Command_SetCompression
 	//	*Command_FollowSource
 	//	*Command_FinishUpgrade
+	//	*Command_TrimStream
+	//	*Command_SetMaxSize
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -880,6 +882,24 @@ func (x *Command) GetFinishUpgrade() *FinishUpgrade {
 	return nil
 }
 
+func (x *Command) GetTrimStream() *TrimStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_TrimStream); ok {
+			return x.TrimStream
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetMaxSize() *SetMaxSize {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetMaxSize); ok {
+			return x.SetMaxSize
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1120,6 +1140,14 @@ type Command_FinishUpgrade struct {
 	FinishUpgrade *FinishUpgrade `protobuf:"bytes,74,opt,name=finish_upgrade,json=finishUpgrade,proto3,oneof"`
 }
 
+type Command_TrimStream struct {
+	TrimStream *TrimStream `protobuf:"bytes,75,opt,name=trim_stream,json=trimStream,proto3,oneof"`
+}
+
+type Command_SetMaxSize struct {
+	SetMaxSize *SetMaxSize `protobuf:"bytes,76,opt,name=set_max_size,json=setMaxSize,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1237,6 +1265,10 @@ func (*Command_SetCompression) isCommand_Op() {}
 func (*Command_FollowSource) isCommand_Op() {}
 
 func (*Command_FinishUpgrade) isCommand_Op() {}
+
+func (*Command_TrimStream) isCommand_Op() {}
+
+func (*Command_SetMaxSize) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -2253,6 +2285,120 @@ func (x *ProtectStream) GetProtected() bool {
 	return false
 }
 
+// TrimStream makes a stream's records before a time expire now. Feature level 13.
+type TrimStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	BeforeMs      int64                  `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	ForMaxBytes   int64                  `protobuf:"varint,3,opt,name=for_max_bytes,json=forMaxBytes,proto3" json:"for_max_bytes,omitempty"` // if set, the trim enforces this size limit, and is refused if the limit has changed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimStream) Reset() {
+	*x = TrimStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimStream) ProtoMessage() {}
+
+func (x *TrimStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimStream.ProtoReflect.Descriptor instead.
+func (*TrimStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TrimStream) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *TrimStream) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *TrimStream) GetForMaxBytes() int64 {
+	if x != nil {
+		return x.ForMaxBytes
+	}
+	return 0
+}
+
+// SetMaxSize sets a stream's size limit. Feature level 13.
+type SetMaxSize struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	MaxBytes      int64                  `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // 0 removes the limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMaxSize) Reset() {
+	*x = SetMaxSize{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMaxSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMaxSize) ProtoMessage() {}
+
+func (x *SetMaxSize) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMaxSize.ProtoReflect.Descriptor instead.
+func (*SetMaxSize) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SetMaxSize) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *SetMaxSize) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
 // SetCompression chooses how gateways compress a stream's new batches. Feature level 12.
 type SetCompression struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2264,7 +2410,7 @@ type SetCompression struct {
 
 func (x *SetCompression) Reset() {
 	*x = SetCompression{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2422,7 @@ func (x *SetCompression) String() string {
 func (*SetCompression) ProtoMessage() {}
 
 func (x *SetCompression) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2435,7 @@ func (x *SetCompression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCompression.ProtoReflect.Descriptor instead.
 func (*SetCompression) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetCompression) GetName() string {
@@ -2317,7 +2463,7 @@ type UndeleteStream struct {
 
 func (x *UndeleteStream) Reset() {
 	*x = UndeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2475,7 @@ func (x *UndeleteStream) String() string {
 func (*UndeleteStream) ProtoMessage() {}
 
 func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2488,7 @@ func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteStream.ProtoReflect.Descriptor instead.
 func (*UndeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UndeleteStream) GetStreamId() uint64 {
@@ -2371,7 +2517,7 @@ type PurgeStream struct {
 
 func (x *PurgeStream) Reset() {
 	*x = PurgeStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2529,7 @@ func (x *PurgeStream) String() string {
 func (*PurgeStream) ProtoMessage() {}
 
 func (x *PurgeStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2542,7 @@ func (x *PurgeStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeStream.ProtoReflect.Descriptor instead.
 func (*PurgeStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PurgeStream) GetStreamId() uint64 {
@@ -2425,7 +2571,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2583,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2596,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -2494,7 +2640,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2506,7 +2652,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2519,7 +2665,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -2569,7 +2715,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2727,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2740,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -2636,7 +2782,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2794,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2807,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -2692,7 +2838,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2850,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2863,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -2773,7 +2919,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2931,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2944,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -2833,7 +2979,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2991,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3004,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -2880,7 +3026,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +3038,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3051,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -2953,7 +3099,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3111,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3124,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -3138,7 +3284,7 @@ type SetMode struct {
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3296,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3309,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -3205,7 +3351,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3217,7 +3363,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3230,7 +3376,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetQueue) GetVisibilityS() uint32 {
@@ -3256,7 +3402,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3414,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3427,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -3300,7 +3446,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3458,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3471,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -3346,7 +3492,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3504,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3517,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -3404,7 +3550,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3562,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3575,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -3449,7 +3595,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +3607,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +3620,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -3495,7 +3641,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3653,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3666,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -3547,7 +3693,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3559,7 +3705,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3572,7 +3718,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -3595,7 +3741,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3753,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3766,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -3656,7 +3802,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3814,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3827,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -3710,7 +3856,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3868,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3881,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -3783,7 +3929,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +3941,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +3954,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -3851,7 +3997,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4009,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4022,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -3908,7 +4054,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4066,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4079,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -3980,7 +4126,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3992,7 +4138,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4005,7 +4151,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -4095,7 +4241,7 @@ type FinishUpgrade struct {
 
 func (x *FinishUpgrade) Reset() {
 	*x = FinishUpgrade{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4253,7 @@ func (x *FinishUpgrade) String() string {
 func (*FinishUpgrade) ProtoMessage() {}
 
 func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4266,7 @@ func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgrade.ProtoReflect.Descriptor instead.
 func (*FinishUpgrade) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FinishUpgrade) GetLevel() uint32 {
@@ -4143,7 +4289,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4301,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4314,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *KeepCopy) GetStreamId() uint64 {
@@ -4212,7 +4358,7 @@ type ReleaseCopy struct {
 
 func (x *ReleaseCopy) Reset() {
 	*x = ReleaseCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4370,7 @@ func (x *ReleaseCopy) String() string {
 func (*ReleaseCopy) ProtoMessage() {}
 
 func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4383,7 @@ func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
 func (*ReleaseCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReleaseCopy) GetStreamId() uint64 {
@@ -4277,7 +4423,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4435,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4448,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -4325,7 +4471,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4483,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4496,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -4390,7 +4536,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4548,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4561,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -4437,7 +4583,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4595,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4608,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -4502,7 +4648,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4660,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4673,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -4549,7 +4695,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4707,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4720,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -4601,7 +4747,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4613,7 +4759,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4626,7 +4772,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -4647,7 +4793,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4805,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4818,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -4705,7 +4851,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4863,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4876,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -4753,7 +4899,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4911,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4924,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -4853,7 +4999,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +5011,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +5024,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -5004,7 +5150,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5016,7 +5162,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5029,7 +5175,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -5057,7 +5203,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5215,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5228,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -5103,7 +5249,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5261,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5274,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -5162,7 +5308,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5320,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5333,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -5213,7 +5359,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5371,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5384,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -5276,7 +5422,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5288,7 +5434,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5301,7 +5447,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -5360,7 +5506,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5372,7 +5518,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5385,7 +5531,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -5430,7 +5576,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5442,7 +5588,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5455,7 +5601,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -5505,7 +5651,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5663,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5676,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -5616,7 +5762,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +5774,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +5787,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -5678,7 +5824,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5836,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5849,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -5745,7 +5891,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5757,7 +5903,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5770,7 +5916,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -5842,7 +5988,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,7 +6000,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5867,7 +6013,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -5896,7 +6042,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5908,7 +6054,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5921,7 +6067,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -5950,7 +6096,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6108,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6121,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -5994,7 +6140,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6152,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6165,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -6041,7 +6187,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6053,7 +6199,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6066,7 +6212,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -6086,7 +6232,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6098,7 +6244,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6111,7 +6257,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -6134,7 +6280,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6146,7 +6292,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6159,7 +6305,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -6190,7 +6336,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6348,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6361,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -6242,7 +6388,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6400,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6413,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -6301,7 +6447,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6313,7 +6459,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6326,7 +6472,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -6428,7 +6574,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6440,7 +6586,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6453,7 +6599,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6565,7 +6711,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6577,7 +6723,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6590,7 +6736,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -6690,7 +6836,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6848,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6861,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6750,7 +6896,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6908,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6921,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6803,7 +6949,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\x86 \n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\x85!\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -6878,7 +7024,11 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\frelease_copy\x18G \x01(\v2\x1b.shardstream.v1.ReleaseCopyH\x00R\vreleaseCopy\x12I\n" +
 	"\x0fset_compression\x18H \x01(\v2\x1e.shardstream.v1.SetCompressionH\x00R\x0esetCompression\x12C\n" +
 	"\rfollow_source\x18I \x01(\v2\x1c.shardstream.v1.FollowSourceH\x00R\ffollowSource\x12F\n" +
-	"\x0efinish_upgrade\x18J \x01(\v2\x1d.shardstream.v1.FinishUpgradeH\x00R\rfinishUpgradeB\x04\n" +
+	"\x0efinish_upgrade\x18J \x01(\v2\x1d.shardstream.v1.FinishUpgradeH\x00R\rfinishUpgrade\x12=\n" +
+	"\vtrim_stream\x18K \x01(\v2\x1a.shardstream.v1.TrimStreamH\x00R\n" +
+	"trimStream\x12>\n" +
+	"\fset_max_size\x18L \x01(\v2\x1a.shardstream.v1.SetMaxSizeH\x00R\n" +
+	"setMaxSizeB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -6971,7 +7121,16 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"A\n" +
 	"\rProtectStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"c\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"j\n" +
+	"\n" +
+	"TrimStream\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +
+	"\tbefore_ms\x18\x02 \x01(\x03R\bbeforeMs\x12\"\n" +
+	"\rfor_max_bytes\x18\x03 \x01(\x03R\vforMaxBytes\"F\n" +
+	"\n" +
+	"SetMaxSize\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +
+	"\tmax_bytes\x18\x02 \x01(\x03R\bmaxBytes\"c\n" +
 	"\x0eSetCompression\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\vcompression\x18\x02 \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\"A\n" +
@@ -7375,7 +7534,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -7394,101 +7553,103 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*DeleteStream)(nil),       // 14: shardstream.v1.DeleteStream
 	(*RemoveStream)(nil),       // 15: shardstream.v1.RemoveStream
 	(*ProtectStream)(nil),      // 16: shardstream.v1.ProtectStream
-	(*SetCompression)(nil),     // 17: shardstream.v1.SetCompression
-	(*UndeleteStream)(nil),     // 18: shardstream.v1.UndeleteStream
-	(*PurgeStream)(nil),        // 19: shardstream.v1.PurgeStream
-	(*SetRetention)(nil),       // 20: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 21: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 22: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 23: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 24: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 25: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 26: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 27: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 28: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 29: shardstream.v1.SetMode
-	(*SetQueue)(nil),           // 30: shardstream.v1.SetQueue
-	(*SetWarm)(nil),            // 31: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 32: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 33: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 34: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 35: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 36: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 37: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 38: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 39: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 40: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 41: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 42: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 43: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 44: shardstream.v1.InSyncChange
-	(*FinishUpgrade)(nil),      // 45: shardstream.v1.FinishUpgrade
-	(*KeepCopy)(nil),           // 46: shardstream.v1.KeepCopy
-	(*ReleaseCopy)(nil),        // 47: shardstream.v1.ReleaseCopy
-	(*MoveLeaders)(nil),        // 48: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 49: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 50: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 51: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 52: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 53: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 54: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 55: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 56: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 57: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 58: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 59: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 60: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 61: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 62: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 63: shardstream.v1.SealShards
-	(*Seal)(nil),               // 64: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 65: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 66: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 67: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 68: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 69: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 70: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 71: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 72: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 73: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 74: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 75: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 76: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 77: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 78: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 79: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 80: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 81: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 82: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 83: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 84: shardstream.v1.SnapshotEnd
-	nil,                        // 85: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 86: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 87: shardstream.v1.RegisterConsumer.TagsEntry
-	nil,                        // 88: shardstream.v1.Reshard.SourceEndsEntry
-	(*CreateChannel)(nil),      // 89: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 90: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 91: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 92: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 93: shardstream.v1.Limits
-	(*Broker)(nil),             // 94: shardstream.v1.Broker
-	(StreamMode)(0),            // 95: shardstream.v1.StreamMode
-	(*Mirror)(nil),             // 96: shardstream.v1.Mirror
-	(*HashRange)(nil),          // 97: shardstream.v1.HashRange
-	(*Queue)(nil),              // 98: shardstream.v1.Queue
-	(Compression)(0),           // 99: shardstream.v1.Compression
-	(ShardMetric)(0),           // 100: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 101: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 102: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 103: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 104: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 105: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 106: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 107: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 108: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 109: shardstream.v1.Stream
-	(*Shard)(nil),              // 110: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 111: shardstream.v1.ClusterInfo
+	(*TrimStream)(nil),         // 17: shardstream.v1.TrimStream
+	(*SetMaxSize)(nil),         // 18: shardstream.v1.SetMaxSize
+	(*SetCompression)(nil),     // 19: shardstream.v1.SetCompression
+	(*UndeleteStream)(nil),     // 20: shardstream.v1.UndeleteStream
+	(*PurgeStream)(nil),        // 21: shardstream.v1.PurgeStream
+	(*SetRetention)(nil),       // 22: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 23: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 24: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 25: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 26: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 27: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 28: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 29: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 30: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 31: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 32: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 33: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 34: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 35: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 36: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 37: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 38: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 39: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 40: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 41: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 42: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 43: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 44: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 45: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 46: shardstream.v1.InSyncChange
+	(*FinishUpgrade)(nil),      // 47: shardstream.v1.FinishUpgrade
+	(*KeepCopy)(nil),           // 48: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 49: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 50: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 51: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 52: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 53: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 54: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 55: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 56: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 57: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 58: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 59: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 60: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 61: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 62: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 63: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 64: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 65: shardstream.v1.SealShards
+	(*Seal)(nil),               // 66: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 67: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 68: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 69: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 70: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 71: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 72: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 73: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 74: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 75: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 76: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 77: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 78: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 79: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 80: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 81: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 82: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 83: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 84: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 85: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 86: shardstream.v1.SnapshotEnd
+	nil,                        // 87: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 88: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 89: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 90: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 91: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 92: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 93: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 94: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 95: shardstream.v1.Limits
+	(*Broker)(nil),             // 96: shardstream.v1.Broker
+	(StreamMode)(0),            // 97: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 98: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 99: shardstream.v1.HashRange
+	(*Queue)(nil),              // 100: shardstream.v1.Queue
+	(Compression)(0),           // 101: shardstream.v1.Compression
+	(ShardMetric)(0),           // 102: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 103: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 104: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 105: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 106: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 107: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 108: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 109: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 110: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 111: shardstream.v1.Stream
+	(*Shard)(nil),              // 112: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 113: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -7498,129 +7659,131 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	13,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
 	14,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
 	15,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	20,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	21,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	22,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	38,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	39,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	41,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	42,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	43,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	48,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	50,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	52,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	53,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	56,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	54,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	58,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	62,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	63,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	71,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	73,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	74,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	77,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	78,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	80,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	24,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	25,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	26,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	27,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	28,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	35,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	36,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	60,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	37,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	75,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	76,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	22,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	23,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	24,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	40,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	41,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	43,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	44,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	45,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	50,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	52,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	54,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	55,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	58,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	56,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	60,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	64,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	65,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	73,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	75,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	76,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	79,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	80,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	82,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	26,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	27,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	28,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	29,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	30,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	37,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	38,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	62,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	39,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	77,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	78,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
 	16,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
-	18,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
-	19,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	89,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	90,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	65,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	66,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	91,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	68,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	69,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	72,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	79,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	92,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	46,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
-	47,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
-	17,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
+	20,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	21,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	91,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	92,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	67,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	68,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	93,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	70,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	71,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	74,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	81,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	94,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	48,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	49,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	19,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
 	8,   // 57: shardstream.v1.Command.follow_source:type_name -> shardstream.v1.FollowSource
-	45,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
-	93,  // 59: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	94,  // 60: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	9,   // 61: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	95,  // 62: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	85,  // 63: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	10,  // 64: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	6,   // 65: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
-	96,  // 66: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
-	7,   // 67: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
-	33,  // 68: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	97,  // 69: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	95,  // 70: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	7,   // 71: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
-	98,  // 72: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	12,  // 73: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	99,  // 74: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	86,  // 75: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	23,  // 76: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 77: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	87,  // 78: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	23,  // 79: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	23,  // 80: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	30,  // 81: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	29,  // 82: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	31,  // 83: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	32,  // 84: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	33,  // 85: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	34,  // 86: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	95,  // 87: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	100, // 88: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	101, // 89: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	12,  // 90: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	40,  // 91: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	12,  // 92: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	44,  // 93: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	102, // 94: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	102, // 95: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	49,  // 96: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	51,  // 97: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	49,  // 98: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	55,  // 99: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	57,  // 100: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 101: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	10,  // 102: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	59,  // 103: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 104: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	88,  // 105: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	61,  // 106: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	103, // 107: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	64,  // 108: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	67,  // 109: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	104, // 110: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	105, // 111: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	70,  // 112: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	106, // 113: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	40,  // 114: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	107, // 115: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	108, // 116: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	107, // 117: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 118: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	83,  // 119: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	109, // 120: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	110, // 121: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	94,  // 122: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	84,  // 123: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	111, // 124: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	47,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
+	17,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
+	18,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
+	95,  // 61: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	96,  // 62: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	9,   // 63: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	97,  // 64: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	87,  // 65: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	10,  // 66: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	6,   // 67: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
+	98,  // 68: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	7,   // 69: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
+	35,  // 70: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
+	99,  // 71: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	97,  // 72: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	7,   // 73: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	100, // 74: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	12,  // 75: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	101, // 76: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	88,  // 77: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	25,  // 78: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	25,  // 79: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	89,  // 80: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	25,  // 81: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	25,  // 82: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	32,  // 83: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	31,  // 84: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	33,  // 85: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	34,  // 86: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	35,  // 87: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	36,  // 88: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	97,  // 89: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	102, // 90: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	103, // 91: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	12,  // 92: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	42,  // 93: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	12,  // 94: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	46,  // 95: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	104, // 96: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	104, // 97: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	51,  // 98: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	53,  // 99: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	51,  // 100: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	57,  // 101: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	59,  // 102: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 103: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	10,  // 104: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	61,  // 105: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 106: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	90,  // 107: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	63,  // 108: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	105, // 109: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	66,  // 110: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	69,  // 111: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	106, // 112: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	107, // 113: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	72,  // 114: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	108, // 115: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	42,  // 116: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	109, // 117: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	110, // 118: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	109, // 119: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 120: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	85,  // 121: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	111, // 122: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	112, // 123: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	96,  // 124: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	86,  // 125: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	113, // 126: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	127, // [127:127] is the sub-list for method output_type
+	127, // [127:127] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -7693,10 +7856,12 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_SetCompression)(nil),
 		(*Command_FollowSource)(nil),
 		(*Command_FinishUpgrade)(nil),
+		(*Command_TrimStream)(nil),
+		(*Command_SetMaxSize)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardstream_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[26].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[28].OneofWrappers = []any{
 		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
@@ -7706,8 +7871,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StopEncryption)(nil),
 		(*UpdateStream_AutoDistribution)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[80].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[30].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[82].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -7720,7 +7885,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   87,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1527,7 +1527,8 @@ type ProgressQuery struct {
 	// In a mirrored shard: the sequence number after which a reader continues, by its index in offsets. The
 	// answer has the reader's offset.
 	Checkpoints   map[uint32]string `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	StartNumber   bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // in a mirrored shard: the answer has start_number
+	StartNumber   bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`      // in a mirrored shard: the answer has start_number
+	BytesSinceMs  int64             `protobuf:"varint,9,opt,name=bytes_since_ms,json=bytesSinceMs,proto3" json:"bytes_since_ms,omitempty"` // if all queries set it, the response has only bytes_since for this arrival time, Unix ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1618,6 +1619,13 @@ func (x *ProgressQuery) GetStartNumber() bool {
 	return false
 }
 
+func (x *ProgressQuery) GetBytesSinceMs() int64 {
+	if x != nil {
+		return x.BytesSinceMs
+	}
+	return 0
+}
+
 type ProgressResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*ShardProgress       `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`             // in the order of the request
@@ -1682,6 +1690,7 @@ type ShardProgress struct {
 	LogBytes      uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	SavedBytes    uint64 `protobuf:"varint,7,opt,name=saved_bytes,json=savedBytes,proto3" json:"saved_bytes,omitempty"`
 	StartNumber   string `protobuf:"bytes,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"` // as LocateResponse.number, for start
+	BytesSince    uint64 `protobuf:"varint,9,opt,name=bytes_since,json=bytesSince,proto3" json:"bytes_since,omitempty"`   // stored, in the log and the archive; a lower bound, which is valid beside a problem too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1770,6 +1779,13 @@ func (x *ShardProgress) GetStartNumber() string {
 		return x.StartNumber
 	}
 	return ""
+}
+
+func (x *ShardProgress) GetBytesSince() uint64 {
+	if x != nil {
+		return x.BytesSince
+	}
+	return 0
 }
 
 type ReaderProgress struct {
@@ -2228,7 +2244,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
 	"\n" +
-	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\x84\x03\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xaa\x03\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
@@ -2238,13 +2254,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"span_bytes\x18\x05 \x01(\x04R\tspanBytes\x12\x16\n" +
 	"\x06stored\x18\x06 \x01(\bR\x06stored\x12P\n" +
 	"\vcheckpoints\x18\a \x03(\v2..shardstream.v1.ProgressQuery.CheckpointsEntryR\vcheckpoints\x12!\n" +
-	"\fstart_number\x18\b \x01(\bR\vstartNumber\x1a>\n" +
+	"\fstart_number\x18\b \x01(\bR\vstartNumber\x12$\n" +
+	"\x0ebytes_since_ms\x18\t \x01(\x03R\fbytesSinceMs\x1a>\n" +
 	"\x10CheckpointsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\x10ProgressResponse\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ShardProgressR\x06shards\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xc7\x02\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\xe8\x02\n" +
 	"\rShardProgress\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12%\n" +
@@ -2254,7 +2271,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\tlog_bytes\x18\x06 \x01(\x04R\blogBytes\x12\x1f\n" +
 	"\vsaved_bytes\x18\a \x01(\x04R\n" +
 	"savedBytes\x12!\n" +
-	"\fstart_number\x18\b \x01(\tR\vstartNumber\"\xfa\x01\n" +
+	"\fstart_number\x18\b \x01(\tR\vstartNumber\x12\x1f\n" +
+	"\vbytes_since\x18\t \x01(\x04R\n" +
+	"bytesSince\"\xfa\x01\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +

@@ -772,7 +772,10 @@ type Grouping struct {
 	Groups []*BrokerGroup         `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"` // the oldest first
 	// This broker's disk became full while it copied a replica. Shards no longer move to the groups
 	// by themselves, until the groups change or an operator asks for a rebalance.
-	HaltedBy      string `protobuf:"bytes,2,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
+	HaltedBy string `protobuf:"bytes,2,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
+	// The capacities by which brokers get their shares, by node, as of the last rebalance. Empty: all shares are equal.
+	// Feature level 13.
+	Weights       map[string]int64 `protobuf:"bytes,3,rep,name=weights,proto3" json:"weights,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -819,6 +822,13 @@ func (x *Grouping) GetHaltedBy() string {
 		return x.HaltedBy
 	}
 	return ""
+}
+
+func (x *Grouping) GetWeights() map[string]int64 {
+	if x != nil {
+		return x.Weights
+	}
+	return nil
 }
 
 type BrokerGroup struct {
@@ -1620,6 +1630,8 @@ type Stream struct {
 	Mappings         []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
 	Compression      Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`   // of new batches. Feature level 12.
 	Mirror           *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                              // set while the stream is a mirror. Feature level 12.
+	TrimmedBeforeMs  int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`  // the owner has given up the records before this time, Unix ms. Feature level 13.
+	MaxBytes         int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                         // the size limit of one copy of all shards; 0: none. Feature level 13.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1904,6 +1916,20 @@ func (x *Stream) GetMirror() *Mirror {
 		return x.Mirror
 	}
 	return nil
+}
+
+func (x *Stream) GetTrimmedBeforeMs() int64 {
+	if x != nil {
+		return x.TrimmedBeforeMs
+	}
+	return 0
+}
+
+func (x *Stream) GetMaxBytes() int64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -3051,10 +3077,14 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\abackups\x18\x15 \x03(\v2\x1a.shardstream.v1.BackupNoteR\abackups\x12#\n" +
 	"\rlatest_backup\x18\x16 \x01(\tR\flatestBackup\x12A\n" +
 	"\rrestored_from\x18\x17 \x01(\v2\x1c.shardstream.v1.RestoredFromR\frestoredFrom\x124\n" +
-	"\bgrouping\x18\x18 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\"\\\n" +
+	"\bgrouping\x18\x18 \x01(\v2\x18.shardstream.v1.GroupingR\bgrouping\"\xd9\x01\n" +
 	"\bGrouping\x123\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1b.shardstream.v1.BrokerGroupR\x06groups\x12\x1b\n" +
-	"\thalted_by\x18\x02 \x01(\tR\bhaltedBy\"(\n" +
+	"\thalted_by\x18\x02 \x01(\tR\bhaltedBy\x12?\n" +
+	"\aweights\x18\x03 \x03(\v2%.shardstream.v1.Grouping.WeightsEntryR\aweights\x1a:\n" +
+	"\fWeightsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"(\n" +
 	"\vBrokerGroup\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\x9d\x01\n" +
 	"\aArchive\x12\x0e\n" +
@@ -3117,7 +3147,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xd5\f\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x9e\r\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3158,7 +3188,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\fforgotten_ms\x18# \x01(\x03R\vforgottenMs\x123\n" +
 	"\bmappings\x18$ \x03(\v2\x17.shardstream.v1.MappingR\bmappings\x12=\n" +
 	"\vcompression\x18% \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\x12.\n" +
-	"\x06mirror\x18& \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x1a7\n" +
+	"\x06mirror\x18& \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
+	"\x11trimmed_before_ms\x18' \x01(\x03R\x0ftrimmedBeforeMs\x12\x1b\n" +
+	"\tmax_bytes\x18( \x01(\x03R\bmaxBytes\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -3370,7 +3402,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
@@ -3406,58 +3438,60 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*Shard)(nil),        // 31: shardstream.v1.Shard
 	(*LastCopy)(nil),     // 32: shardstream.v1.LastCopy
 	(*Recovery)(nil),     // 33: shardstream.v1.Recovery
-	nil,                  // 34: shardstream.v1.Stream.TagsEntry
-	nil,                  // 35: shardstream.v1.Queue.StartsEntry
-	nil,                  // 36: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 37: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 38: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 39: shardstream.v1.Channel
-	(*Mapping)(nil),      // 40: shardstream.v1.Mapping
-	(*Mirror)(nil),       // 41: shardstream.v1.Mirror
+	nil,                  // 34: shardstream.v1.Grouping.WeightsEntry
+	nil,                  // 35: shardstream.v1.Stream.TagsEntry
+	nil,                  // 36: shardstream.v1.Queue.StartsEntry
+	nil,                  // 37: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 38: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil), // 39: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 40: shardstream.v1.Channel
+	(*Mapping)(nil),      // 41: shardstream.v1.Mapping
+	(*Mirror)(nil),       // 42: shardstream.v1.Mirror
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	18, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	17, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	12, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	37, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	38, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	38, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	39, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
 	10, // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
 	11, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
-	13, // 8: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
-	16, // 9: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
-	15, // 10: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
-	5,  // 11: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
-	1,  // 12: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
-	2,  // 13: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	34, // 14: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	28, // 15: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	26, // 16: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
-	8,  // 17: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	27, // 18: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	25, // 19: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	23, // 20: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	22, // 21: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	39, // 22: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	40, // 23: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
-	6,  // 24: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
-	41, // 25: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
-	35, // 26: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	7,  // 27: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	36, // 28: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 29: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	29, // 30: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 31: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	30, // 32: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	33, // 33: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	14, // 34: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	32, // 35: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	24, // 36: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	34, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
+	13, // 9: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
+	16, // 10: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
+	15, // 11: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
+	5,  // 12: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
+	1,  // 13: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
+	2,  // 14: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
+	35, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	28, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	26, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	8,  // 18: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
+	27, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	25, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	23, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	22, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	40, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	41, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	6,  // 25: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
+	42, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
+	36, // 27: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 28: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	37, // 29: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 30: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	29, // 31: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 32: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	30, // 33: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	33, // 34: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 35: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	32, // 36: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	24, // 37: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3475,7 +3509,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

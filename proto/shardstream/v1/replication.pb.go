@@ -1740,6 +1740,7 @@ type Beat struct {
 	JournalFrame  uint64                 `protobuf:"varint,10,opt,name=journal_frame,json=journalFrame,proto3" json:"journal_frame,omitempty"` // last durable frame of the journal
 	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
 	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"`    // too little room for moves that no operator has asked for
+	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"`    // the sender's release calls ReportDisk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,6 +1855,13 @@ func (x *Beat) GetLoad() *BrokerLoad {
 func (x *Beat) GetDiskCrowded() bool {
 	if x != nil {
 		return x.DiskCrowded
+	}
+	return false
+}
+
+func (x *Beat) GetReportsDisk() bool {
+	if x != nil {
+		return x.ReportsDisk
 	}
 	return false
 }
@@ -2405,7 +2413,7 @@ var File_shardstream_v1_replication_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
+	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
 	"\tPushFrame\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x19.shardstream.v1.PushHelloR\x05hello\x12*\n" +
 	"\x05hands\x18\x02 \x03(\v2\x14.shardstream.v1.HandR\x05hands\x12'\n" +
@@ -2549,7 +2557,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xfe\x02\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xa1\x03\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2564,7 +2572,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\rjournal_frame\x18\n" +
 	" \x01(\x04R\fjournalFrame\x12.\n" +
 	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\x12!\n" +
-	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\"[\n" +
+	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12!\n" +
+	"\freports_disk\x18\r \x01(\bR\vreportsDisk\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +
@@ -2614,7 +2623,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\aoutside\x18\x03 \x01(\bR\aoutside2\x96\x01\n" +
 	"\vReplication\x12C\n" +
 	"\x05Marks\x12\x1c.shardstream.v1.MarksRequest\x1a\x1a.shardstream.v1.MarksEvent0\x01\x12B\n" +
-	"\x04Push\x12\x19.shardstream.v1.PushFrame\x1a\x1b.shardstream.v1.AnswerFrame(\x010\x012\x84\x04\n" +
+	"\x04Push\x12\x19.shardstream.v1.PushFrame\x1a\x1b.shardstream.v1.AnswerFrame(\x010\x012\xd0\x04\n" +
 	"\n" +
 	"Controller\x12G\n" +
 	"\x06Submit\x12\x1d.shardstream.v1.SubmitRequest\x1a\x1e.shardstream.v1.SubmitResponse\x12?\n" +
@@ -2622,7 +2631,9 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x04Join\x12\x1b.shardstream.v1.JoinRequest\x1a\x1c.shardstream.v1.JoinResponse\x12J\n" +
 	"\aPromise\x12\x1e.shardstream.v1.PromiseRequest\x1a\x1f.shardstream.v1.PromiseResponse\x12G\n" +
 	"\x06Recall\x12\x1d.shardstream.v1.RecallRequest\x1a\x1e.shardstream.v1.RecallResponse\x12K\n" +
-	"\vReportLoads\x12\x1a.shardstream.v1.LoadReport\x1a .shardstream.v1.LoadReportAnswer\x12G\n" +
+	"\vReportLoads\x12\x1a.shardstream.v1.LoadReport\x1a .shardstream.v1.LoadReportAnswer\x12J\n" +
+	"\n" +
+	"ReportDisk\x12\x1a.shardstream.v1.DiskReport\x1a .shardstream.v1.DiskReportAnswer\x12G\n" +
 	"\x06Digest\x12\x1d.shardstream.v1.DigestRequest\x1a\x1e.shardstream.v1.DigestResponseB\xaf\x01\n" +
 	"\x12com.shardstream.v1B\x10ReplicationProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
@@ -2676,7 +2687,9 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(*Command)(nil),          // 33: shardstream.v1.Command
 	(*CommandResult)(nil),    // 34: shardstream.v1.CommandResult
 	(*MarksRequest)(nil),     // 35: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),       // 36: shardstream.v1.MarksEvent
+	(*DiskReport)(nil),       // 36: shardstream.v1.DiskReport
+	(*MarksEvent)(nil),       // 37: shardstream.v1.MarksEvent
+	(*DiskReportAnswer)(nil), // 38: shardstream.v1.DiskReportAnswer
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2706,18 +2719,20 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	29, // 24: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
 	18, // 25: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
 	15, // 26: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	13, // 27: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
-	36, // 28: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	10, // 29: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	21, // 30: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	25, // 31: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	28, // 32: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	31, // 33: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	19, // 34: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	17, // 35: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	14, // 36: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
-	28, // [28:37] is the sub-list for method output_type
-	19, // [19:28] is the sub-list for method input_type
+	36, // 27: shardstream.v1.Controller.ReportDisk:input_type -> shardstream.v1.DiskReport
+	13, // 28: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	37, // 29: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	10, // 30: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	21, // 31: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	25, // 32: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	28, // 33: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	31, // 34: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	19, // 35: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	17, // 36: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	38, // 37: shardstream.v1.Controller.ReportDisk:output_type -> shardstream.v1.DiskReportAnswer
+	14, // 38: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	29, // [29:39] is the sub-list for method output_type
+	19, // [19:29] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -2729,6 +2744,7 @@ func file_shardstream_v1_replication_proto_init() {
 		return
 	}
 	file_shardstream_v1_command_proto_init()
+	file_shardstream_v1_disk_proto_init()
 	file_shardstream_v1_metadata_proto_init()
 	file_shardstream_v1_queue_proto_init()
 	type x struct{}

@@ -175,6 +175,7 @@ const (
 	Controller_Promise_FullMethodName     = "/shardstream.v1.Controller/Promise"
 	Controller_Recall_FullMethodName      = "/shardstream.v1.Controller/Recall"
 	Controller_ReportLoads_FullMethodName = "/shardstream.v1.Controller/ReportLoads"
+	Controller_ReportDisk_FullMethodName  = "/shardstream.v1.Controller/ReportDisk"
 	Controller_Digest_FullMethodName      = "/shardstream.v1.Controller/Digest"
 )
 
@@ -201,6 +202,8 @@ type ControllerClient interface {
 	Recall(ctx context.Context, in *RecallRequest, opts ...grpc.CallOption) (*RecallResponse, error)
 	// ReportLoads reports what clients wrote to the on-demand shards that a node leads.
 	ReportLoads(ctx context.Context, in *LoadReport, opts ...grpc.CallOption) (*LoadReportAnswer, error)
+	// ReportDisk reports the sizes of a node's disk and replicas.
+	ReportDisk(ctx context.Context, in *DiskReport, opts ...grpc.CallOption) (*DiskReportAnswer, error)
 	// Digest returns the digest of this node's metadata at a raft index. Any node answers for itself.
 	Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error)
 }
@@ -276,6 +279,16 @@ func (c *controllerClient) ReportLoads(ctx context.Context, in *LoadReport, opts
 	return out, nil
 }
 
+func (c *controllerClient) ReportDisk(ctx context.Context, in *DiskReport, opts ...grpc.CallOption) (*DiskReportAnswer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiskReportAnswer)
+	err := c.cc.Invoke(ctx, Controller_ReportDisk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controllerClient) Digest(ctx context.Context, in *DigestRequest, opts ...grpc.CallOption) (*DigestResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DigestResponse)
@@ -309,6 +322,8 @@ type ControllerServer interface {
 	Recall(context.Context, *RecallRequest) (*RecallResponse, error)
 	// ReportLoads reports what clients wrote to the on-demand shards that a node leads.
 	ReportLoads(context.Context, *LoadReport) (*LoadReportAnswer, error)
+	// ReportDisk reports the sizes of a node's disk and replicas.
+	ReportDisk(context.Context, *DiskReport) (*DiskReportAnswer, error)
 	// Digest returns the digest of this node's metadata at a raft index. Any node answers for itself.
 	Digest(context.Context, *DigestRequest) (*DigestResponse, error)
 	mustEmbedUnimplementedControllerServer()
@@ -338,6 +353,9 @@ func (UnimplementedControllerServer) Recall(context.Context, *RecallRequest) (*R
 }
 func (UnimplementedControllerServer) ReportLoads(context.Context, *LoadReport) (*LoadReportAnswer, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportLoads not implemented")
+}
+func (UnimplementedControllerServer) ReportDisk(context.Context, *DiskReport) (*DiskReportAnswer, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportDisk not implemented")
 }
 func (UnimplementedControllerServer) Digest(context.Context, *DigestRequest) (*DigestResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Digest not implemented")
@@ -460,6 +478,24 @@ func _Controller_ReportLoads_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Controller_ReportDisk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiskReport)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServer).ReportDisk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Controller_ReportDisk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServer).ReportDisk(ctx, req.(*DiskReport))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Controller_Digest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DigestRequest)
 	if err := dec(in); err != nil {
@@ -504,6 +540,10 @@ var Controller_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportLoads",
 			Handler:    _Controller_ReportLoads_Handler,
+		},
+		{
+			MethodName: "ReportDisk",
+			Handler:    _Controller_ReportDisk_Handler,
 		},
 		{
 			MethodName: "Digest",

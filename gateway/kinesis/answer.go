@@ -31,6 +31,7 @@ type GetRecordsAnswer struct {
 	NextShardIterator  string // "" at the end of a closed shard
 	MillisBehindLatest int64
 	ChildShards        []ChildShard // nil if the answer has no such member
+	Trim               *Trim        // nil if the response has no such field
 }
 
 type SubscribeEvent struct {
@@ -163,6 +164,9 @@ func AppendGetRecordsOutput(dst []byte, f Format, a *GetRecordsAnswer) []byte {
 	dst = appendJSONPosition(dst, a.ChildShards, a.MillisBehindLatest)
 	if a.NextShardIterator != "" {
 		dst = append(appendJSONString(append(dst, `"NextShardIterator":`...), a.NextShardIterator), ',')
+	}
+	if a.Trim != nil {
+		dst = a.Trim.appendJSON(dst)
 	}
 	return append(a.appendJSON(append(dst, `"Records":`...)), '}')
 }

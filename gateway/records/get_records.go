@@ -112,6 +112,8 @@ func findTarget(c *operation.Call, m *metadata.View, i operation.Iterator) opera
 	// Compare the name too, because a restored cluster may reuse a stream id.
 	if s := t.Stream.Shard(i.Shard.Number); s != nil && metadata.IsListed(s) && t.Stream.Name == i.Name {
 		t.Shard = s
+	} else if t.Stream.Name == i.Name {
+		t.Shard = trimmedShard(c, t.Stream, i.Shard.Number)
 	}
 	return t
 }
@@ -155,7 +157,7 @@ func answerRead(
 	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
 	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
 	// UpdateShardCount have no leader to ask.
-	if !IsAtEnd(t.Shard, i.Offset) {
+	if !IsAtEnd(t.Shard, i.Offset) && !hasExpired(t.Shard) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 			if limit, held, err = holdRead(c, limit); err != nil {
 				about = operation.Subject{} // the gateway is busy, not the shard
@@ -182,9 +184,16 @@ func answerRead(
 	if failure := c.ChargeRead(run.Bytes); failure != nil {
 		return run, 0, failure
 	}
+	if hasExpired(t.Shard) { // see trimmedShard
+		run.End = max(run.End, t.Shard.FinalOffset)
+	}
+	trim, failure := reportTrim(c, t, i.Offset, run)
+	if failure != nil {
+		return run, 0, failure
+	}
 	next := stream.Offset(run.End)
-	answer := kinesis.GetRecordsAnswer{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run)}
-	if run.Records == 0 && IsAtEnd(t.Shard, next) {
+	answer := kinesis.GetRecordsAnswer{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run), Trim: trim}
+	if run.Records == 0 && (IsAtEnd(t.Shard, next) || hasExpired(t.Shard)) {
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {

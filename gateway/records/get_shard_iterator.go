@@ -82,7 +82,11 @@ func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation
 	}
 	find := func() (operation.Target, string) {
 		v, account := a.Find(m)
-		return operation.Target{Metadata: m, Stream: v, Shard: readableShard(v, number), Account: account}, account
+		shard := readableShard(v, number)
+		if shard == nil && c.Op == kinesis.GetShardIterator {
+			shard = trimmedShard(c, v, number)
+		}
+		return operation.Target{Metadata: m, Stream: v, Shard: shard, Account: account}, account
 	}
 	t, _ := find()
 	if t.Shard == nil {
@@ -198,6 +202,9 @@ func NumberBefore(c *operation.Call, t operation.Target, o stream.Offset) (strin
 }
 
 func locate(c *operation.Call, t operation.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
+	if hasExpired(t.Shard) && c.Op == kinesis.GetShardIterator { // see trimmedShard
+		return &pb.LocateResponse{Offset: t.Shard.FinalOffset}, nil
+	}
 	if end := t.Shard.FinalOffset; IsAtEnd(t.Shard, stream.Offset(end)) && (end == 0 || request.Position == pb.Position_POSITION_LATEST) {
 		return &pb.LocateResponse{Offset: end}, nil
 	}

@@ -122,7 +122,7 @@ func shardShape(s *pb.Shard) kinesis.Shard {
 	if len(s.Parents) > 1 {
 		shape.AdjacentParentShardId = new(stream.ShardName(s.Parents[1]))
 	}
-	if s.State == pb.ShardState_SHARD_STATE_CLOSED {
+	if s.State == pb.ShardState_SHARD_STATE_CLOSED || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		shape.SequenceNumberRange.EndingSequenceNumber = new(cmp.Or(s.SourceEnd, stream.EndSequence(s.Number, max(created, s.RenewedS), closedSecond(s)).String()))
 	}
 	return shape
@@ -228,8 +228,12 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	}
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
 	at := max(t.Filter.AtMs, trimHorizon(v))
+	// A mirror also gets the shards that a trim has expired, because it must repeat their reshards.
+	withTrimmed := t.Filter.Type == "" && c.Header.Get(kinesis.TrimsHeader) != ""
 	for _, s := range v.Shards {
-		if int64(s.Number) <= t.After || !metadata.IsListed(s) || !t.Filter.takes(v, s, at) {
+		isTrimmed := s.State == pb.ShardState_SHARD_STATE_EXPIRED && s.ClosedMs < v.TrimmedBeforeMs
+		isListed := metadata.IsListed(s) || withTrimmed && isTrimmed
+		if int64(s.Number) <= t.After || !isListed || !t.Filter.takes(v, s, at) {
 			continue
 		}
 		if len(out.Shards) == limit {

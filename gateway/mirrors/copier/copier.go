@@ -30,9 +30,10 @@ const (
 // Source is source.Stream.
 type Source interface {
 	Describe(ctx context.Context) (source.Summary, error)
-	Shards(ctx context.Context) ([]source.Shard, error)
+	ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error)
 	Iterator(ctx context.Context, shard uint32, p source.Position) (string, error)
 	Records(ctx context.Context, iterator string, limit int, reserve source.Reserve) (source.Page, error)
+	RecordsWithLatestTrim(ctx context.Context, iterator string, limit int, reserve source.Reserve) (source.Page, error)
 	Items(ctx context.Context, table string) ([]*pb.Item, error)
 }
 

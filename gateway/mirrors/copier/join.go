@@ -92,6 +92,8 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 			return nil, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
 		}
 		records, mayLack = records[1:], false
+	case s.isLastTrimmed(page.Trim):
+		mayLack = false // countTrimmed decides
 	case s.last.ArrivalMs >= nowMs-safeAgeMs:
 		return nil, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
 	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
@@ -112,16 +114,21 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 		mayLack = s.owedMs() < s.horizonMs(expiredMs)
 	}
 	if mayLack {
-		gap := &pb.MirrorGap{Shard: s.number, Offset: uint64(s.end), After: s.lastNumber(), AtMs: nowMs}
-		if len(records) > 0 {
-			gap.Before = records[0].Number.String()
-		}
-		if err := s.countGap(ctx, gap); err != nil {
+		if err := s.countGap(ctx, s.gapBefore(records, nowMs)); err != nil {
 			return nil, err
 		}
 	}
 	s.joined = s.last != nil || len(records) > 0 || len(page.Records) == 0 || page.Next == "" // after only old records, more can follow
 	return records, nil
+}
+
+// gapBefore returns the gap between the log's end and some records.
+func (s *shard) gapBefore(records []source.Record, nowMs int64) *pb.MirrorGap {
+	gap := &pb.MirrorGap{Shard: s.number, Offset: uint64(s.end), After: s.lastNumber(), AtMs: nowMs}
+	if len(records) > 0 {
+		gap.Before = records[0].Number.String()
+	}
+	return gap
 }
 
 // horizonMs returns the arrival time below which the source may have let records expire. The mirror's own horizon

@@ -51,6 +51,11 @@ var allMutants = []mutants.Mutant{
 	{Name: "missing-record-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "join.go", "s.last.ArrivalMs >= nowMs-safeAgeMs", "s.last.ArrivalMs >= s.horizonMs(expiredMs)"}}},
 	{Name: "error-not-shown", Rule: "M7", Edits: []mutants.Edit{{dir + "status.go", "m.status.Error = shown", ""}}},
 	{Name: "old-listing-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "mirror.go", "confirmMs = 5000", "confirmMs = 0"}}},
+	{Name: "trim-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "trim.go", "s.last.ArrivalMs < t.BeforeMs", "false"}}},
+	{Name: "trim-hides-restore", Rule: "M[1457]", Edits: []mutants.Edit{{dir + "trim.go", "t.Offset >= s.last.Counter", "true"}}},
+	{Name: "trim-skip-ignored", Rule: "M1", Edits: []mutants.Edit{{dir + "trim.go", "return t.Skipped", "return false"}}},
+	{Name: "trim-join-ignored", Rule: "M1", Edits: []mutants.Edit{{dir + "trim.go", "t.Offset > s.last.Counter", "false"}}},
+	{Name: "trim-always-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "trim.go", "t.Offset > s.last.Counter", "true"}}},
 }
 
 // rare names the only stories that can catch some mutants, which saves the time of the others.
@@ -74,6 +79,11 @@ var rare = map[string]string{
 	"slow-call-trusted":           "recovered",
 	"missing-record-breaks":       "idle",
 	"error-not-shown":             "outage",
+	"trim-breaks":                 "trim-copied",
+	"trim-hides-restore":          "trim-lost",
+	"trim-skip-ignored":           "trim-ahead",
+	"trim-join-ignored":           "trim-ahead",
+	"trim-always-gap":             "trim-copied",
 }
 
 // The simulation has only a model of the leader, so a test with real brokers must catch these.

@@ -36,6 +36,7 @@ type remote struct {
 	endLate bool   // the last records of a shard come with an iterator, and only the next answer ends it
 
 	createdMs, expiredMs int64 // by its own clock
+	trimmedMs            int64 // by its own clock; 0 without a trim
 	retentionHours       uint32
 	downUntilMs          int64
 	hangs                bool // while it is down, a call times out
@@ -184,8 +185,9 @@ func (r *remote) setRetention(hours uint32) {
 	r.retentionHours = hours
 }
 
-func (r *remote) hasExpired(rec *record) bool { return rec.raisedMs < r.horizonMs() }
+func (r *remote) hasExpired(rec *record) bool { return rec.raisedMs < max(r.horizonMs(), r.trimmedMs) }
 
+// isListed ignores trims, because a mirror still sees the shards that they have expired.
 func (r *remote) isListed(sh *remoteShard) bool {
 	return slices.Contains(r.shards, sh) && (sh.closedMs == 0 || sh.closedMs >= r.horizonMs())
 }
@@ -263,11 +265,15 @@ func (r *remote) issue(sh *remoteShard, from stream.SequenceNumber) string {
 // page serves GetRecords. An iterator moves past expired records without an error.
 func (r *remote) page(it iterator, limit int) (p source.Page) {
 	left := slices.DeleteFunc(slices.Clone(it.shard.records), func(rec *record) bool { return rec.Number.Compare(it.from) < 0 || r.hasExpired(rec) })
+	p.Trim = r.reportTrim(it)
+	if p.Trim.Skipped {
+		it.from = behind(it.shard.records[p.Trim.Offset-1].Number)
+	}
 	n := min(len(left), limit, 40)
 	if r.w.Chance(r.quirks) {
 		n = min(n, 1+r.w.Rand.IntN(2))
 	} else if r.w.Chance(r.quirks) {
-		return source.Page{Next: r.issue(it.shard, it.from), BehindMs: 1}
+		return source.Page{Next: r.issue(it.shard, it.from), BehindMs: 1, Trim: p.Trim}
 	}
 	for _, rec := range left[:n] {
 		p.Records, it.from = append(p.Records, rec.Record), behind(rec.Number)
@@ -313,7 +319,7 @@ func (p *process) Describe(ctx context.Context) (source.Summary, error) {
 	return ask(ctx, p, func(r *remote) (source.Summary, error) { return r.summary(), nil })
 }
 
-func (p *process) Shards(ctx context.Context) ([]source.Shard, error) {
+func (p *process) ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error) {
 	return ask(ctx, p, func(r *remote) ([]source.Shard, error) {
 		if i := slices.IndexFunc(r.listings, func(l listing) bool { return l.untilMs > nowMs()-maxListingAgeMs }); i >= 0 && r.w.Chance(3*r.quirks) {
 			return r.listings[i].shards, nil
@@ -353,6 +359,10 @@ func (p *process) Records(ctx context.Context, id string, limit int, reserve sou
 		err = reserve(ctx, source.MaxAnswer/3)
 	}
 	return page, err
+}
+
+func (p *process) RecordsWithLatestTrim(ctx context.Context, id string, limit int, reserve source.Reserve) (source.Page, error) {
+	return p.Records(ctx, id, limit, reserve)
 }
 
 func (p *process) Items(ctx context.Context, _ string) ([]*pb.Item, error) {

@@ -48,6 +48,7 @@ type shard struct {
 	missed  *copied      // equal to last if the source seems to lack that record
 	nearMs  int64        // if the next page has records, the shard had caught up at this time
 	limit   int
+	passed  uint64 // a trimmed source's records below this offset are copied, counted as a gap, or not owed
 
 	// These need the mirror's lock, except that the shard's goroutine may read them.
 	throughMs  int64 // the shard has the records that arrived before this time; 0 if unknown
@@ -126,7 +127,11 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	}
 	share, reserved := s.answers.For(s.stored.Id), int64(0)
 	defer func() { share.Release(reserved) }()
-	page, err := from.Records(ctx, s.iterator, s.limit, func(ctx context.Context, n int64) (err error) {
+	read := from.Records
+	if !s.joined && s.last == nil { // a trim may have moved the iterator's start, which is no skip
+		read = from.RecordsWithLatestTrim
+	}
+	page, err := read(ctx, s.iterator, s.limit, func(ctx context.Context, n int64) (err error) {
 		n = min(answerCopies*n, source.MaxAnswer)
 		if err = share.Acquire(ctx, n); err == nil {
 			reserved += n
@@ -142,6 +147,9 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	records := page.Records
 	switch {
 	case len(records) == 0 && !atEnd && !atTip:
+		if page.Trim.Skipped { // the next page would not report that again
+			s.reader = reader{}
+		}
 		return callPause, nil
 	case isDoubted:
 		confirmed := s.confirm(page, beganMs)
@@ -155,12 +163,18 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 			return callPause, err
 		}
 	}
+	if err := s.countTrimmed(ctx, page, isFirst); err != nil {
+		return 0, err
+	}
 	// If the source's clock is behind, only some iterators bring records before the start. All copiers must begin alike.
 	for s.end == 0 && len(records) > 0 && records[0].ArrivalMs < s.position().FromMs {
 		records = records[1:]
 	}
 	if err := s.store(ctx, records); err != nil {
 		return 0, err
+	}
+	if page.Trim.BeforeMs != 0 {
+		s.passed = page.Trim.Offset + uint64(len(page.Records))
 	}
 	hasCaughtUp := atTip && len(page.Records) == 0
 	if s.note(len(records) > 0, hasCaughtUp, atEnd, beganMs); atTip {

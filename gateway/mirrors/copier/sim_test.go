@@ -3,6 +3,7 @@ package copier
 import (
 	"flag"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"shardstream/stream"
 )
 
-var runs = flag.Int("runs", 54, "how many random schedules TestSchedules runs")
+var runs = flag.Int("runs", 78, "how many random schedules TestSchedules runs")
 
 const tick = time.Second / 2
 
@@ -32,6 +33,10 @@ var stories = []struct {
 	{"recovered", func(w *world) { w.disaster(func(r *remote) { pick(w, r.open()...).cut(w.lossMs()) }) }},
 	{"promoted", (*world).takeOver},
 	{"clock", (*world).wrongClock},
+	{"trim-copied", (*world).trimCaughtUp},
+	{"trim-limit", (*world).trimToLimit},
+	{"trim-ahead", (*world).trimAhead},
+	{"trim-lost", (*world).trimRestored},
 }
 
 // TestSchedules runs gateways whose calls fail, come late, pause and kill them, while the source takes records,
@@ -42,6 +47,9 @@ func TestSchedules(t *testing.T) {
 		t.Run(fmt.Sprint(story.name, "/seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, seed)
+				if strings.HasPrefix(story.name, "trim-") { // only Shardstream trims
+					w.source.dense, w.source.renews = true, false
+				}
 				w.begin()
 				w.busy(20 + int(seed%7)*10)
 				story.tell(w)

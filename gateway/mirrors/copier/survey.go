@@ -61,7 +61,7 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	if described.CreatedMs/1000 != v.CreatedMs/1000 {
 		return contradiction("the source is a new stream with the same name")
 	}
-	listed, err := from.Shards(ctx)
+	listed, err := from.ShardsWithTrimmed(ctx)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,9 @@ const (
 	freeAnswer = 16 << 10
 )
 
+// trimsHeader asks a Shardstream source to report trims. See kinesis.TrimsHeader. Other sources ignore it.
+const trimsHeader, trimsCached, trimsLatest = "X-Shardstream-Trims", "cached", "latest"
+
 // Config describes a server. A URL can be aws.
 type Config struct {
 	URL, LeasesURL string
@@ -92,6 +95,7 @@ type request struct {
 	op, about string
 	in        map[string]any
 	reserve   Reserve // may be nil
+	trims     string  // the value of trimsHeader, or empty
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {
@@ -133,6 +137,9 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 		return nil, nil, err
 	}
 	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
+	if r.trims != "" {
+		sent.Header.Set(trimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
+	}
 	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
 		return nil, nil, err
 	}

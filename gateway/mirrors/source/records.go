@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"math"
 	"slices"
 	"strconv"
@@ -24,12 +25,32 @@ type Page struct {
 	Records  []Record
 	Next     string // empty at the end of a closed shard
 	BehindMs int64
+	Trim     Trim // zero unless the source is a trimmed Shardstream stream
+}
+
+// Trim says where a page of a trimmed stream begins.
+type Trim struct {
+	BeforeMs int64  // the stream is trimmed before this arrival time, by the source's clock
+	AgeMs    int64  // how long ago that time is
+	Offset   uint64 // at the source: of the first record, or of the next iterator if there is none
+	Skipped  bool   // the iterator has moved past deleted records
+	Mirrored bool   // the shard is a copy itself. Otherwise a record's counter is its offset plus one
 }
 
 // Records calls GetRecords. It calls reserve before it reads a large answer.
-func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserve Reserve) (p Page, _ error) {
+func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
+	return s.read(ctx, iterator, limit, reserve, trimsCached)
+}
+
+// RecordsWithLatestTrim is like Records, but the page also reports a trim that is too new for the source gateway's metadata cache.
+// Records guarantees that only if the iterator has skipped records.
+func (s *Stream) RecordsWithLatestTrim(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
+	return s.read(ctx, iterator, limit, reserve, trimsLatest)
+}
+
+func (s *Stream) read(ctx context.Context, iterator string, limit int, reserve Reserve, trims string) (p Page, _ error) {
 	r := s.request("GetRecords", map[string]any{"ShardIterator": iterator, "Limit": limit})
-	r.reserve = reserve
+	r.reserve, r.trims = reserve, trims
 	err := s.callWith(ctx, r, func(body []byte) (err error) {
 		p, err = parsePage(r, jsonscan.Trim(body))
 		return err
@@ -47,6 +68,10 @@ func parsePage(r request, body []byte) (p Page, err error) {
 			records = value
 		case "NextShardIterator":
 			p.Next = string(textOf(value))
+		case "ShardstreamTrim":
+			if err := json.Unmarshal(value, &p.Trim); err != nil {
+				return Page{}, r.misfit()
+			}
 		case "MillisBehindLatest":
 			if behind, err := strconv.ParseFloat(string(value), 64); err == nil {
 				p.BehindMs = int64(math.Ceil(behind))

@@ -88,7 +88,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	return Summary{millis(d.StreamCreationTimestamp), settings}, nil
 }
 
-// Shard is a shard that has not expired.
+// Shard is a shard in a listing.
 type Shard struct {
 	*pb.SourceShard
 	End string // the EndingSequenceNumber; empty while the shard is open
@@ -133,13 +133,21 @@ func (l listedShard) parse() (Shard, error) {
 }
 
 // Shards lists all shards, by number. It uses no filter, because older servers ignore those.
-func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
+func (s *Stream) Shards(ctx context.Context) ([]Shard, error) { return s.list(ctx, "") }
+
+// ShardsWithTrimmed is like Shards, but adds the closed shards that a trim has expired, while the source remembers them.
+func (s *Stream) ShardsWithTrimmed(ctx context.Context) ([]Shard, error) {
+	return s.list(ctx, trimsCached)
+}
+
+func (s *Stream) list(ctx context.Context, trims string) (shards []Shard, _ error) {
 	for in := (map[string]any{}); ; {
 		var out struct {
 			Shards    []listedShard
 			NextToken string
 		}
 		r := s.request("ListShards", in)
+		r.trims = trims
 		if err := s.call(ctx, r, &out); err != nil {
 			return nil, err
 		}
@@ -176,6 +184,7 @@ func (s *Stream) Iterator(ctx context.Context, shard uint32, p Position) (string
 	}
 	var out struct{ ShardIterator string }
 	r := s.request("GetShardIterator", in)
+	r.trims = trimsCached
 	if err := s.call(ctx, r, &out); err != nil || out.ShardIterator == "" {
 		return "", cmp.Or(err, r.misfit())
 	}

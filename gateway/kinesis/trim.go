@@ -1,0 +1,21 @@
+package kinesis
+
+import "fmt"
+
+// A mirror sends TrimsHeader to learn about trims of its source (gateway/mirrors/DESIGN.md). With the value
+// TrimsLatest, the response to GetRecords must not rely on cached metadata.
+const TrimsHeader, TrimsLatest = "X-Shardstream-Trims", "latest"
+
+// Trim is an extra field of a JSON response to GetRecords. Only a mirror of a trimmed stream gets it.
+type Trim struct {
+	BeforeMs int64  // the stream is trimmed before this arrival time
+	AgeMs    int64  // how long ago that time is
+	Offset   uint64 // of the first record, or of the next iterator if there is none
+	Skipped  bool   // Offset is beyond the request's iterator
+	Mirrored bool   // the counters in the shard's sequence numbers do not follow from offsets
+}
+
+func (t Trim) appendJSON(dst []byte) []byte {
+	const format = `"ShardstreamTrim":{"BeforeMs":%d,"AgeMs":%d,"Offset":%d,"Skipped":%t,"Mirrored":%t},`
+	return fmt.Appendf(dst, format, t.BeforeMs, t.AgeMs, t.Offset, t.Skipped, t.Mirrored)
+}

@@ -18,7 +18,7 @@ import (
 // operator moves the archive, and loses chunks.
 func archive(w *world) {
 	var previous string // the location of the straggler
-	if !w.chance(5) {
+	if !w.chance(5) || slices.Contains(scripts[w.seed], "await the archive") {
 		w.setArchive(w.path("copies", w.newName("archive")))
 	}
 	intact := func() bool { return w.archive() != "" && w.intact() }
@@ -167,6 +167,7 @@ func (w *world) intact() bool { return len(w.lost) == 0 && w.straggler == nil }
 
 type description struct {
 	ID        uint64
+	MaxBytes  int64
 	ShardList []shardDescription
 }
 

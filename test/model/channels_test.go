@@ -78,6 +78,11 @@ func channels(w *world) {
 				for _, r := range s.records {
 					b.offered[r.Value] = max(r.returns, b.returns)
 				}
+				for _, r := range s.trimmed {
+					if r.step == w.step() { // no check has seen it in the stream
+						b.offered[r.Value] = r.returns
+					}
+				}
 			}
 			has := w.delivered(name)
 			for value, n := range has {

@@ -51,7 +51,7 @@ type origin struct {
 	app     *application // runs at the source
 	from    time.Time    // the mirror's start, or zero
 	skipped int          // the records before from. With them, the mirror's offsets differ from the source's
-	cut     bool         // a shard has closed before from
+	cut     bool         // a shard has closed before from, or the source was trimmed
 	// mayBePlain means that the cluster can go back to a time without encryption, and then copy records again.
 	mayBePlain bool
 	replaced   bool // by a new stream with the same name

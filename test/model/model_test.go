@@ -36,18 +36,22 @@ var features = []func(*world){
 	faults,
 	verdicts,
 	compression,
+	trims,
 }
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
 // An even seed runs `dev`, and an odd seed a cluster.
-// With -short, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seed 200 stops early.
+// With -short, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seeds 200 and 300 stop early.
 func shortSeeds() map[uint64]int {
 	return form.Size(
-		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8},
-		map[uint64]int{32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101]), 200: len(scripts[200])})
+		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8, 300: 13},
+		map[uint64]int{
+			32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101]), 200: len(scripts[200]),
+			300: len(scripts[300]), 302: len(scripts[302]),
+		})
 }
 
-// scripts has the first steps of the seeds that meet each fault, and of those that take a mirror through its life.
+// scripts has the first steps of the seeds that meet each fault, that take a mirror through its life, and that trim.
 var scripts = map[uint64][]string{
 	100: {"create a stream", removedFiles, linkedCopy, journalEnd, fullDisks, readErrors, lateMount},
 	101: {"create a stream", olderDisk, removedFiles, linkedCopy, fullDisks, readErrors, lateMount, journalEnd},
@@ -62,6 +66,15 @@ var scripts = map[uint64][]string{
 		"consume from checkpoints", "mistake: start from the old copy", promoteEarly, releaseTable, "rewind an application", promoteMirror,
 		"create a channel", "scale a stream", fillSource, createMirror, replaceSource, replaceMirror,
 	},
+	300: trimScript,
+	301: trimScript,
+	302: {fillSource, createMirror, "split a shard", "put records", trimSource},
+}
+
+var trimScript = []string{
+	"create a stream", "start an application", "create a mapping", "pause a mapping", "create a channel", "put records",
+	"split a shard", "await the archive", limitSize, "back up", trimStream, "create a queue", exceedLimit,
+	"restore the newest backup", trimStream, "back up", "restore the newest backup",
 }
 
 // program is the path of the shardstream program.

@@ -107,7 +107,10 @@ func (w *world) tryPut(to *stream, keys []string) (failed []string, err error) {
 	at, s := w.writable(to)
 	in, batch := &kinesis.PutRecordsInput{StreamName: &s.name}, make([]record, len(keys))
 	for i, key := range keys {
-		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.records)+i) + padding
+		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.trimmed)+len(s.records)+i) + padding
+		if key == ballastKey {
+			value += w.ballast()
+		}
 		if at == w.upstream {
 			value += sourceMark
 		}

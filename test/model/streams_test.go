@@ -30,6 +30,7 @@ type stream struct {
 	givenUp, uncertain int
 	consumer           string // the ARN of its fan-out consumer
 	mirror
+	bounds
 }
 
 func (s *stream) arn() *string { return new("arn:aws:kinesis:us-east-1:000000000000:stream/" + s.name) }

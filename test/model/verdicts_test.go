@@ -69,6 +69,9 @@ func (w *world) cured() {
 	if w.returns+w.giveUps > 0 {
 		left = append(left, verdict.Expired.Pattern(".*")) // the operator has accepted the loss of records
 	}
+	if w.trimmedRecords > 0 {
+		left = append(left, verdict.Expired.Pattern(".*"), "^ShardstreamChannelRecordsExpired$")
+	}
 	if w.returns > 0 {
 		left = append(left, `(?i)channel`, "^ShardstreamConsumerStandsStill$") // its bucket is ahead of the cluster
 	}

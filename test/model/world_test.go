@@ -46,6 +46,8 @@ type world struct {
 	returns, rollbacks int
 	// giveUps counts how often the operator has given up lost chunks.
 	giveUps int
+	// trimmedRecords counts the records that production has trimmed, and sourceTrims the trims of mirrors' sources.
+	trimmedRecords, sourceTrims int
 	// lost has the records whose chunks are missing from the archive, by stream.
 	lost map[string][]record
 	// straggler is a broker that still uses the previous copy of the archive, or nil.

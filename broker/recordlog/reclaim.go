@@ -25,7 +25,9 @@ func (l *Log) reclaim(stop <-chan struct{}) error {
 		if err := l.saveManifest(); err != nil {
 			return err
 		}
-		l.shared.reclaimed = unused
+		if l.DiskFull() { // otherwise the checkpoint may have punched nothing, and the ballast can fill the disk again
+			l.shared.reclaimed = unused
+		}
 		return nil // the next check of the free space shows whether that was enough
 	}
 	// Pieces are often smaller than a page, and some file systems have no holes. Move the oldest files

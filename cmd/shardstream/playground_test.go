@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"shardstream/test/harness/proctest"
 )
 
 func TestPlaygroundRefusesPortsInUse(t *testing.T) {
@@ -12,6 +14,9 @@ func TestPlaygroundRefusesPortsInUse(t *testing.T) {
 	must(t, err)
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
+	free, release, err := proctest.ReservePorts(20)
+	must(t, err)
+	defer release()
 	for _, c := range []struct {
 		args []string
 		want string
@@ -19,7 +24,7 @@ func TestPlaygroundRefusesPortsInUse(t *testing.T) {
 		// The port is the node's first, because other programs may use its neighbours.
 		{[]string{"--base-port", strconv.Itoa(port - 10), "--gateway-listen", ""}, "ports in use: 127.0.0.1:" + strconv.Itoa(port)},
 		{
-			[]string{"--base-port", "21000", "--gateway-listen", l.Addr().String()},
+			[]string{"--base-port", strconv.Itoa(free), "--gateway-listen", l.Addr().String()},
 			"--gateway-listen " + l.Addr().String() + ": another process listens",
 		},
 	} {

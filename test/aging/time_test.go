@@ -24,7 +24,7 @@ var shortDays = mutants.Mutant{Name: "short-days", Edits: []mutants.Edit{
 	shorten("broker/shards/background.go", "(s.RetentionHours) * ", "time.Hour", hour),
 	shorten("broker/shards/background.go", "trimSlack = ", "10 * time.Minute", hour),
 	shorten("broker/recordlog/log.go", "c.SegmentAge, 3*", "time.Hour", hour),
-	shorten("broker/archive/upload.go", "(of.RetentionHours)*", "time.Hour", hour),
+	shorten("broker/archive/evict.go", "(s.RetentionHours)*", "time.Hour", hour),
 	shorten("broker/archive/upload.go", "expireEvery = ", "10 * time.Minute", hour),
 	shorten("broker/archive/sweep.go", "grace = ", "time.Hour", time.Minute), // it must outlast a read
 }}

@@ -39,6 +39,8 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Data_ServiceDesc.ServiceName:         gateways,
 	"/" + pb.Appends_ServiceDesc.ServiceName:      gateways,
 	"/" + pb.Support_ServiceDesc.ServiceName:      operators,
+	"/" + pb.Probes_ServiceDesc.ServiceName:       brokers,
+	pb.Probes_Echo_FullMethodName:                 gateways,
 	pb.Data_Read_FullMethodName:                   readers,
 	pb.Data_Locate_FullMethodName:                 readers,
 	pb.Data_Backlog_FullMethodName:                members,

@@ -23,6 +23,7 @@ import (
 	"shardstream/broker/controller"
 	"shardstream/broker/datadir"
 	"shardstream/broker/founding"
+	"shardstream/broker/gray"
 	"shardstream/broker/leases"
 	"shardstream/broker/link"
 	"shardstream/broker/load"
@@ -64,6 +65,7 @@ type Broker struct {
 	cluster    *clusterService
 	controller *controller.Service
 	push       *shards.Replication
+	probes     gray.Service
 	recovery   *recoveryService
 	grpc       *grpc.Server
 	dir        *datadir.Dir
@@ -311,7 +313,10 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		b.session = link.NewSession(link.SessionConfig{
 			Control: b.control, Incarnation: incarnation, ReportsDisk: true,
 			Health: func() link.Health {
-				return link.Health{Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load()}
+				return link.Health{
+					Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
+					Slow: b.host.Gray().IsSlow(b.identity.NodeID),
+				}
 			},
 			Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
 			Load:          b.load.Report,
@@ -325,6 +330,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
 		return fmt.Errorf("can't serve the shards of this node: %w", err)
 	}
+	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control}, b.host.Gray()
 	b.queues = queues.New(b.host, b.control, b.logger)
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
@@ -347,6 +353,7 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.comparer.run(running, distrust) })
 		b.running.Go(func() { b.session.Run(trusted) })
 		b.running.Go(func() { b.load.Run(running, b.cfg.load) })
+		b.running.Go(func() { b.detectSlowBrokers(trusted) })
 		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
@@ -380,6 +387,22 @@ func (b *Broker) serve(running context.Context) {
 	}
 	b.opened = time.Now()
 	close(b.ready)
+}
+
+func (b *Broker) detectSlowBrokers(ctx context.Context) {
+	if b.cfg.KeepSlowBrokers {
+		return
+	}
+	resign := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, handOverPatience)
+		defer cancel()
+		if b.meta.IsLeader() {
+			_ = b.meta.TransferLeadership(ctx) // the detector calls again
+		}
+	}
+	b.host.Gray().Run(ctx, gray.Config{
+		Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Resign: resign, Logger: b.logger,
+	})
 }
 
 func (b *Broker) reportRecovery() {

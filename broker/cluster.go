@@ -324,6 +324,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
+		SlowBrokers: s.host.Gray().Slow(),
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

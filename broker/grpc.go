@@ -58,6 +58,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	pb.RegisterSupportServer(b.grpc, supportService{source: b.cfg.Support})
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)
+	pb.RegisterProbesServer(b.grpc, &b.probes)
 	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
 	b.running.Go(func() {
 		if err := b.grpc.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {

@@ -43,6 +43,7 @@ var metrics = []struct {
 		}
 		return bytes
 	}},
+	{"shardstream_slow_broker_findings_total", "Times that this node has found a broker, or itself, far slower than its peers.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Gray().Findings()) }},
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
@@ -75,6 +76,9 @@ var metrics = []struct {
 var folderFree = prometheus.NewDesc("shardstream_folder_free_bytes",
 	"Free bytes on the data directory's file system, and on that of each folder in it that is on another disk.", []string{"folder"}, nil)
 
+var slowBroker = prometheus.NewDesc("shardstream_slow_broker_ratio",
+	"How many times as long as its peers a slow broker takes. The series of this node itself is 0 unless it is slow.", []string{"broker"}, nil)
+
 // collector computes the metrics at each scrape.
 type collector struct{ b *Broker }
 
@@ -87,6 +91,13 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, d := range c.b.records.Disks() {
 		ch <- prometheus.MustNewConstMetric(folderFree, prometheus.GaugeValue, float64(d.Free), strings.ToValidUTF8(d.Folder, "?"))
+	}
+	ratios := map[string]float64{string(c.b.identity.NodeID): 0}
+	for _, slow := range c.b.host.Gray().Slow() {
+		ratios[slow.NodeId] = float64(slow.TookNs) / float64(max(slow.PeersTookNs, 1))
+	}
+	for node, ratio := range ratios {
+		ch <- prometheus.MustNewConstMetric(slowBroker, prometheus.GaugeValue, ratio, node)
 	}
 }
 

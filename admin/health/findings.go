@@ -77,6 +77,7 @@ func Examine(v *View) *Report {
 	x.lackingLeaders()
 	x.alarms()
 	x.zones()
+	x.slowBrokers()
 	x.barred()
 	x.progress()
 	x.regrouping()

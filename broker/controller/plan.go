@@ -466,11 +466,11 @@ func (p *planner) moveLeader(shard *pb.Shard) bool {
 	return true
 }
 
-// unfit reports whether a broker should lead no shards: its disk hangs or is full, it is
+// unfit reports whether a broker should lead no shards: its disk hangs or is full, its link is slow, it is
 // being drained or in maintenance, or it can't stay up.
 func (p *planner) unfit(node string) bool {
 	h, b := p.view.health[node], p.brokers[node]
-	return h.Stalled || h.Full || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
+	return h.Stalled || h.Full || h.Slow || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
 }
 
 // raiseFactor raises the shard's replication factor when brokers have joined: to three, or to the

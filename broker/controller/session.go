@@ -54,7 +54,7 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 		return nil, stream.Errorf(stream.Stale, op, "another process has registered as node %s: two processes must not use the same node id", s.node)
 	}
 	now, monotonic := time.Now(), c.control.Clock.Since().Milliseconds()
-	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Stopping: b.Stopping}
+	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: b.LinkSlow, Stopping: b.Stopping}
 	c.mu.Lock()
 	c.updateBrokersLocked(now, state) // the broker may have registered since the last tick
 	changed := c.detector.healthOf(s.node) != health

@@ -48,6 +48,7 @@ type Health struct {
 	Stalled  bool // the disk hangs
 	Full     bool // the disk is almost full
 	Crowded  bool // the disk has too little room for replicas that nobody has asked for
+	Slow     bool // the network link is far slower than those of other brokers
 	Stopping bool // an operator has asked the node to stop
 }
 
@@ -270,6 +271,7 @@ func (s *Session) beat(number uint64) *pb.Beat {
 		ClusterId: s.control.ClusterID(), NodeId: s.control.Node, Incarnation: s.cfg.Incarnation,
 		Number: number, ClockMs: s.control.Clock.Wall(), LagUs: s.Lag().Microseconds(),
 		DiskStalled: h.Stalled, DiskFull: h.Full, DiskCrowded: h.Crowded, Stopping: h.Stopping, ReportsDisk: s.cfg.ReportsDisk,
+		LinkSlow: h.Slow,
 	}
 	if s.cfg.Frame != nil {
 		beat.JournalFrame = s.cfg.Frame()

@@ -75,3 +75,11 @@ func systemSampler() Sampler {
 		return last.since(before)
 	}
 }
+
+// Sent returns the most bytes that the busiest network interface has sent in one of the last seconds.
+func (m *Meter) Sent() (bytes float64) {
+	for _, s := range m.Report().Seconds {
+		bytes = max(bytes, s.SentBytes)
+	}
+	return bytes
+}

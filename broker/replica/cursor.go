@@ -59,6 +59,7 @@ type cursor struct {
 	durable, highest stream.Offset
 	acked            bool
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
+	ackTook          time.Duration // from sending the last acknowledged batch to its acknowledgement
 	doublings        int           // how often repeatAfter and lostAfter have doubled for this follower
 	// goal was the end of the leader's log at goalAt. Until the follower has reached it, it lags since then.
 	goal   stream.Offset
@@ -222,6 +223,10 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	i := 0
 	for ; i < len(c.inFlight) && c.inFlight[i].end <= c.durable; i++ {
 		c.bytes -= c.inFlight[i].bytes
+	}
+	if i > 0 {
+		c.ackTook = now - c.inFlight[0].at
+		r.reportWait(c, c.ackTook, now)
 	}
 	c.inFlight = slices.Delete(c.inFlight, 0, i)
 	// Fill would change the lane too, but only after the old batches of all other shards. By then

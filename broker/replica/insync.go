@@ -79,7 +79,10 @@ func (r *Replica) candidates(others []candidate, now time.Duration) []candidate 
 			// A ready follower has all committed records, and all records that the leader had at its
 			// election. Some of these records may be committed without the leader knowing it (I9).
 			ready:  !member && c.mayJoin(now) && !stalls && c.durable >= r.hw && c.durable >= l.epochStart,
-			barred: now < c.barredUntil,
+			barred: r.isBarred(c, now),
+		}
+		if member && l.inSync.spare == 0 && r.isOutlier(c) { // with a spare, no commit waits for it
+			o.stalled = true
 		}
 		if member && l.inSync.spare > 0 {
 			// The metadata can't remove a member that is down, because it does not know what the others have.

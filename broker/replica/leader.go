@@ -482,8 +482,11 @@ func (r *Replica) Tick() bool {
 		}
 		member := slices.Contains(l.inSync.members, c.replica)
 		c.followLag(member, end, now, paused)
+		if c.eligible && len(c.inFlight) > 0 { // on a very slow link, acknowledgements are too rare to judge by
+			r.reportWait(c, now-max(c.progressAt, c.inFlight[0].at), now)
+		}
 		switch {
-		case member || l.pending != nil || !c.mayJoin(now) || now < c.barredUntil || c.durable >= r.hw:
+		case member || l.pending != nil || !c.mayJoin(now) || r.isBarred(c, now) || c.durable >= r.hw:
 			c.awaited = 0
 		case c.awaited > 0:
 			c.awaited--

@@ -100,6 +100,10 @@ type Env interface {
 	NeedTick(r *Replica)
 	// NeedHedge asks for a call of Hedge every HedgeEvery, until Hedge returns false.
 	NeedHedge(r *Replica)
+	// Waited reports how long a follower on a node takes to acknowledge a batch.
+	Waited(node stream.NodeID, w Wait)
+	// IsSlow reports whether a node keeps taking far longer than its peers.
+	IsSlow(node stream.NodeID) bool
 	// Alarm reports a state that the protocol excludes: a disk has lost data, or a program is
 	// wrong. An operator should examine the suspect node.
 	Alarm(r *Replica, suspect stream.NodeID, what string)

@@ -147,7 +147,7 @@ type candidate struct {
 	id      stream.ReplicaID
 	member  bool // is in the in-sync set
 	down    bool // may not join now: it is damaged, or its broker is dead or stopping
-	stalled bool // a member that the leader waits for, without durable progress for too long
+	stalled bool // a member that the leader waits for, without durable progress for too long or on a slow node
 	ready   bool // may join: it has all committed records, and all that the leader had at its election
 	barred  bool // was evicted for stalling, and may join only if writes need it
 	// end is the member's durable end, if members may lack committed records and the end is known.

@@ -312,6 +312,8 @@ func (m *machine) PushReady(to stream.NodeID, _ Lane, _ *Replica) { m.pushes[to]
 func (m *machine) AnswerReady(to stream.NodeID, _ *Replica)       { m.answers[to] = true }
 func (m *machine) Deferred(stream.NodeID, int)                    {}
 func (m *machine) NeedHedge(*Replica)                             { m.hedging = true }
+func (m *machine) Waited(stream.NodeID, Wait)                     {}
+func (m *machine) IsSlow(stream.NodeID) bool                      { return false }
 func (m *machine) NeedTick(*Replica)                              {}
 
 func (m *machine) MarkReady(to stream.NodeID, _ Lane, _ *Replica) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/broker/gray"
 	"shardstream/broker/link"
 	"shardstream/broker/replica"
 	"shardstream/internal/wait"
@@ -27,6 +28,7 @@ type env struct {
 	clock         *link.Clock
 	control       *link.Control
 	peers         *peers
+	gray          *gray.Detector
 	logger        *slog.Logger
 	ticks, hedges *rounds
 	wakeChanges   chan struct{} // capacity 1; has a value if there is something to propose
@@ -44,7 +46,7 @@ var _ replica.Env = (*env)(nil)
 
 func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Control, logger *slog.Logger) *env {
 	return &env{
-		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger,
+		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger, gray: gray.New(),
 		ticks: newRounds(replica.TickEvery, (*replica.Replica).Tick), hedges: newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
 		wakeChanges: make(chan struct{}, 1), alarms: make(map[stream.NodeID]alarm),
 		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
@@ -71,6 +73,17 @@ func (e *env) MarkReady(to stream.NodeID, lane replica.Lane, r *replica.Replica)
 func (e *env) Deferred(to stream.NodeID, bytes int) { e.peers.peer(to).deferred.Add(int64(bytes)) }
 
 func (e *env) AnswerReady(to stream.NodeID, r *replica.Replica) { e.peers.peer(to).answers.add(r) }
+
+func (e *env) Waited(node stream.NodeID, w replica.Wait) {
+	if !gray.IsShort(w) {
+		e.gray.Follower(node).Waited(w)
+	}
+}
+
+func (e *env) IsSlow(node stream.NodeID) bool { return e.gray.IsSlow(node) }
+
+// Gray returns the detector that gets the waits of this node's leaders. The caller runs it.
+func (h *Host) Gray() *gray.Detector { return h.env.gray }
 
 func (e *env) NeedTick(r *replica.Replica)  { e.ticks.add(r) }
 func (e *env) NeedHedge(r *replica.Replica) { e.hedges.add(r) }

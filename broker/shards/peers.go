@@ -32,6 +32,8 @@ const (
 	// markDelay is how long a high watermark waits for a batch to carry it, and how late a spare member gets batches.
 	markDelay   = 25 * time.Millisecond
 	openTimeout = 2 * time.Second
+	// distanceEvery is the longest time between two pings. They tell a distant peer from a slow one.
+	distanceEvery = 2 * time.Second
 
 	reconnectFirst = 20 * time.Millisecond
 	reconnectMost  = 500 * time.Millisecond
@@ -253,6 +255,7 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 	defer marking.Stop()
 	marked := marks.wake // nil while marking runs
 	var credit int64     // deferred bytes that catch-up has not used yet
+	var pingDue time.Duration
 	for {
 		f := &pb.PushFrame{}
 		select {
@@ -270,10 +273,11 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 		case <-queue.wake:
 		case <-pinging.C:
 			pinging.Reset(link.UntilBeat())
-			if lane != replica.Recent || !p.needsPings() {
+			if lane != replica.Recent || !p.needsPings() && p.elapsed() < pingDue {
 				continue
 			}
 			f.Ping = uint64(p.elapsed())
+			pingDue = p.elapsed() + distanceEvery
 		}
 		runtime.Gosched() // let other goroutines add messages that can share this frame
 		budget := pushFrame
@@ -323,6 +327,7 @@ func (p *peers) takeAnswers(q *peer, lane replica.Lane, in grpc.BidiStreamingCli
 		deliver(p.host, q.node, f.Nacks, (*replica.Replica).HandleNack)
 		if f.Pong > 0 {
 			q.confirmed.Store(int64(f.Pong))
+			p.host.Gray().Follower(q.node).Pinged(p.elapsed() - time.Duration(f.Pong))
 		}
 	}
 }

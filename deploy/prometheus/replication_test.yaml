@@ -19,3 +19,13 @@ tests:
     promql_expr_test:
       - {expr: &forgotten 'count(ALERTS{alertstate="firing",alertname="ShardstreamShardsForgotten"})', eval_time: 1m, exp_samples: [{value: 1}]}
       - {expr: *forgotten, eval_time: 2m, exp_samples: []}
+  - name: a slow broker gets one alert, whoever reports it
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_slow_broker_ratio{job="s",instance="a",broker="a"}', values: 0 0 0 0 0}
+      - {series: 'shardstream_slow_broker_ratio{job="s",instance="a",broker="b"}', values: 80 80 80 stale}
+      - {series: 'shardstream_slow_broker_ratio{job="s",instance="b",broker="b"}', values: 0 50 50 0 0}
+    promql_expr_test:
+      - {expr: &slow 'count by (broker) (ALERTS{alertstate="firing",alertname="ShardstreamBrokerSlow"})', eval_time: 1m, exp_samples: []}
+      - {expr: *slow, eval_time: 2m, exp_samples: [{labels: '{broker="b"}', value: 1}]}
+      - {expr: *slow, eval_time: 4m, exp_samples: []}

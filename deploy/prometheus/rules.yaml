@@ -109,6 +109,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is slow, and puts wait for it: 10 % of its syncs take longer than {{ $value | humanizeDuration }}."
           runbook_url: docs/alerts.md#shardstreamdiskslow
 
+      - alert: ShardstreamBrokerSlow
+        expr: max by (job, broker) (shardstream_slow_broker_ratio) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Broker {{ $labels.broker }} takes {{ $value | humanize }} times as long as its peers, so puts avoid it."
+          runbook_url: docs/alerts.md#shardstreambrokerslow
+
       - alert: ShardstreamElections
         expr: changes(shardstream_raft_term[15m]) > 3
         labels: {severity: ticket}

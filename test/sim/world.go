@@ -335,6 +335,10 @@ func (e env) NeedTick(r *replica.Replica) {
 // NeedHedge does nothing, because MarkReady sends late batches at any time.
 func (e env) NeedHedge(*replica.Replica) {}
 
+func (e env) Waited(stream.NodeID, replica.Wait) {}
+
+func (e env) IsSlow(node stream.NodeID) bool { return e.n.w.slow[node] }
+
 func (e env) Dropped(stream.ReplicaKey, stream.Offset, stream.Offset, int64) {}
 
 func (e env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {

@@ -51,15 +51,16 @@ type BrokerCmd struct {
 
 	storageFlags
 	acknowledgeFlag
-	JournalBudget   int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
-	DiskReserve     int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
-	AutoRebalance   string        `enum:"on,off" default:"on" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
-	ReplaceAfter    time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
-	Leaders         string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
-	KeepDeleted     time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
-	CatchUpRate     int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
-	ShutdownDelay   time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
-	ShutdownTimeout time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
+	JournalBudget    int64         `default:"2147483648" placeholder:"BYTES" help:"Size of the journal that triggers a checkpoint. A restart replays at most about this much (${default})."`
+	DiskReserve      int64         `default:"536870912" placeholder:"BYTES" help:"Free disk space below which puts fail with a retryable error. Reads continue (${default})."`
+	AutoRebalance    string        `enum:"on,off" default:"on" help:"Move shards from a disk above --disk-high-water to brokers that have room. Give all brokers the same value (${default})."`
+	AvoidSlowBrokers string        `enum:"on,off" default:"on" help:"Take a broker that is far slower than its peers out of the in-sync sets, and move its leaderships. Give all brokers the same value (${default})."`
+	ReplaceAfter     time.Duration `default:"10m" placeholder:"TIME" want:"more than 0" help:"How long a broker must be dead before other brokers copy its replicas. A broker that lost its disk is replaced at once."`
+	Leaders          string        `enum:"by-load,spread" default:"by-load" help:"Who leads the shards that the same brokers hold. With by-load, one broker leads them all until it is busy, which saves processor time. With spread, all brokers always lead equal shares. Give all brokers the same value."`
+	KeepDeleted      time.Duration `default:"24h" placeholder:"TIME" want:"0s to 8760h" help:"How long 'shardstream stream undelete' can bring a deleted stream back. Its records use disk space meanwhile. Give all brokers the same value; 0s deletes at once (${default})."`
+	CatchUpRate      int64         `default:"67108864" placeholder:"BYTES" help:"Total bytes per second that this node sends to replicas that are behind, in addition to what clients write to their shards (${default})."`
+	ShutdownDelay    time.Duration `default:"0s" help:"With --gateway-listen: how long the process keeps serving after SIGTERM, while /readyz returns 503 and answers ask clients to reconnect. Other brokers learn of the stop only afterwards."`
+	ShutdownTimeout  time.Duration `default:"30s" help:"How long a shutdown may take to hand over leaderships and finish requests in flight."`
 
 	InPlayground bool `hidden:"" env:"-" help:"Take network faults from the playground that started this process."`
 }
@@ -198,6 +199,7 @@ func (c *BrokerCmd) config(e *cli.Env) (broker.Config, error) {
 	cfg.GossipBind, cfg.Advertise, cfg.Join, cfg.BootstrapExpect = c.GossipListen, c.Advertise, c.Join, c.BootstrapExpect
 	cfg.JournalBudget, cfg.DiskReserve, cfg.ReplaceAfter, cfg.CatchUpRate = c.JournalBudget, c.DiskReserve, c.ReplaceAfter, c.CatchUpRate
 	cfg.SpreadLeaders = c.Leaders == "spread"
+	cfg.KeepSlowBrokers = c.AvoidSlowBrokers == "off"
 	cfg.NoAutoBalance = c.AutoRebalance == "off"
 	for _, j := range c.Join {
 		if host, port, err := net.SplitHostPort(j); err != nil || host == "" || port == "" {

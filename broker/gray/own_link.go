@@ -1,0 +1,104 @@
+package gray
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"shardstream/internal/netpath"
+	"shardstream/internal/parallel"
+	"shardstream/internal/wait"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// acquittals is how many comparisons in a row must find nothing before this node's link counts as good again.
+	acquittals = 2
+	// minStall is a little below the time after which TCP retransmits a lost packet.
+	minStall = 150 * time.Millisecond
+	// maxInconclusive is how many comparisons may fail before a finding ends without an acquittal. A peer may be gone.
+	maxInconclusive = 12
+)
+
+// slowToTwo returns the two followers for which this node's leaders wait longest, and whether that casts doubt on its link.
+func slowToTwo(all map[stream.NodeID]waits) (peers [2]stream.NodeID, ok bool) {
+	var first, second window
+	for node, w := range all {
+		if w.long.total() > first.total() {
+			peers, first, second = [2]stream.NodeID{node, peers[0]}, w.long, first
+		} else if w.long.total() > second.total() {
+			peers[1], second = node, w.long
+		}
+	}
+	return peers, first.recurs() && second.total() > 0
+}
+
+// tryOwnLink handles accusals until ctx ends. Two comparisons in a row must agree.
+func (d *Detector) tryOwnLink(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case peers := <-d.accusals:
+			sent := traffic(d.cfg.Sent()) // before the probes add to it
+			finding, _ := d.compare(ctx, peers, sent)
+			if finding != nil {
+				finding, _ = d.compare(ctx, peers, sent)
+			}
+			if finding != nil {
+				d.standAside(ctx, peers, sent, finding)
+			}
+			_ = wait.For(ctx, retrial)
+		}
+	}
+}
+
+// standAside reports this node as slow until its link is good.
+func (d *Detector) standAside(ctx context.Context, peers [2]stream.NodeID, sent traffic, finding *pb.SlowBroker) {
+	d.set(d.cfg.Node, finding)
+	defer d.set(d.cfg.Node, nil)
+	for good, failed := 0, 0; good < acquittals && failed < maxInconclusive && wait.For(ctx, retrial) == nil; {
+		switch finding, err := d.compare(ctx, peers, sent); {
+		case err != nil:
+			failed++
+		case finding == nil:
+			good++
+		default:
+			good, failed = 0, 0
+			d.set(d.cfg.Node, finding)
+			d.cfg.Resign(ctx) // only now, because a new raft leader would have delayed the move of the shard leaders
+		}
+	}
+}
+
+// compare returns a finding if this node's paths to two peers are both far slower than the path between those, or else nil.
+// It fails if it has nothing to compare with.
+func (d *Detector) compare(ctx context.Context, peers [2]stream.NodeID, sent traffic) (*pb.SlowBroker, error) {
+	between, err := d.cfg.Network.Measure(ctx, peers[0], peers[1], sent.echoBytes())
+	if err != nil || !sent.fitsIn(between) {
+		return nil, err
+	}
+	var took [len(peers)]time.Duration
+	var isSlow [len(peers)]bool
+	parallel.Each(peers[:], len(peers), func(i int, peer stream.NodeID) {
+		began := time.Now()
+		own, err := d.cfg.Network.Measure(ctx, d.cfg.Node, peer, sent.echoBytes())
+		took[i] = time.Duration(own.GetMeanNs())
+		if err != nil {
+			took[i] = time.Since(began) // a link can be too bad even to connect
+		}
+		distance, lag := d.Follower(peer).current().distance, d.cfg.Lag()
+		isNarrow := netpath.IsFarSlower(took[i]-lag, time.Duration(between.MeanNs), distance.RoundTrip())
+		stall := time.Duration(own.GetSlowestNs()) - lag
+		isLossy := stall > minStall && netpath.IsFarSlower(stall, time.Duration(between.SlowestNs), 2*distance.RoundTrip())
+		isSlow[i] = isNarrow || isLossy
+	})
+	if slices.Contains(isSlow[:], false) {
+		return nil, nil
+	}
+	least := min(took[0], took[1])
+	return &pb.SlowBroker{
+		NodeId: string(d.cfg.Node), Peers: []string{string(peers[0]), string(peers[1])}, TookNs: int64(least), PeersTookNs: between.MeanNs,
+	}, nil
+}

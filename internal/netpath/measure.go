@@ -1,0 +1,87 @@
+// Package netpath measures the network path to a broker, and tunnels a connection through one.
+package netpath
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// MinEcho and MaxEcho bound the bytes of one echo.
+	MinEcho = 64 << 10
+	MaxEcho = 2 << 20
+	// A measurement ends at the first of these limits. It needs many echoes, because a lost packet stalls only a few.
+	maxBytes   = 8 << 20
+	maxEchoing = time.Second
+	// connectTimeout outlasts one lost SYN.
+	connectTimeout = 1500 * time.Millisecond
+	// MaxDuration is the longest time that Measure takes.
+	MaxDuration = connectTimeout + maxEchoing
+
+	// slowFactor and slowMargin define "far slower".
+	slowFactor = 4
+	slowMargin = 5 * time.Millisecond
+)
+
+// Measure times echoes of some size. It fails if the broker does not respond at all.
+func Measure(ctx context.Context, conn grpc.ClientConnInterface, bytes int64) (*pb.PathTimes, error) {
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	_, err := pb.NewProbesClient(conn).Echo(connecting, &pb.Payload{})
+	if UnlessOlder(err) != nil {
+		return nil, err
+	}
+	echoes := err == nil // an older release's refusal says nothing about the bandwidth
+	data := make([]byte, min(max(bytes, MinEcho), MaxEcho))
+	rand.Read(data) // a link may compress
+	echoing, cancel := context.WithTimeout(ctx, maxEchoing)
+	defer cancel()
+	empty, _ := echo(echoing, conn, nil) // the next echo gets the error too
+	var times []time.Duration
+	total := empty
+	for range maxBytes / len(data) {
+		took, err := echo(echoing, conn, data)
+		times, total = append(times, took), total+took
+		if status.Code(err) == codes.DeadlineExceeded { // the time so far is a lower bound
+			break
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(times)
+	median := times[len(times)/2]
+	transfer := max(median-empty, median/2, time.Microsecond) // the empty echo may have waited in a queue
+	result := &pb.PathTimes{MeanNs: int64(total) / int64(len(times)), SlowestNs: int64(max(empty, slices.Max(times)))}
+	if echoes && len(times) > 1 {
+		result.BytesPerSecond = float64(2*len(data)) / transfer.Seconds()
+	}
+	return result, ctx.Err()
+}
+
+func echo(ctx context.Context, conn grpc.ClientConnInterface, data []byte) (time.Duration, error) {
+	began := time.Now()
+	_, err := pb.NewProbesClient(conn).Echo(ctx, &pb.Payload{Data: data})
+	return time.Since(began), UnlessOlder(err)
+}
+
+// UnlessOlder returns nil if an error only shows that the broker runs an older release. The path has carried that response too.
+func UnlessOlder(err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return nil
+	}
+	return err
+}
+
+// IsFarSlower reports whether a time is far above that of a comparable path. excused is what distance or a busy CPU can add
+// to one round trip.
+func IsFarSlower(took, other, excused time.Duration) bool {
+	return took > slowFactor*(other+excused)+slowMargin
+}

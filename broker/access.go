@@ -40,6 +40,7 @@ var callers = map[string][]mtls.Role{
 	"/" + pb.Appends_ServiceDesc.ServiceName:      gateways,
 	"/" + pb.Support_ServiceDesc.ServiceName:      operators,
 	"/" + pb.Probes_ServiceDesc.ServiceName:       brokers,
+	"/" + pb.Relay_ServiceDesc.ServiceName:        gateways,
 	pb.Probes_Echo_FullMethodName:                 gateways,
 	pb.Data_Read_FullMethodName:                   readers,
 	pb.Data_Locate_FullMethodName:                 readers,

@@ -331,6 +331,9 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 		return fmt.Errorf("can't serve the shards of this node: %w", err)
 	}
 	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control}, b.host.Gray()
+	relay := &b.cluster.relay
+	relay.Brokers = func() []*pb.Broker { return b.meta.State().Brokers() }
+	relay.Dial, relay.Life, relay.Running = b.cfg.dialPlain, running, &b.running
 	b.queues = queues.New(b.host, b.control, b.logger)
 	b.leases = leases.New(b.host, b.control, b.logger)
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host

@@ -18,6 +18,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog"
+	"shardstream/broker/relay"
 	"shardstream/broker/shards"
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
@@ -65,6 +66,7 @@ type clusterService struct {
 	votersWait func() string
 	leaders    func() *pb.LeadersStatus // nil on a lone node
 	lags       lag.Exporter
+	relay      relay.Service
 	comparer   *comparer // nil on a lone node
 
 	acknowledgeTwo bool
@@ -324,7 +326,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
-		SlowBrokers: s.host.Gray().Slow(),
+		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(),
 	}
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")

@@ -116,6 +116,7 @@ type Config struct {
 
 	// Only tests set these fields.
 	dial      link.Dialer          // connects gRPC and raft to other brokers
+	dialPlain link.Dialer          // dial without TLS; withDefaults sets it
 	gossip    func(*member.Config) // changes the configuration of gossip
 	recordsFS vfs.FS               // the record log's file system
 	load      load.Sampler         // measures how busy the node is
@@ -145,7 +146,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.dial == nil {
 		c.dial = c.Shaper.Dial
 	}
-	c.dial = c.TLS.Dialer(c.dial)
+	c.dialPlain, c.dial = c.dial, c.TLS.Dialer(c.dial)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -59,6 +59,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 	b.controller.Register(b.grpc)
 	pb.RegisterReplicationServer(b.grpc, b.push)
 	pb.RegisterProbesServer(b.grpc, &b.probes)
+	pb.RegisterRelayServer(b.grpc, &b.cluster.relay)
 	pb.RegisterClusterRecoveryServer(b.grpc, b.recovery)
 	b.running.Go(func() {
 		if err := b.grpc.Serve(l); err != nil && !errors.Is(err, grpc.ErrServerStopped) {

@@ -78,6 +78,7 @@ func Examine(v *View) *Report {
 	x.alarms()
 	x.zones()
 	x.slowBrokers()
+	x.gateways()
 	x.barred()
 	x.progress()
 	x.regrouping()

@@ -22,6 +22,7 @@ type Status struct {
 	Shards        ShardCounts  `json:"shards"`
 	Leaders       *Leaders     `json:"leaders,omitempty"`
 	Upgrade       *Upgrade     `json:"upgrade,omitempty"` // nil unless an update is in progress
+	Gateways      []Gateway    `json:"gateways"`
 	RepairRoom    []RepairRoom `json:"repairRoom"`
 	CatchUp       []CatchUp    `json:"catchingUp"`
 	Findings      []Finding    `json:"findings"`
@@ -70,6 +71,7 @@ func StatusOf(v *View, h *Report) Status {
 	}
 	r.Archive, r.EarlierChunks = v.archiveLocation(), v.earlierChunks()
 	r.Leaders, r.RepairRoom = leadersOf(v, raft.Leader), RepairRooms(v)
+	r.Gateways = v.Gateways()
 	if u := UpgradeOf(v); u.State == UpgradeRolling || u.State == UpgradeHeld {
 		r.Upgrade = &u
 	}

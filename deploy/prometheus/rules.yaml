@@ -117,6 +117,14 @@ groups:
           summary: "Broker {{ $labels.broker }} takes {{ $value | humanize }} times as long as its peers, so puts avoid it."
           runbook_url: docs/alerts.md#shardstreambrokerslow
 
+      - alert: ShardstreamGatewayPathBad
+        expr: shardstream_gateway_bad_paths > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Gateway {{ $labels.instance }} has no good direct path to {{ $value }} of the running brokers."
+          runbook_url: docs/alerts.md#shardstreamgatewaypathbad
+
       - alert: ShardstreamElections
         expr: changes(shardstream_raft_term[15m]) > 3
         labels: {severity: ticket}

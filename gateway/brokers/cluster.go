@@ -142,7 +142,7 @@ func (p *Pool) WatchMetadata(ctx context.Context, in *pb.WatchMetadataRequest, o
 	w, err := pb.NewClusterClient(conn).WatchMetadata(ctx, in, o...)
 	if err != nil {
 		advice := ""
-		if p.plaintext && !strings.Contains(err.Error(), "while dialing") {
+		if p.tls == nil && !strings.Contains(err.Error(), "while dialing") {
 			advice = "; if the brokers have --certs, this gateway needs --certs too"
 		}
 		return nil, stream.Errorf(rpc.KindOf(err), "brokers.WatchMetadata", "%s: %w%s", address, err, advice)

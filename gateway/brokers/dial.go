@@ -9,7 +9,6 @@ import (
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
-	"shardstream/internal/tcp"
 )
 
 const (
@@ -27,10 +26,10 @@ const (
 	dialTimeout = 2 * time.Second
 )
 
-func dialOptions(tls *mtls.Identity) []grpc.DialOption {
+func dialOptions(dial mtls.DialFunc) []grpc.DialOption {
 	return rpc.DialOptions(
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer adds TLS
-		grpc.WithContextDialer(tls.Dialer(tcp.Dial)),
+		grpc.WithContextDialer(dial),
 		grpc.WithNoProxy(),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),

@@ -9,12 +9,14 @@ package brokers
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -30,6 +32,9 @@ type Config struct {
 	TLS    *mtls.Identity // default: no TLS
 	Logger *slog.Logger   // default: no log
 
+	// Name and Version identify the gateway in the cluster's status. Without a name, the pool sends no reports and uses no relay.
+	Name, Version string
+
 	// Lookup resolves a seed's name. Default: the system's resolver.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 }
@@ -38,13 +43,16 @@ type Config struct {
 // broker that answers. Data returns a client for one broker.
 type Pool struct {
 	// These fields never change after New.
-	seeds     []string
-	plaintext bool
-	options   []grpc.DialOption
-	lookup    func(ctx context.Context, host string) ([]string, error)
-	log       *slog.Logger
+	seeds   []string
+	tls     *mtls.Identity
+	options []grpc.DialOption
+	lookup  func(ctx context.Context, host string) ([]string, error)
+	log     *slog.Logger
 
-	running sync.WaitGroup // goroutines of the appenders; they end with their connections
+	id, name, version string // for reports
+	reports           atomic.Uint64
+
+	running sync.WaitGroup // goroutines of the appenders and pathfinders; they end with their connections and routes
 
 	mu      sync.Mutex // protects all below
 	closed  bool
@@ -53,6 +61,7 @@ type Pool struct {
 	successor *pb.ClusterInfo
 	data      map[string]*dataConn        // by address
 	control   map[string]*grpc.ClientConn // by address
+	routes    map[string]*route           // by address
 	members   []string                    // addresses of the brokers in the metadata
 	current   string                      // address of the broker that is watched; "" if none
 	tried     map[string]uint64           // the value of choices at each address's latest try
@@ -98,10 +107,11 @@ func New(cfg Config) (*Pool, error) {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "brokers.New", Err: errors.Join(errs...)}
 	}
 	p := &Pool{
-		seeds: cfg.Seeds, plaintext: cfg.TLS == nil, lookup: cfg.Lookup, log: cfg.Logger,
+		seeds: cfg.Seeds, tls: cfg.TLS, lookup: cfg.Lookup, log: cfg.Logger,
+		id: rand.Text(), name: cfg.Name, version: cfg.Version, routes: make(map[string]*route),
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
-	p.options = append(dialOptions(cfg.TLS), p.identify()...)
+	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)
 	if p.lookup == nil {
 		p.lookup = net.DefaultResolver.LookupHost
 	}
@@ -113,6 +123,14 @@ func New(cfg Config) (*Pool, error) {
 
 // Data returns the Data client for a broker's address. Its signature matches gateway.Config.Data.
 func (p *Pool) Data(_, address string) (pb.DataClient, error) {
+	c, err := p.dataConn(address)
+	if err != nil {
+		return nil, err
+	}
+	return c.client, nil
+}
+
+func (p *Pool) dataConn(address string) (*dataConn, error) {
 	const op = "brokers.Data"
 	if address == "" {
 		return nil, stream.Errorf(stream.Unavailable, op, "the broker has no address yet")
@@ -136,7 +154,7 @@ func (p *Pool) Data(_, address string) (pb.DataClient, error) {
 		c = &dataConn{calls, tails, dataClient{pb.NewDataClient(calls), pb.NewDataClient(tails), &appender{pool: p, conn: calls}}}
 		p.data[address] = c
 	}
-	return c.client, nil
+	return c, nil
 }
 
 // Node returns the Cluster client for a broker's address. Its signature matches gateway.Config.Node.
@@ -179,12 +197,12 @@ func (p *Pool) learn(list []*pb.Broker) {
 		return
 	}
 	var good, bad []string
-	known := make(map[string]bool)
+	known := make(map[string]*pb.Broker)
 	for _, b := range list {
-		if b.GrpcAddress == "" || b.State == pb.BrokerState_BROKER_STATE_GONE || known[b.GrpcAddress] {
+		if b.GrpcAddress == "" || b.State == pb.BrokerState_BROKER_STATE_GONE || known[b.GrpcAddress] != nil && serves(known[b.GrpcAddress]) {
 			continue
 		}
-		known[b.GrpcAddress] = true
+		known[b.GrpcAddress] = b
 		if b.State == pb.BrokerState_BROKER_STATE_LIVE || b.State == pb.BrokerState_BROKER_STATE_DRAINING {
 			good = append(good, b.GrpcAddress)
 		} else {
@@ -194,8 +212,9 @@ func (p *Pool) learn(list []*pb.Broker) {
 	var dropped []*grpc.ClientConn
 	p.mu.Lock()
 	p.members = append(good, bad...)
+	p.updateRoutesLocked(known)
 	for address, c := range p.data {
-		if !known[address] {
+		if known[address] == nil {
 			dropped = append(dropped, c.calls, c.tails)
 			delete(p.data, address)
 		}
@@ -203,7 +222,7 @@ func (p *Pool) learn(list []*pb.Broker) {
 	for address, c := range p.control {
 		// Keep the connection of the current watch. Its address may come from a seed, and
 		// the metadata may have another address for the same broker.
-		if !known[address] && address != p.current {
+		if known[address] == nil && address != p.current {
 			dropped = append(dropped, c)
 			delete(p.control, address)
 			delete(p.tried, address)
@@ -217,6 +236,7 @@ func (p *Pool) learn(list []*pb.Broker) {
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true
+	p.updateRoutesLocked(nil)
 	var all []*grpc.ClientConn
 	for _, c := range p.data {
 		all = append(all, c.calls, c.tails)

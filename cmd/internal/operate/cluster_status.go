@@ -144,6 +144,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 	if r.Leaders != nil {
 		fmt.Fprintf(w, "leaders:  %s\n", strings.ReplaceAll(r.Leaders.Summary, "; ", ";\n          "))
 	}
+	if lines := gatewayLines(r); len(lines) > 0 {
+		fmt.Fprintf(w, "gateways: %s\n", strings.Join(lines, "\n          "))
+	}
 	if lines := diskLines(r); len(lines) > 0 {
 		fmt.Fprintf(w, "disks:    %s\n", strings.Join(lines, "\n          "))
 	}
@@ -172,6 +175,18 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		endRow(cli.Dash(n.Archive))
 	}
 	return table.Flush()
+}
+
+func gatewayLines(r health.Status) (lines []string) {
+	for _, g := range r.Gateways {
+		if len(g.Detours) == 0 {
+			lines = append(lines, g.Name+" reaches all running brokers")
+		}
+		for _, d := range g.Detours {
+			lines = append(lines, fmt.Sprintf("%s %s", g.Name, d))
+		}
+	}
+	return lines
 }
 
 // diskLines describes the disks that are not nearly empty, and the room for repairs.

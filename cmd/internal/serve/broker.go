@@ -148,7 +148,7 @@ func (c *BrokerCmd) Run(e *cli.Env) (err error) {
 	if c.GatewayListen != "" {
 		p = &kinesisPort{
 			flag: "--gateway-listen", listen: c.GatewayListen, shutdownTimeout: c.ShutdownTimeout,
-			brokers: []string{connect.Reachable(cfg.GRPCListener.Addr().String())}, identity: cfg.TLS,
+			brokers: []string{connect.Reachable(cfg.GRPCListener.Addr().String())}, identity: cfg.TLS, inCluster: true,
 		}
 		if p.tls, err = c.tlsFlags.config(e); err != nil {
 			return err

@@ -99,6 +99,7 @@ type kinesisPort struct {
 	identity        *mtls.Identity // for calls to brokers; nil: no TLS
 	ownKeyring      string         // see connect.KeyService.Open
 	ownBuckets      string         // see deliveryFlags.destinations
+	inCluster       bool           // the broker in this process can be cut off, so the metadata comes from any broker
 	shutdownTimeout time.Duration
 	nodes           faults.Nodes // zero outside the playground
 
@@ -150,11 +151,16 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
-	if p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, TLS: p.identity, Logger: e.Log}); err != nil {
-		return cli.Usagef("--brokers: %w", err)
-	}
 	if p.listener, err = listen(p.flag, p.listen); err != nil {
 		return err
+	}
+	host, _ := os.Hostname()
+	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
+	name := host + ":" + port
+	p.pool, err = brokers.New(brokers.Config{Seeds: p.brokers, TLS: p.identity, Logger: e.Log, Name: name, Version: e.Build.Short()})
+	if err != nil {
+		_ = p.listener.Close()
+		return cli.Usagef("--brokers: %w", err)
 	}
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
@@ -173,9 +179,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	if f.AllowFaults != nil && *f.AllowFaults {
 		p.config.Faults = faults.NewSet(p.nodes, e.Log)
 	}
-	host, _ := os.Hostname()
-	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
-	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, host+":"+port
+	p.config.Audit, p.config.AuditStream, p.config.Name = sink, auditStream, name
 	p.ready, p.served = make(chan struct{}), make(chan error, 1)
 	p.life, p.end = context.WithCancel(context.Background())
 	return nil
@@ -185,6 +189,9 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 // calls that broker without the network.
 func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
 	p.config.Registerer = metrics
+	metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "shardstream_gateway_bad_paths", Help: "Running brokers that this gateway reaches only through a relay, or not at all.",
+	}, func() float64 { return float64(len(p.pool.Detours())) }))
 	p.connect(&p.config, node)
 	if p.gateway, err = gateway.New(p.config, p.destinations); err != nil {
 		return cli.Usagef("%w", err)
@@ -206,8 +213,10 @@ func (p *kinesisPort) connect(cfg *gateway.Config, node *broker.Broker) {
 		}
 		return p.pool.Node(nodeID, address)
 	}
-	if node != nil {
+	if node != nil && !p.inCluster {
 		cfg.Cluster = node.Cluster()
+	}
+	if node != nil {
 		cfg.Data = func(nodeID, address string) (pb.DataClient, error) {
 			if nodeID == string(node.NodeID()) {
 				return node.Data(), nil

@@ -1,0 +1,73 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+
+	"shardstream/internal/text"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Gateway is a gateway that has called a broker in the last seconds.
+type Gateway struct {
+	Name    string   `json:"name"`
+	Version string   `json:"version"`
+	Detours []Detour `json:"cannotReach"`
+}
+
+// Detour is a running broker that a gateway does not call directly.
+type Detour struct {
+	Node  string `json:"node"`
+	Relay string `json:"relay,omitempty"` // empty if no other broker can relay
+	Slow  bool   `json:"slow,omitempty"`  // the direct path works, but is far slower
+}
+
+func (d Detour) String() string {
+	switch {
+	case d.Relay == "":
+		return "can't reach broker " + d.Node
+	case d.Slow:
+		return "has a slow path to broker " + d.Node + ", and relays through " + d.Relay
+	}
+	return "can't reach broker " + d.Node + " directly, and relays through " + d.Relay
+}
+
+// Gateways returns the newest report of each gateway, sorted by name.
+func (v *View) Gateways() []Gateway {
+	newest := make(map[string]*pb.GatewayReport)
+	for _, n := range v.Nodes {
+		for _, r := range n.Status.GetGateways() {
+			if r.Number > newest[r.Id].GetNumber() {
+				newest[r.Id] = r
+			}
+		}
+	}
+	all := []Gateway{}
+	for _, id := range sortedKeys(newest) {
+		r := newest[id]
+		g := Gateway{Name: text.Printable([]byte(r.Name)), Version: text.Printable([]byte(r.Version)), Detours: []Detour{}}
+		for _, d := range r.Detours {
+			isLive := func(b *pb.Broker) bool { return b.NodeId == d.NodeId && b.State == pb.BrokerState_BROKER_STATE_LIVE }
+			if v.Nodes[d.NodeId].Answers() || slices.ContainsFunc(v.Meta.Brokers, isLive) { // otherwise the broker is the problem
+				g.Detours = append(g.Detours, Detour{d.NodeId, text.Printable([]byte(d.Via)), d.Slow})
+			}
+		}
+		slices.SortFunc(g.Detours, func(x, y Detour) int { return cmp.Compare(x.Node, y.Node) })
+		all = append(all, g)
+	}
+	slices.SortStableFunc(all, func(x, y Gateway) int { return cmp.Compare(x.Name, y.Name) })
+	return all
+}
+
+func (x *examiner) gateways() {
+	const check = "check the network and the firewall between the two"
+	for _, g := range x.v.Gateways() {
+		for _, d := range g.Detours {
+			if d.Relay == "" {
+				x.find(Warning, check+"; until then, this gateway fails for the shards that the broker leads", "gateway %s %s", g.Name, d)
+			} else {
+				x.find(Note, check+"; requests succeed meanwhile", "gateway %s %s", g.Name, d)
+			}
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package brokers
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"shardstream/internal/mtls"
+	"shardstream/internal/netpath"
+	"shardstream/internal/tcp"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// A route is how the pool's connections reach one broker: directly, or through a tunnel at another broker. Calls can't
+// tell the difference, so permissions and the deduplication of retries work the same way on both.
+type route struct {
+	address string
+	stop    context.CancelFunc // ends its pathfinder
+
+	mu      sync.Mutex
+	broker  *pb.Broker
+	via     string     // the address of the relay; empty for the direct path
+	detour  *pb.Detour // for the status; nil if the direct path works, or the broker is down
+	sockets map[*routedConn]struct{}
+}
+
+type routedConn struct {
+	net.Conn
+	route *route
+}
+
+func (c *routedConn) Close() error {
+	c.route.mu.Lock()
+	delete(c.route.sockets, c)
+	c.route.mu.Unlock()
+	return c.Conn.Close()
+}
+
+func (r *route) state() (_ *pb.Broker, via string, _ *pb.Detour) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.broker, r.via, r.detour
+}
+
+// use changes the route. It closes the sockets of another path, so that their calls fail at once and gRPC dials again.
+func (r *route) use(via string, detour *pb.Detour) (changed bool) {
+	r.mu.Lock()
+	changed = via != r.via
+	sockets := slices.Collect(maps.Keys(r.sockets))
+	r.via, r.detour = via, detour
+	r.mu.Unlock()
+	if changed {
+		for _, socket := range sockets {
+			_ = socket.Close()
+		}
+	}
+	return changed
+}
+
+// connect opens a socket on the present route to an address. A seed's address has no route.
+func (p *Pool) connect(ctx context.Context, address string) (net.Conn, error) {
+	p.mu.Lock()
+	r := p.routes[address]
+	p.mu.Unlock()
+	if r == nil {
+		return tcp.Dial(ctx, address)
+	}
+	_, via, _ := r.state()
+	socket, err := p.through(via)(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.via != via {
+		_ = socket.Close()
+		return nil, net.ErrClosed
+	}
+	conn := &routedConn{socket, r}
+	r.sockets[conn] = struct{}{}
+	return conn, nil
+}
+
+// through returns the dialer for a relay's address, or for the direct path if via is empty.
+func (p *Pool) through(via string) mtls.DialFunc {
+	if via == "" {
+		return tcp.Dial
+	}
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		relay, err := p.dialPath(via, "")
+		if err != nil {
+			return nil, err
+		}
+		return netpath.DialThrough(ctx, relay, address)
+	}
+}
+
+// dialPath returns a new connection that takes one path, whatever the route is.
+func (p *Pool) dialPath(address, via string) (*grpc.ClientConn, error) {
+	return p.dial(address, grpc.WithContextDialer(p.tls.Dialer(p.through(via))))
+}
+
+// updateRoutesLocked keeps a route with a pathfinder for each of the brokers, which are by address.
+func (p *Pool) updateRoutesLocked(brokers map[string]*pb.Broker) {
+	for address, r := range p.routes {
+		if brokers[address] == nil {
+			r.stop()
+			delete(p.routes, address)
+		}
+	}
+	if p.closed || p.name == "" {
+		return
+	}
+	for address, b := range brokers {
+		if r := p.routes[address]; r != nil {
+			r.mu.Lock()
+			r.broker = b
+			r.mu.Unlock()
+			continue
+		}
+		ctx, stop := context.WithCancel(context.Background())
+		r := &route{address: address, stop: stop, broker: b, sockets: make(map[*routedConn]struct{})}
+		p.routes[address] = r
+		p.running.Go(func() { (&pathfinder{pool: p, route: r}).run(ctx) })
+	}
+}
+
+func (p *Pool) allRoutes() []*route {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.routes))
+}
+
+// Detours returns the running brokers that the pool does not call directly.
+func (p *Pool) Detours() (all []*pb.Detour) {
+	for _, r := range p.allRoutes() {
+		if _, _, detour := r.state(); detour != nil {
+			all = append(all, detour)
+		}
+	}
+	return all
+}

@@ -22,6 +22,7 @@ import (
 	"shardstream/gateway/resources"
 	"shardstream/gateway/streams"
 	"shardstream/gateway/transport"
+	"shardstream/internal/membudget"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -47,7 +48,7 @@ type Gateway struct {
 
 	destinations func() *destination.Set
 	metrics      *metrics.Metrics
-	memory       *transport.Budget // limits the memory of all request and answer bodies
+	memory       *membudget.Budget // limits the memory of all request and answer bodies
 	stopping     atomic.Bool
 	draining     context.Context // ends when Shutdown begins
 	drain        context.CancelFunc
@@ -64,7 +65,7 @@ func New(cfg Config, destinations func() *destination.Set) (*Gateway, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	g := &Gateway{cfg: cfg, destinations: destinations, memory: transport.NewBudget(cfg.MaxInFlight)}
+	g := &Gateway{cfg: cfg, destinations: destinations, memory: membudget.New(cfg.MaxInFlight)}
 	var err error
 	if g.metrics, err = metrics.New(cfg.Registerer, g.memory.InUse); err != nil {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: err}

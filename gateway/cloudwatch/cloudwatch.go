@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/membudget"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 
 // API returns the service, and the collector of the data that it receives. now measures durations.
 func API(now func() time.Time) (*operation.API, prometheus.Collector) {
-	s := &server{newCollector(now), transport.NewBudget(maxDecoders)}
+	s := &server{newCollector(now), membudget.New(maxDecoders)}
 	return &operation.API{
 		Prefix: "cloudwatch:", Service: service, Operations: map[string]operation.Class{putMetricData: operation.Data},
 		Serves: serves, Operation: operationOf, Serve: s.serve, Reply: reply,
@@ -70,7 +71,7 @@ func operationOf(r *transport.Request) string {
 
 type server struct {
 	collector *collector
-	decoders  *transport.Budget
+	decoders  *membudget.Budget
 }
 
 func (s *server) serve(c *operation.Call) *kinesis.Error {

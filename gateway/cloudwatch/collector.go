@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"shardstream/internal/membudget"
 )
 
 const (
@@ -124,7 +126,7 @@ func (d *datum) labels(application string) (values []string, isBehind bool) {
 
 // admit returns the series with these labels, or nil if a new series would exceed a limit. An
 // application may have a tenth of the pool. An access key gets more only while it has less than three
-// times what is free, as in transport.Budget.
+// times what is free, as in membudget.Budget.
 func (p *pool) admit(key, labels string) *series {
 	application, _, _ := strings.Cut(labels, separator) // input.Namespace can keep a whole form in memory
 	switch {

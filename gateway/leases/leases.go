@@ -15,6 +15,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
 	"shardstream/internal/mappingstate"
+	"shardstream/internal/membudget"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -36,7 +37,7 @@ const (
 	renderFactor = 20
 )
 
-type budgets struct{ parsed, rendering *transport.Budget }
+type budgets struct{ parsed, rendering *membudget.Budget }
 
 // API returns the DynamoDB API of one gateway.
 func API() *operation.API {
@@ -44,7 +45,7 @@ func API() *operation.API {
 	for _, op := range dynamodb.Operations {
 		classes[op] = classOf(op)
 	}
-	b := budgets{transport.NewBudget(maxParsed), transport.NewBudget(maxRendering)}
+	b := budgets{membudget.New(maxParsed), membudget.New(maxRendering)}
 	return &operation.API{
 		Prefix: "dynamodb:", Service: "dynamodb", Operations: classes, Routine: "ConditionalCheckFailedException",
 		Serves: serves, Operation: operationOf, Reply: reply, Serve: b.serve,
@@ -76,7 +77,7 @@ func operationOf(r *transport.Request) string {
 	return r.Header.Get("X-Amz-Target")[len(targetPrefix):]
 }
 
-func acquire(c *operation.Call, share transport.Share, n int64) bool {
+func acquire(c *operation.Call, share membudget.Share, n int64) bool {
 	return share.TryAcquire(n) || share.Acquire(c.Context(), n) == nil
 }
 

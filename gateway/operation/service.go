@@ -22,7 +22,7 @@ import (
 	"shardstream/gateway/kms"
 	"shardstream/gateway/metacache"
 	"shardstream/gateway/metrics"
-	"shardstream/gateway/transport"
+	"shardstream/internal/membudget"
 	"shardstream/internal/openfiles"
 	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
@@ -216,12 +216,12 @@ type Service struct {
 	// subscriptions.
 	Draining context.Context
 
-	Reads    *transport.Budget // limits the memory of records that GetRecords has read
-	Receives *transport.Budget // does the same for the receives of queues (Q10)
+	Reads    *membudget.Budget // limits the memory of records that GetRecords has read
+	Receives *membudget.Budget // does the same for the receives of queues (Q10)
 	// SmallEvents and LargeEvents limit the memory of subscription events. They
 	// are separate so that a few slow readers of large events cannot block small
 	// events.
-	SmallEvents, LargeEvents *transport.Budget
+	SmallEvents, LargeEvents *membudget.Budget
 
 	served   Table
 	apis     []*API
@@ -245,8 +245,8 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 	cfg = cfg.withTracedClients()
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
-		Reads: transport.NewBudget(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: transport.NewBudget(cfg.MaxEventBytes / 2), LargeEvents: transport.NewBudget(cfg.MaxEventBytes / 2),
-		Receives: transport.NewBudget(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
+		Reads: membudget.New(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: membudget.New(cfg.MaxEventBytes / 2), LargeEvents: membudget.New(cfg.MaxEventBytes / 2),
+		Receives: membudget.New(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
 		Inflight: inflight{calls: make(map[*NodeCall]struct{})}, signatures: new(signatures),
 	}
 	s.policies.damaged = func(text string, err error) {

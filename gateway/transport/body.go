@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/membudget"
 	"shardstream/stream"
 )
 
@@ -208,7 +209,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 
 // acquire reserves n bytes from a budget, waiting up to RequestTimeout. It
 // calls ctx only if it must wait.
-func (s *Server) acquire(ctx func() context.Context, b Share, n int64) error {
+func (s *Server) acquire(ctx func() context.Context, b membudget.Share, n int64) error {
 	if b.TryAcquire(n) {
 		return nil
 	}
@@ -219,7 +220,7 @@ func (s *Server) acquire(ctx func() context.Context, b Share, n int64) error {
 
 // acquireFor acquires memory for a body that has unread bytes. It fails instead of waiting if the
 // waiting bodies could then use more than maxUnread.
-func (s *Server) acquireFor(ctx func() context.Context, b *body, from *Budget, n int64) error {
+func (s *Server) acquireFor(ctx func() context.Context, b *body, from *membudget.Budget, n int64) error {
 	if from.For(b.owner).TryAcquire(n) {
 		return nil
 	}

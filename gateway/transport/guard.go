@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/membudget"
 )
 
 // maxUnproven limits the total cost in bytes of unproven connections.
@@ -21,7 +22,7 @@ const maxUnproven = 256 << 20
 // it has carried a valid signature. A server without authentication has no guard.
 type guard struct {
 	metrics *metrics.Metrics
-	proven  *Budget // counts the proven connections of each access key
+	proven  *membudget.Budget // counts the proven connections of each access key
 	turns   *turns
 
 	mu       sync.Mutex // protects the fields below
@@ -31,7 +32,7 @@ type guard struct {
 }
 
 func newGuard(connections int, m *metrics.Metrics) *guard {
-	return &guard{metrics: m, proven: NewBudget(int64(connections)), turns: newTurns(), unproven: make(map[*peer]struct{})}
+	return &guard{metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), unproven: make(map[*peer]struct{})}
 }
 
 // peer is a guarded connection, below TLS. The methods that requests call accept a nil peer.

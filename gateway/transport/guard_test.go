@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/membudget"
 )
 
 // endless is a connection that always has bytes to read.
@@ -162,7 +163,7 @@ func TestClosedConnectionsDelayNobody(t *testing.T) {
 
 func TestUnknownAddressesLeaveMemoryForKnownAddresses(t *testing.T) {
 	s := New(Config{
-		Screen: func(*Request) string { return "" }, Memory: NewBudget(4 << 20), MaxConnections: 2, Log: slog.New(slog.DiscardHandler),
+		Screen: func(*Request) string { return "" }, Memory: membudget.New(4 << 20), MaxConnections: 2, Log: slog.New(slog.DiscardHandler),
 	})
 	grow := func(from string) bool {
 		p := s.guard.add(endless{from: from})
@@ -178,7 +179,7 @@ func TestUnknownAddressesLeaveMemoryForKnownAddresses(t *testing.T) {
 }
 
 func TestTinyReadsAndProbesCountAsWork(t *testing.T) {
-	s := New(Config{Memory: NewBudget(0), Log: slog.New(slog.DiscardHandler)})
+	s := New(Config{Memory: membudget.New(0), Log: slog.New(slog.DiscardHandler)})
 	for name, act := range map[string]func(*peer){
 		"reads": func(p *peer) { _, _ = p.Read(make([]byte, 1)) },
 		"probes": func(p *peer) {
@@ -200,7 +201,7 @@ func TestPipelinedRefusalsCountAsWork(t *testing.T) {
 	const requests = 80
 	s := New(Config{
 		Serve: func(*Request) Reply { return Reply{Status: http.StatusForbidden} }, AppendDate: func(b []byte) []byte { return b },
-		Memory: NewBudget(0), MaxBody: 1, BodyRate: 1, BodyGrace: time.Hour, HeaderTimeout: time.Hour, Log: slog.New(slog.DiscardHandler),
+		Memory: membudget.New(0), MaxBody: 1, BodyRate: 1, BodyGrace: time.Hour, HeaderTimeout: time.Hour, Log: slog.New(slog.DiscardHandler),
 	})
 	client, server := net.Pipe()
 	var sender sync.WaitGroup
@@ -220,7 +221,7 @@ func TestPipelinedRefusalsCountAsWork(t *testing.T) {
 func TestSignedBodiesLeaveTheirAddressShare(t *testing.T) {
 	const size = 64 << 10
 	s := New(Config{
-		Screen: func(*Request) string { return "key" }, Memory: NewBudget(16 * size), MaxBody: size, BodyRate: 1,
+		Screen: func(*Request) string { return "key" }, Memory: membudget.New(16 * size), MaxBody: size, BodyRate: 1,
 		Log: slog.New(slog.DiscardHandler),
 	})
 	var bodies [12]*body
@@ -236,8 +237,8 @@ func TestSignedBodiesLeaveTheirAddressShare(t *testing.T) {
 	for i := range bodies {
 		s.releaseBody(bodies[i])
 	}
-	if len(s.cfg.Memory.mu.held) > 0 || s.unproven.InUse() != 0 {
-		t.Errorf("memory remains reserved: %v", s.cfg.Memory.mu.held)
+	if s.cfg.Memory.InUse() > 0 || s.unproven.InUse() != 0 {
+		t.Errorf("memory remains reserved: %v", s.cfg.Memory.InUse())
 	}
 }
 
@@ -258,7 +259,7 @@ func TestMeter(t *testing.T) {
 
 func TestTenantsShareTheMemoryForHeads(t *testing.T) {
 	s := New(Config{
-		Screen: func(*Request) string { return "" }, Memory: NewBudget(0), MaxConnections: 2,
+		Screen: func(*Request) string { return "" }, Memory: membudget.New(0), MaxConnections: 2,
 		Metrics: testGuard(t).metrics, Log: slog.New(slog.DiscardHandler),
 	})
 	must(t, s.heads.For("greedy").Acquire(t.Context(), maxHeads/5*4))
@@ -283,7 +284,7 @@ type largePage struct{ Site }
 func (largePage) Answer(*Request) Reply { return Reply{Body: make([]byte, 256<<10)} }
 
 func TestPublicFilesArePaidBeforeTheyAreSent(t *testing.T) {
-	s := New(Config{Site: largePage{}, Memory: NewBudget(0), Log: slog.New(slog.DiscardHandler)})
+	s := New(Config{Site: largePage{}, Memory: membudget.New(0), Log: slog.New(slog.DiscardHandler)})
 	p := testGuard(t).add(endless{from: "192.0.2.1"})
 	if reply := s.serve(&Request{peer: p, ForSite: true}); p.paid.Load() < int64(len(reply.Body)) {
 		t.Errorf("paid for %d of %d bytes", p.paid.Load(), len(reply.Body))

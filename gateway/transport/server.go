@@ -19,6 +19,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
+	"shardstream/internal/membudget"
 	"shardstream/internal/tcp"
 )
 
@@ -29,7 +30,7 @@ type Config struct {
 	AppendDate func([]byte) []byte  // appends the value of the Date header
 	Log        *slog.Logger
 	Metrics    *metrics.Metrics
-	Memory     *Budget // limits the memory of all request and answer bodies
+	Memory     *membudget.Budget // limits the memory of all request and answer bodies
 
 	// Screen checks a signature as far as it can without the body. It returns the access key, or "" if
 	// the signature cannot be valid. Screen is nil without authentication. Otherwise Serve must call
@@ -73,8 +74,8 @@ type peerKey struct{}
 // Server serves HTTP/1.1 and HTTP/2 on one port.
 type Server struct {
 	cfg    Config
-	large  *Budget // the part of Memory for bodies and answers above firstRead
-	unread *Budget // enforces maxUnread
+	large  *membudget.Budget // the part of Memory for bodies and answers above firstRead
+	unread *membudget.Budget // enforces maxUnread
 	http   *http.Server
 	quick  quickSet
 
@@ -82,16 +83,16 @@ type Server struct {
 
 	// Only a server with authentication uses these fields.
 	guard    *guard
-	unproven *Budget // the part of Memory for unproven bodies, by address
-	heads    *Budget // enforces maxHeads
+	unproven *membudget.Budget // the part of Memory for unproven bodies, by address
+	heads    *membudget.Budget // enforces maxHeads
 	retries  retries
 }
 
 // New returns a server. Start it with Serve and stop it with Shutdown.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: NewBudget(maxUnread), quick: newQuickSet()}
+	s := &Server{cfg: cfg, large: membudget.New(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: membudget.New(maxUnread), quick: newQuickSet()}
 	if cfg.Screen != nil {
-		s.guard, s.unproven, s.heads = newGuard(cfg.MaxConnections, cfg.Metrics), NewBudget(cfg.Memory.Size/2), NewBudget(maxHeads)
+		s.guard, s.unproven, s.heads = newGuard(cfg.MaxConnections, cfg.Metrics), membudget.New(cfg.Memory.Size/2), membudget.New(maxHeads)
 		s.retries.seed = maphash.MakeSeed()
 	}
 	protocols := new(http.Protocols)

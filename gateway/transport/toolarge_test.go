@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/membudget"
 )
 
 // TestClientLearnsThatItsBodyIsTooLarge uses a client that reads only after it has sent everything,
@@ -22,7 +23,7 @@ func TestClientLearnsThatItsBodyIsTooLarge(t *testing.T) {
 	m, err := metrics.New(nil, nil)
 	must(t, err)
 	s := New(Config{
-		MaxBody: limit, Memory: NewBudget(64 << 20), BodyGrace: time.Hour, BodyRate: 1, Log: slog.New(slog.DiscardHandler), Metrics: m,
+		MaxBody: limit, Memory: membudget.New(64 << 20), BodyGrace: time.Hour, BodyRate: 1, Log: slog.New(slog.DiscardHandler), Metrics: m,
 		AppendDate: func(b []byte) []byte { return b },
 	})
 	server := httptest.NewServer(s.Handler())
@@ -57,7 +58,7 @@ func TestTooLargeBodyTakesItsTurnBySize(t *testing.T) {
 	m, err := metrics.New(nil, nil)
 	must(t, err)
 	s := New(Config{
-		MaxBody: limit, Memory: NewBudget(64 << 20), BodyGrace: time.Hour, BodyRate: 1, Log: slog.New(slog.DiscardHandler), Metrics: m,
+		MaxBody: limit, Memory: membudget.New(64 << 20), BodyGrace: time.Hour, BodyRate: 1, Log: slog.New(slog.DiscardHandler), Metrics: m,
 		AppendDate: func(b []byte) []byte { return b },
 	})
 	conn, _ := net.Pipe()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"shardstream/gateway/metrics"
+	"shardstream/internal/membudget"
 	"shardstream/test/harness/testkit"
 )
 
@@ -150,7 +151,7 @@ func FuzzQuickHead(f *testing.F) {
 // reserved the memory. During a failover, far more requests wait than fit in memory.
 func TestWaitingRequestsHoldNoBuffer(t *testing.T) {
 	const size = 32 << 20 // too large for the pools, so every buffer shows as an allocation
-	memory := NewBudget(256 << 20)
+	memory := membudget.New(256 << 20)
 	must(t, memory.Acquire(t.Context(), memory.Size))
 	s := New(Config{Memory: memory, Log: slog.New(slog.DiscardHandler)})
 	over, cancel := context.WithCancel(t.Context())
@@ -190,8 +191,8 @@ func FuzzReadBody(f *testing.F) {
 	f.Add(bytes.Repeat([]byte("x"), 20<<10), int64(-1), uint8(0), uint16(20<<10))
 	f.Add(bytes.Repeat([]byte("x"), 16<<10), int64(-1), uint8(3), uint16(16<<10))
 	f.Fuzz(func(t *testing.T, content []byte, length int64, how uint8, limit uint16) {
-		cfg := Config{MaxBody: max(1, int(limit)), Memory: NewBudget(256 << 20), BodyGrace: time.Second, BodyRate: 1 << 20}
-		s := &Server{cfg: cfg, large: NewBudget(largeBudget(cfg.Memory.Size, cfg.MaxBody))}
+		cfg := Config{MaxBody: max(1, int(limit)), Memory: membudget.New(256 << 20), BodyGrace: time.Second, BodyRate: 1 << 20}
+		s := &Server{cfg: cfg, large: membudget.New(largeBudget(cfg.Memory.Size, cfg.MaxBody))}
 		// Like net/http, deliver at most the declared length.
 		if length >= 0 && int64(len(content)) > length {
 			content = content[:length]
@@ -241,7 +242,7 @@ func start(t testing.TB, maxBody int, serve func(*Request) Reply) (*Server, stri
 	must(t, err)
 	s := New(Config{
 		Serve: serve, Unready: func() error { return nil }, AppendDate: func(b []byte) []byte { return append(b, "now"...) },
-		Log: slog.New(slog.DiscardHandler), Metrics: m, Memory: NewBudget(256 << 20), MaxBody: maxBody, MaxConnections: 100, BodyRate: 1 << 20,
+		Log: slog.New(slog.DiscardHandler), Metrics: m, Memory: membudget.New(256 << 20), MaxBody: maxBody, MaxConnections: 100, BodyRate: 1 << 20,
 		RequestTimeout: time.Minute, BodyGrace: time.Minute, HeaderTimeout: time.Minute, IdleTimeout: time.Minute,
 	})
 	address := listen(t, func(l net.Listener) error { return s.Serve(l, nil) }, func() {

@@ -11,8 +11,8 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
-	"shardstream/gateway/transport"
 	"shardstream/internal/mappingstate"
+	"shardstream/internal/membudget"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -45,7 +45,7 @@ type Config struct {
 type pump struct {
 	Config
 	assignee
-	events  *transport.Budget
+	events  *membudget.Budget
 	shelves shelves
 	reads   chan struct{}
 	slots   sync.Map // *slots, by the function's name
@@ -53,7 +53,7 @@ type pump struct {
 
 // Run works on mappings until ctx ends, and then frees its assignments.
 func Run(ctx context.Context, cfg Config) {
-	p := &pump{Config: cfg, events: transport.NewBudget(maxEvents), reads: make(chan struct{}, maxReads)}
+	p := &pump{Config: cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
 	p.compete(ctx)
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/gateway/transport"
+	"shardstream/internal/membudget"
 )
 
 // This file decides which batch may call a function next.
@@ -43,7 +43,7 @@ type slots struct {
 // slotUser is a mapping's part of the slots, whose lock guards it.
 type slotUser struct {
 	*slots
-	memory       *transport.Budget // for the mapping's events
+	memory       *membudget.Budget // for the mapping's events
 	shards, held int
 	queue        []*turn // sorted by compareTurns
 }
@@ -75,7 +75,7 @@ func (s *slots) join(mapping string) (c *caller, leave func()) {
 	defer s.mu.Unlock()
 	u := s.users[mapping]
 	if u == nil {
-		u = &slotUser{slots: s, memory: transport.NewBudget(maxOwnEvents)}
+		u = &slotUser{slots: s, memory: membudget.New(maxOwnEvents)}
 		s.users[mapping] = u
 	}
 	u.shards++

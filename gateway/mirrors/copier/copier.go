@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"shardstream/gateway/mirrors/source"
-	"shardstream/gateway/transport"
 	"shardstream/internal/mappingstate"
+	"shardstream/internal/membudget"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -58,7 +58,7 @@ type Config struct {
 
 type copier struct {
 	Config
-	answers *transport.Budget  // of the sources, until their records are stored (M8)
+	answers *membudget.Budget  // of the sources, until their records are stored (M8)
 	held    map[string]*mirror // by id
 	workers sync.WaitGroup
 }
@@ -66,7 +66,7 @@ type copier struct {
 // Run works on mirrors until ctx ends, and then frees its assignments. An assignment only avoids duplicate work, so
 // the copy of records continues while the lease store is down.
 func Run(ctx context.Context, cfg Config) {
-	c := &copier{Config: cfg, answers: transport.NewBudget(source.MaxAnswer), held: make(map[string]*mirror)}
+	c := &copier{Config: cfg, answers: membudget.New(source.MaxAnswer), held: make(map[string]*mirror)}
 	hasBeat, problem := false, ""
 	for ctx.Err() == nil {
 		view := c.Metadata.Load()

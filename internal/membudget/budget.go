@@ -1,4 +1,5 @@
-package transport
+// Package membudget divides a process's memory among its requests.
+package membudget
 
 import (
 	"container/list"
@@ -39,7 +40,8 @@ type budgetWaiter struct {
 	ready chan struct{} // closed once the n bytes are reserved
 }
 
-func NewBudget(size int64) *Budget {
+// New returns a budget of some bytes.
+func New(size int64) *Budget {
 	b := &Budget{Size: size}
 	b.Share = b.For("")
 	b.mu.held, b.mu.waiters = make(map[string]int64), make(map[string]*list.List)

@@ -306,7 +306,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.watchdog = &watchdog{fail: b.fail, stalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) }}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
-		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater,
+		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: min(b.cfg.MemoryLimit/8, shards.DefaultReadMemory),
 		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
 	}
 	if b.group != nil {

@@ -80,6 +80,8 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// SpreadLeaders keeps leaderships evenly spread at any load. It only matters while this node is the controller.
 	SpreadLeaders bool
+	// MemoryLimit is the bytes that the broker may use, or 0. It sizes the budget for reads.
+	MemoryLimit int64
 	// KeepSlowBrokers turns off the detection of brokers that are far slower than their peers.
 	KeepSlowBrokers bool
 	// HighWater is the share of its capacity above which a disk sheds load. The default is placement.DefaultHighWater.

@@ -13,6 +13,7 @@ import (
 	grpcmetadata "google.golang.org/grpc/metadata"
 
 	"shardstream/broker/shards"
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -36,10 +37,10 @@ func (b *Broker) serveGRPC(l net.Listener) {
 					return nil, rpc.ToStatus(err)
 				}
 			}
-			if t := b.cfg.Tracer; t != nil {
-				return rpc.Answer(t.Serve(ctx, info.FullMethod, req, handler))
+			if read, ok := req.(*pb.ReadRequest); ok {
+				return b.serveRead(ctx, info.FullMethod, read)
 			}
-			return rpc.Answer(handler(ctx, req))
+			return b.serveCall(ctx, info.FullMethod, req, handler)
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
@@ -66,6 +67,26 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			b.fail(fmt.Errorf("gRPC stopped serving: %w", err))
 		}
 	})
+}
+
+func (b *Broker) serveCall(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+	if t := b.cfg.Tracer; t != nil {
+		return rpc.Answer(t.Serve(ctx, method, req, handler))
+	}
+	return rpc.Answer(handler(ctx, req))
+}
+
+// serveRead keeps the response's memory reserved until it is sent. The generated handler can't return an rpc.Held.
+func (b *Broker) serveRead(ctx context.Context, method string, req *pb.ReadRequest) (any, error) {
+	var hold membudget.Hold
+	response, err := b.serveCall(ctx, method, req, func(ctx context.Context, _ any) (any, error) {
+		return b.data.ReadHolding(ctx, req, nil, &hold)
+	})
+	if err != nil {
+		hold.Release()
+		return nil, err
+	}
+	return rpc.Held{Message: response, Release: hold.Release}, nil
 }
 
 var servedWhileStarting = map[string]bool{

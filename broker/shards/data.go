@@ -11,6 +11,7 @@ import (
 
 	"shardstream/broker/archive"
 	"shardstream/broker/replica"
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -237,16 +238,19 @@ func (s *Data) Read(ctx context.Context, req *pb.ReadRequest) (*pb.ReadResponse,
 }
 
 func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Space) (*pb.ReadResponse, error) {
-	r, err := replica.ReadResult{}, s.Host.checkReader(req.Shard, req.KnownFlags)
-	if err == nil {
-		r, err = s.read(ctx, space, shardOf(req.Shard), stream.Offset(req.Offset),
-			min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes), req.ForQueue)
-	}
-	if err == nil {
-		r.Batches, err = forReader(r.Batches, req.KnownFlags)
-	}
+	var hold membudget.Hold
+	defer hold.Release() // a caller in this process has its own reservation
+	return s.ReadHolding(ctx, req, space, &hold)
+}
+
+// ReadHolding is like Read, and leaves the response's memory reserved in hold. space may be nil.
+func (s *Data) ReadHolding(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (*pb.ReadResponse, error) {
+	r, err := s.read(ctx, req, space, hold)
 	if err != nil {
 		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
+	}
+	if isTooLarge(req, r) {
+		return &pb.ReadResponse{NeedsBytes: uint32(r.Batches[0].UnpackedLen())}, nil
 	}
 	response := &pb.ReadResponse{
 		LogStart: uint64(r.Start), HighWatermark: uint64(r.HighWatermark), LastArrivalMs: r.LastArrival,
@@ -259,7 +263,16 @@ func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Spa
 	return response, nil
 }
 
-func (s *Data) read(ctx context.Context, space *rpc.Space, id stream.ShardID, from stream.Offset, maxRecords, maxBytes int, forQueue bool) (replica.ReadResult, error) {
+func isTooLarge(req *pb.ReadRequest, r replica.ReadResult) bool {
+	return req.MaxBatchBytes > 0 && len(r.Batches) > 0 && r.Batches[0].UnpackedLen() > int(req.MaxBatchBytes)
+}
+
+func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (replica.ReadResult, error) {
+	if err := s.Host.checkReader(req.Shard, req.KnownFlags); err != nil {
+		return replica.ReadResult{}, err
+	}
+	id, from, forQueue := shardOf(req.Shard), stream.Offset(req.Offset), req.ForQueue
+	maxRecords, maxBytes := min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes)
 	h, err := s.Host.reading(id)
 	if err != nil {
 		return replica.ReadResult{}, err
@@ -268,16 +281,15 @@ func (s *Data) read(ctx context.Context, space *rpc.Space, id stream.ShardID, fr
 	if forQueue {
 		limits = nil // Q10
 	}
-	if limits != nil {
+	if limits != nil && !req.Repeated {
 		if err := limits.read(id); err != nil {
 			h.traffic.add(stream.ThrottledReads, 1)
 			return replica.ReadResult{}, err
 		}
 	}
-	began, whole := time.Now(), s.Host.whole(h)
-	whole.Alloc = space.Take
-	r, err := s.Host.Archive.Read(ctx, whole, from, maxRecords, maxBytes)
-	if err != nil || forQueue {
+	began := time.Now()
+	r, err := s.Host.readBounded(ctx, h, boundedRead{from, maxRecords, maxBytes, req.KnownFlags, space}, hold)
+	if err != nil || forQueue || isTooLarge(req, r) {
 		return r, err
 	}
 	bytes := bytesRead(r.Batches, from, maxRecords, maxBytes)

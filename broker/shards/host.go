@@ -15,6 +15,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
+	"shardstream/internal/membudget"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -33,6 +34,8 @@ type Host struct {
 	records      *recordlog.Log
 	meta         link.Metadata
 	env          *env
+	ReadMemory   *membudget.Budget // for the responses to readers of a backlog
+	TipMemory    *membudget.Budget // for those with recent batches, which must not queue behind large reads
 	loads        *loadReporter
 	disk         *diskReporter
 	wakeTrims    chan struct{} // capacity 1; has a value if a stream has been trimmed
@@ -132,6 +135,7 @@ type Config struct {
 	Archive     archive.Config
 	CatchUpRate int64         // bytes per second for followers that are behind
 	LoadsEvery  time.Duration // time between two reports of the load of on-demand streams
+	ReadMemory  int64         // bytes of responses that are being read or sent
 	HighWater   float64       // the usage above which archived records leave the disk early
 	Logger      *slog.Logger
 	// AcknowledgeTwo lets the shards that this node leads commit on any two of three disks.
@@ -156,6 +160,9 @@ func Open(ctx, running context.Context, cfg Config) (*Host, error) {
 	h.loads = &loadReporter{
 		host: h, every: cfg.LoadsEvery, since: ctl.Clock.Since, send: ctl.ReportLoads,
 		cluster: ctl.ClusterID(), node: ctl.Node, incarnation: cfg.Incarnation,
+	}
+	if cfg.ReadMemory > 0 {
+		h.ReadMemory, h.TipMemory = membudget.New(cfg.ReadMemory/2), membudget.New(cfg.ReadMemory/2)
 	}
 	h.disk = &diskReporter{host: h, control: ctl, highWater: cfg.HighWater}
 	e.peers = newPeers(running, node, ctl.ClusterID(), cfg.Incarnation, h, ctl.Conns, ctl.Clock.Since, cfg.CatchUpRate, cfg.Logger)
@@ -187,6 +194,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
 		Memory: &replica.Memory{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
 		wakeDamage: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
+		ReadMemory: membudget.New(DefaultReadMemory / 2), TipMemory: membudget.New(DefaultReadMemory / 2),
 		shards:    make(shardTable),
 		streams:   make(map[stream.StreamID]*hostedStream),
 		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),

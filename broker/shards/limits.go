@@ -61,14 +61,20 @@ func (l *Limits) check(op string, id stream.ShardID, pass func(*throttle.Shard, 
 // fanOutLimit limits how fast one subscription may read a shard. A nil fanOutLimit has no limit.
 type fanOutLimit struct {
 	elapsed func() time.Duration
-	used    throttle.FanOut
+	*pushed
 }
 
-func (l *Limits) fanOut() *fanOutLimit {
+// pushed is what a subscription has got. All its calls of Tail share it.
+type pushed struct {
+	mu   sync.Mutex
+	used throttle.FanOut
+}
+
+func (l *Limits) fanOut(p *pushed) *fanOutLimit {
 	if l == nil {
 		return nil
 	}
-	return &fanOutLimit{elapsed: l.elapsed}
+	return &fanOutLimit{elapsed: l.elapsed, pushed: p}
 }
 
 // delay returns the time until the next records may be sent.
@@ -76,12 +82,16 @@ func (s *fanOutLimit) delay() time.Duration {
 	if s == nil {
 		return 0
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return s.used.Delay(s.elapsed())
 }
 
 // add charges the records from an offset on.
 func (s *fanOutLimit) add(batches []stream.Batch, from stream.Offset) {
 	if s != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.used.Pushed(s.elapsed(), bytesRead(batches, from, math.MaxInt, math.MaxInt))
 	}
 }

@@ -1,8 +1,10 @@
 package shards
 
 import (
+	"cmp"
 	"context"
 	"io"
+	"math"
 	"sync"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -46,6 +49,10 @@ type tailReader struct {
 	lastEvent time.Time // zero before the first event
 	caughtUp  bool      // the last event reached the high watermark
 	ended     bool
+
+	eventBytes, leftBytes int            // for which the caller has memory: in one event, and in all further events
+	paused                bool           // the next batch exceeds one of these
+	hold                  membudget.Hold // the last event's memory
 }
 
 // openTail returns a reader of a shard, and starts the caller's subscription if the request
@@ -66,18 +73,20 @@ func (s *Data) openTail(req *pb.TailRequest) (*tailReader, error) {
 		host: s.Host, stopped: s.Stopped, shard: shard, maxSilence: time.Duration(req.MaxSilenceMs) * time.Millisecond,
 		sub: req.Subscription, subscriptions: &h.subscriptions, watch: replica.NewWatch(),
 		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), knownFlags: req.KnownFlags,
+		eventBytes: cmp.Or(int(req.MaxEventBytes), math.MaxInt), leftBytes: cmp.Or(int(req.MaxTotalBytes), math.MaxInt),
 	}
 	if t.sub != nil {
 		if t.subscription, err = t.subscriptions.start(t.sub, s.Host.clock.Since()); err != nil {
 			return nil, err
 		}
-		t.limit = s.Host.Limits.fanOut()
+		t.limit = s.Host.Limits.fanOut(t.subscription.pushed)
 	}
 	return t, nil
 }
 
 func (t *tailReader) close() {
 	t.timer.Stop()
+	t.hold.Release()
 	if t.watched != nil {
 		t.watched.Forget(t.watch)
 	}
@@ -109,6 +118,11 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 	case <-t.stopped:
 		return nil, errStopping
 	default:
+	}
+	for t.paused { // the subscription stays registered until the caller opens the next Tail
+		if err := t.sleep(ctx, time.Hour); err != nil {
+			return nil, err
+		}
 	}
 	if t.caughtUp {
 		if err := t.sleep(ctx, tailPace-time.Since(t.lastEvent)); err != nil {
@@ -204,15 +218,16 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 			return nil, nil
 		}
 	}
-	r, err := t.host.Archive.Read(ctx, t.host.whole(h), t.from, records, maxTailBytes)
-	if err == nil {
-		r.Batches, err = forReader(r.Batches, t.knownFlags)
-	}
+	room := min(t.eventBytes, t.leftBytes)
+	q := boundedRead{from: t.from, maxRecords: records, maxBytes: min(room, maxTailBytes), knownFlags: t.knownFlags}
+	r, err := t.host.readBounded(ctx, h, q, &t.hold)
 	if err != nil {
 		return nil, err
 	}
 	e := &pb.TailEvent{LogStart: uint64(r.Start), HighWatermark: uint64(r.HighWatermark), LastArrivalMs: r.LastArrival, Settling: r.Settling}
-	if n := len(r.Batches); n > 0 {
+	if n := len(r.Batches); n > 0 && len(r.Batches[0]) > room {
+		e.NeedsBytes = uint32(len(r.Batches[0]))
+	} else if n > 0 {
 		e.Batches = make([][]byte, n)
 		for i, b := range r.Batches {
 			e.Batches[i] = b
@@ -223,10 +238,15 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 			h.traffic.addLag(r.Batches, t.host.clock)
 		}
 		t.from = r.Batches[n-1].End()
+		t.leftBytes -= storedBytes(r.Batches)
+		if last := len(r.Batches[n-1]); t.from < r.HighWatermark && t.leftBytes < last { // saves a read that would not fit
+			e.NeedsBytes = uint32(last)
+		}
 	} else if records > 0 {
 		t.from = r.HighWatermark // the skipped records have expired, or an operator has given them up
 	}
 	t.caughtUp = t.from >= r.HighWatermark
+	t.paused = e.NeedsBytes > 0
 	t.ended = t.atEnd()
 	e.Ended = t.ended
 	t.lastEvent = time.Now()
@@ -257,7 +277,9 @@ func (s *Data) Tail(req *pb.TailRequest, out grpc.ServerStreamingServer[pb.TailE
 		if err != nil {
 			return err
 		}
-		if err := out.Send(e); err != nil {
+		sent := t.hold
+		t.hold = membudget.Hold{}
+		if err := out.SendMsg(rpc.Held{Message: e, Release: sent.Release}); err != nil {
 			return err
 		}
 	}
@@ -290,6 +312,7 @@ func (p *inProcessTail) Recv() (*pb.TailEvent, error) {
 		return nil, rpc.ToStatus(context.Canceled)
 	}
 	e, err := p.reader.next(p.ctx)
+	p.reader.hold.Release() // the caller has its own reservation
 	if err == nil {
 		return e, nil
 	}

@@ -49,11 +49,13 @@ type consumerState struct {
 	// These fields describe the last successful call, even if its subscription has ended.
 	succeeded bool // false if there was none
 	id        [16]byte
+	pushed    *pushed
 	startedAt time.Duration // by a monotonic clock
 	burstAt   time.Duration // when a full burst of calls is allowed again
 }
 
 type subscription struct {
+	pushed   *pushed
 	replaced chan struct{} // closed when another subscription has replaced this one
 	next     atomic.Uint64 // the offset after the last event
 	epoch    atomic.Uint32 // the shard's epoch at the last event; 0 before the first event
@@ -89,7 +91,10 @@ func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscri
 	if t.running != nil {
 		close(t.running.replaced)
 	}
-	t.running = &subscription{replaced: make(chan struct{})}
+	if t.pushed == nil || t.id != id {
+		t.pushed = new(pushed)
+	}
+	t.running = &subscription{pushed: t.pushed, replaced: make(chan struct{})}
 	t.succeeded, t.id, t.startedAt = true, id, begun
 	return t.running, nil
 }

@@ -47,7 +47,10 @@ func (codec) Name() string { return "proto" }
 // Marshal copies every message except a ReadResponse with large batches. gRPC may read the result after
 // the call has returned. That is safe for stored batches, which never change, but callers may change
 // other messages.
-func (codec) Marshal(v any) (mem.BufferSlice, error) {
+func (c codec) Marshal(v any) (mem.BufferSlice, error) {
+	if h, ok := v.(Held); ok {
+		return c.marshalHeld(h)
+	}
 	m, ok := v.(proto.Message)
 	if !ok {
 		return nil, fmt.Errorf("codec: %T is not a protobuf message", v)

@@ -1,0 +1,79 @@
+package shards
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"shardstream/broker/replica"
+	"shardstream/internal/membudget"
+	"shardstream/internal/rpc"
+	"shardstream/stream"
+)
+
+const (
+	// DefaultReadMemory is the default of Config.ReadMemory.
+	DefaultReadMemory = 512 << 20
+	// readMemoryWait is how long a read waits for memory. Its caller then retries.
+	readMemoryWait = 3 * time.Second
+)
+
+// A boundedRead reads a shard within the node's budget for responses.
+type boundedRead struct {
+	from                 stream.Offset
+	maxRecords, maxBytes int
+	knownFlags           uint32
+	space                *rpc.Space // may be nil
+}
+
+// readBounded returns batches in a form that the reader knows, and leaves their size reserved in hold, which the caller
+// must release. Brokers do not know access keys, so each stream gets shares of the budget.
+func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *membudget.Hold) (replica.ReadResult, error) {
+	isRecent := q.from >= s.log.RecentStart()
+	budget := h.ReadMemory
+	if isRecent {
+		budget = h.TipMemory
+	}
+	share := budget.For(strconv.FormatUint(uint64(s.Key().Shard.Stream), 10))
+	// Only the read shows the size of its batches. Recent and archived batches are in caches, so finding them takes no memory.
+	id, bytes := s.Key().Shard, 0
+	isArchived := q.from < s.log.Start() && h.meta.State().Shard(uint64(id.Stream), id.Number).GetArchive() != nil
+	if q.maxRecords > 0 && (!isRecent && !isArchived || q.knownFlags != stream.KnownFlags) {
+		bytes = q.maxBytes + stream.MaxBatchSize
+	}
+	whole := h.whole(s)
+	whole.Alloc = q.space.Take
+	for {
+		if err := reserve(ctx, hold, share, bytes); err != nil {
+			return replica.ReadResult{}, err
+		}
+		r, err := h.Archive.Read(ctx, whole, q.from, q.maxRecords, q.maxBytes)
+		if err == nil {
+			r.Batches, err = forReader(r.Batches, q.knownFlags)
+		}
+		bytes = storedBytes(r.Batches)
+		if err != nil || hold.TrySet(share, int64(bytes)) {
+			return r, err
+		}
+		q.maxRecords = min(q.maxRecords, int(r.Batches[len(r.Batches)-1].End()-q.from)) // more records can arrive during the wait
+	}
+}
+
+func reserve(ctx context.Context, hold *membudget.Hold, share membudget.Share, bytes int) error {
+	if hold.TrySet(share, int64(bytes)) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readMemoryWait)
+	defer cancel()
+	if hold.Set(ctx, share, int64(bytes)) != nil {
+		return stream.Errorf(stream.Unavailable, "broker.Read", "other reads are using this broker's memory")
+	}
+	return nil
+}
+
+func storedBytes(batches []stream.Batch) (bytes int) {
+	for _, b := range batches {
+		bytes += len(b)
+	}
+	return bytes
+}

@@ -1,0 +1,58 @@
+package membudget
+
+import (
+	"sync"
+	"testing"
+	"testing/fstest"
+	"testing/synctest"
+)
+
+func TestCgroupLimit(t *testing.T) {
+	files := map[string]string{
+		"sys/fs/cgroup/pod/memory.max":                    "2000\n",
+		"sys/fs/cgroup/pod/app/memory.max":                "max\n",
+		"sys/fs/cgroup/memory/memory.limit_in_bytes":      "9223372036854771712\n",
+		"sys/fs/cgroup/memory/unit/memory.limit_in_bytes": "1000\n",
+	}
+	for groups, want := range map[string]int64{
+		"": Unlimited, "rubbish": Unlimited, "0::/pod/app\n": 2000, "4:memory:/unit/x\n0::/\n": 1000, "4:memory:/\n1:cpu:/pod\n": Unlimited,
+	} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(groups)}}
+		for name, text := range files {
+			root[name] = &fstest.MapFile{Data: []byte(text)}
+		}
+		if got := cgroupLimit(root); got != want {
+			t.Errorf("%q: got %d, want %d", groups, got, want)
+		}
+	}
+}
+
+func TestGrowingHoldsDoNotBlockEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, holds := New(100), make([]Hold, 10)
+		for i := range holds {
+			holds[i].TrySet(b.Share, 10)
+		}
+		var growing sync.WaitGroup
+		for i := range holds {
+			growing.Go(func() {
+				defer holds[i].Release()
+				if err := holds[i].Set(t.Context(), b.Share, 1000); err != nil || b.InUse() != 100 {
+					t.Errorf("%d bytes are in use: %v", b.InUse(), err)
+				}
+			})
+		}
+		if growing.Wait(); b.InUse() != 0 {
+			t.Errorf("%d bytes stay in use", b.InUse())
+		}
+	})
+}
+
+func TestReplayLeavesRoomAtTheTip(t *testing.T) {
+	b := New(100)
+	for b.ForReader("", false).TryAcquire(1) {
+	}
+	if !b.ForReader("", true).TryAcquire(20) {
+		t.Errorf("the replay holds %d of 100 bytes", b.InUse())
+	}
+}

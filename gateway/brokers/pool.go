@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/internal/mtls"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -72,23 +73,27 @@ type Pool struct {
 
 var _ pb.ClusterClient = (*Pool)(nil)
 
-// dataConn has the two connections for records to one broker, and their client. gRPC
+// dataConn has the connections for records to one broker, and their client. gRPC
 // connects at the first call.
 type dataConn struct {
-	calls, tails *grpc.ClientConn
-	client       pb.DataClient
+	calls, tails, replays *grpc.ClientConn
+	client                pb.DataClient
 }
 
 // dataClient uses a separate connection for Tail, so that records for subscriptions do not
 // delay the answer to a put. That connection has small windows, which limit how many
-// records wait in the gateway for slow consumers.
+// records wait in the gateway for slow consumers. Replays have a third connection, because
+// HTTP/2 serves its streams in turn, and thousands of them would delay each live event.
 type dataClient struct {
 	pb.DataClient
-	tails   pb.DataClient
-	appends *appender
+	tails, replays pb.DataClient
+	appends        *appender
 }
 
 func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
+	if slices.Contains(o, rpc.Replay) {
+		return c.replays.Tail(ctx, in, o...)
+	}
 	return c.tails.Tail(ctx, in, o...)
 }
 
@@ -146,12 +151,18 @@ func (p *Pool) dataConn(address string) (*dataConn, error) {
 		if err != nil {
 			return nil, err
 		}
-		tails, err := p.dial(address, grpc.WithInitialWindowSize(tailWindow))
+		tails, err := p.dial(address, grpc.WithInitialWindowSize(rpc.TailWindow))
 		if err != nil {
 			_ = calls.Close()
 			return nil, err
 		}
-		c = &dataConn{calls, tails, dataClient{pb.NewDataClient(calls), pb.NewDataClient(tails), &appender{pool: p, conn: calls}}}
+		replays, err := p.dial(address, grpc.WithInitialWindowSize(rpc.TailWindow))
+		if err != nil {
+			_, _ = calls.Close(), tails.Close()
+			return nil, err
+		}
+		client := dataClient{pb.NewDataClient(calls), pb.NewDataClient(tails), pb.NewDataClient(replays), &appender{pool: p, conn: calls}}
+		c = &dataConn{calls, tails, replays, client}
 		p.data[address] = c
 	}
 	return c, nil
@@ -215,7 +226,7 @@ func (p *Pool) learn(list []*pb.Broker) {
 	p.updateRoutesLocked(known)
 	for address, c := range p.data {
 		if known[address] == nil {
-			dropped = append(dropped, c.calls, c.tails)
+			dropped = append(dropped, c.calls, c.tails, c.replays)
 			delete(p.data, address)
 		}
 	}
@@ -239,7 +250,7 @@ func (p *Pool) Close() {
 	p.updateRoutesLocked(nil)
 	var all []*grpc.ClientConn
 	for _, c := range p.data {
-		all = append(all, c.calls, c.tails)
+		all = append(all, c.calls, c.tails, c.replays)
 	}
 	for _, c := range p.control {
 		all = append(all, c)

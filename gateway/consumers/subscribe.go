@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -80,6 +81,9 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 			return failure
 		}
 	}
+	if !c.Subscriptions.For(c.Owner).TryAcquire(1) {
+		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
+	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
 	s.before = before
 	if failure := s.start(); failure != nil {
@@ -145,6 +149,10 @@ type subscription struct {
 
 	tip shardread.Tip // from the leader's latest message
 
+	feed   feed
+	atTip  bool // the last event was not far behind
+	isIdle bool // the leader's latest message only ended a silence
+
 	second int64  // the time in the last continuation number, Unix s
 	before string // in a mirrored shard, the continuation number of next
 	given  bool   // the client has received at least one event
@@ -161,6 +169,8 @@ func newSubscription(c *operation.Call, t operation.Target, ref *pb.ConsumerRef,
 
 func (s *subscription) close() {
 	s.hangUp(nil)
+	s.feed.hold.Release()
+	s.c.Subscriptions.For(s.c.Owner).Release(1)
 	s.c.StopWaiting()
 	s.unhook()
 	s.cancel()
@@ -175,6 +185,7 @@ func (s *subscription) start() *kinesis.Error {
 		return nil // at the end of a closed shard, the metadata alone can answer
 	}
 	c := s.c
+	s.renewFeed(c.Deadline) // the first feed needs no wait
 	patience := operation.Patience{Call: c, Stream: s.t.Stream.Id}
 	for {
 		m := c.Metacache.Load()
@@ -237,7 +248,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 		silence := w.Spoke.Add(s.c.Config.SubscriptionBeat + beatGrace)
 		if s.ended {
 			s.awaitEnd(silence)
-		} else {
+		} else if !s.needsNewFeed() || s.renewFeed(silence.Add(-beatGrace)) {
 			e, err := s.receive(silence)
 			kind := operation.KindOf(err)
 			switch {
@@ -312,6 +323,12 @@ func (s *subscription) gone() *kinesis.Error {
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = shardread.OfEvent(e, nil).Tip
+	s.isIdle = len(e.Batches) == 0 && s.tail.hasSpoken
+	s.tail.hasSpoken = true
+	s.feed.needs = e.NeedsBytes
+	if e.NeedsBytes > 0 {
+		s.tail.silent.Stop()
+	}
 }
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
@@ -348,11 +365,14 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	if err != nil {
 		return s.c.Fail(err, s.t.Subject())
 	}
+	if run.Records > 0 || run.End >= run.HighWatermark {
+		s.atTip = records.MillisBehind(s.c, run) < operation.TipLag.Milliseconds()
+	}
 	if run.Records == 0 {
 		s.pending, s.next = nil, stream.Offset(run.End)
 		// Each new Tail can start with an empty message. Skip it if the client got
 		// an event recently.
-		if s.given && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
+		if (s.given || s.feed.needs > 0) && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
 			return nil
 		}
 	}
@@ -367,15 +387,15 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		if size+raw > largeEvent {
 			budget = s.c.LargeEvents
 		}
-		held := min(int64(size+raw), budget.Size)
+		var hold membudget.Hold
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
-		err := budget.Acquire(waiting, held)
+		err := hold.Set(waiting, s.share(budget), transport.BufferSize(size)+int64(raw))
 		cancel()
 		if err != nil { // no memory is free; send an empty event and retry
 			s.speak(w)
 			return nil
 		}
-		defer budget.Release(held)
+		defer hold.Release()
 	}
 	if run.Unpacked > 0 {
 		if run, err = stored.Open(run.From, limits, decrypt); err != nil {
@@ -477,6 +497,8 @@ type tailCall struct {
 	events grpc.ServerStreamingClient[pb.TailEvent]
 	note   *operation.NodeCall
 	silent *time.Timer // cancels the call if the leader is silent for too long
+
+	hasSpoken bool
 }
 
 var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out waiting for a message from the leader")
@@ -522,6 +544,7 @@ func (s *subscription) connect(until time.Time) error {
 	in := &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: v.Id, Shard: shard.Number}, Offset: uint64(s.next),
 		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()), KnownFlags: stream.KnownFlags,
+		MaxEventBytes: s.feed.eventBytes, MaxTotalBytes: s.feed.totalBytes,
 		Subscription: &pb.Subscription{Consumer: s.consumer.Name, ConsumerCreatedS: s.consumer.CreatedS, Id: s.c.ID[:]},
 	}
 	if !s.began.IsZero() {

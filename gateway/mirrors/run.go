@@ -65,12 +65,15 @@ func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f fun
 // readLast is copier.Config.Last.
 func readLast(c *operation.Call, t operation.Target) (end stream.Offset, last stream.Batch, _ error) {
 	var answer shardread.Answer
+	large := c.LargeBatch(false)
+	defer large.Release()
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		r, err := data.Locate(ctx, &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: pb.Position_POSITION_LATEST})
 		if end = stream.Offset(r.GetOffset()); err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE || end == 0 {
 			return r.GetError(), r.GetDetail(), err
 		}
-		if answer, err = shardread.Read(ctx, data, shardread.Request{Shard: t.ID(), From: uint64(end - 1), Records: 1, Bytes: 1}); err == nil {
+		request := shardread.Request{Shard: t.ID(), From: uint64(end - 1), Records: 1, Bytes: 1, Large: large}
+		if answer, err = shardread.Read(ctx, data, request); err == nil {
 			err = answer.Reaches(uint64(end - 1))
 		}
 		return 0, "", err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -22,10 +23,13 @@ type PageReader struct {
 	Timeout time.Duration // of one call
 	Broker  func(m *metadata.View, node string) (pb.DataClient, error)
 	Decrypt func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
+	Large   *membudget.Budget // for large batches; nil if the number of readers is small
 }
 
 // Pages returns the gateway's PageReader.
-func (s *Service) Pages() PageReader { return PageReader{s.Config.RequestTimeout, s.Broker, s.Decrypt} }
+func (s *Service) Pages() PageReader {
+	return PageReader{s.Config.RequestTimeout, s.Broker, s.Decrypt, s.LargeBatches}
+}
 
 // Read calls a shard's leader once. The page is valid until the loan is returned.
 func (r PageReader) Read(
@@ -43,6 +47,10 @@ func (r PageReader) Read(
 	defer cancel()
 	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: sh.Number}
 	request := shardread.Request{Shard: id, From: from, Records: int(min(records, pageRecords)), Bytes: pageBytes}
+	if r.Large != nil {
+		request.Large = &shardread.LargeBatch{From: r.Large.For("deliveries")}
+		defer loan.OnReturn(request.Large.Release) // not earlier, because the read itself returns the loan
+	}
 	stored, err := shardread.Read(ctx, data, request, loan.Option())
 	if err != nil {
 		return shardread.Page{}, err

@@ -66,6 +66,8 @@ type Config struct {
 	// MaxBody limits a request's body, in bytes. Default 16 MiB, because a
 	// PutRecords of 10 MiB is 14 MiB of base64.
 	MaxBody int
+	// MemoryLimit is the bytes that the gateway may use. A low limit lowers the defaults of MaxEventBytes and MaxConnections.
+	MemoryLimit int64
 	// MaxInFlight limits the total bytes of request and answer bodies in memory.
 	// Bodies above 1.5 MiB can use at most three quarters of it. Default 256 MiB.
 	MaxInFlight int64
@@ -144,16 +146,17 @@ func (c Config) WithDefaults() Config {
 	c.RequestTimeout = min(c.RequestTimeout, stream.RepeatWindow) // leaders recognise repeats only within this window (I22)
 	c.OfflineWait = cmp.Or(c.OfflineWait, 3*time.Second)
 	c.MaxBody = cmp.Or(c.MaxBody, 16<<20)
+	c.MemoryLimit = cmp.Or(c.MemoryLimit, membudget.Unlimited)
 	c.MaxInFlight = cmp.Or(c.MaxInFlight, 256<<20)
 	c.BodyGrace = cmp.Or(c.BodyGrace, 20*time.Second)
 	c.BodyRate = cmp.Or(c.BodyRate, 64<<10)
 	c.SubscriptionLife = cmp.Or(c.SubscriptionLife, 5*time.Minute)
 	c.SubscriptionBeat = cmp.Or(c.SubscriptionBeat, 4*time.Second)
-	c.MaxEventBytes = cmp.Or(c.MaxEventBytes, 128<<20)
+	c.MaxEventBytes = cmp.Or(c.MaxEventBytes, min(128<<20, c.MemoryLimit/8))
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
 	files := openfiles.Limit()
-	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, files-min(files/2, brokerFiles)))
+	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, int(c.MemoryLimit/limitPerConnection), files-min(files/2, brokerFiles)))
 	c.WatchSilence = cmp.Or(c.WatchSilence, 300*time.Millisecond)
 	c.QuotaInterval = cmp.Or(c.QuotaInterval, 2*time.Second)
 	if c.Node == nil {
@@ -216,12 +219,7 @@ type Service struct {
 	// subscriptions.
 	Draining context.Context
 
-	Reads    *membudget.Budget // limits the memory of records that GetRecords has read
-	Receives *membudget.Budget // does the same for the receives of queues (Q10)
-	// SmallEvents and LargeEvents limit the memory of subscription events. They
-	// are separate so that a few slow readers of large events cannot block small
-	// events.
-	SmallEvents, LargeEvents *membudget.Budget
+	ReadMemory
 
 	served   Table
 	apis     []*API
@@ -245,9 +243,8 @@ func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table,
 	cfg = cfg.withTracedClients()
 	s := &Service{
 		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
-		Reads: membudget.New(max(10<<20, cfg.MaxInFlight/2)), SmallEvents: membudget.New(cfg.MaxEventBytes / 2), LargeEvents: membudget.New(cfg.MaxEventBytes / 2),
-		Receives: membudget.New(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
-		Inflight: inflight{calls: make(map[*NodeCall]struct{})}, signatures: new(signatures),
+		ReadMemory: newReadMemory(cfg),
+		Inflight:   inflight{calls: make(map[*NodeCall]struct{})}, signatures: new(signatures),
 	}
 	s.policies.damaged = func(text string, err error) {
 		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"shardstream/gateway/operation"
@@ -19,7 +20,7 @@ const (
 	// A read for a first delivery includes the records that the next receives will get.
 	aheadRecords = 1000
 	aheadBytes   = 256 << 10
-	// readCost is the memory that a running read reserves. A single batch can be larger.
+	// readCost is the memory that a running read reserves. A large batch reserves more.
 	readCost = 1 << 20
 )
 
@@ -103,14 +104,16 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 		return record{}, 0, errBusy
 	}
 	defer memory.Release(readCost)
+	large := r.LargeBatch(false)
+	defer large.Release()
 
 	count := r.limit
 	if d.Count == 1 {
 		count = aheadRecords
 	}
-	stored, err := r.read(d.Receipt, count)
+	stored, err := r.read(d.Receipt, count, large)
 	if operation.KindOf(err) == stream.Corrupt {
-		stored, err = r.read(d.Receipt, 1) // the damage may be in a later batch
+		stored, err = r.read(d.Receipt, 1, large) // the damage may be in a later batch
 	}
 	if err := cmp.Or(err, stored.Reaches(d.Receipt.Offset)); err != nil {
 		return record{}, 0, err
@@ -144,14 +147,17 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	return found, 0, nil
 }
 
-func (r *reader) read(from *pb.Receipt, count uint32) (stored shardread.Answer, _ error) {
+func (r *reader) read(from *pb.Receipt, count uint32, large *shardread.LargeBatch) (stored shardread.Answer, _ error) {
 	source := r.queue.Source
 	id := stream.ShardID{Stream: stream.StreamID(source.Id), Number: from.Shard}
 	err := r.OnceAtLeader(r.queue.Metadata, id, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		size := min(aheadBytes, maxCacheBytes/4/len(source.Shards))
-		stored, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from.Offset, Records: int(count), Bytes: size})
+		stored, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from.Offset, Records: int(count), Bytes: size, Large: large})
 		return 0, "", err
 	})
+	if errors.Is(err, shardread.ErrNoMemory) {
+		return stored, errBusy
+	}
 	if operation.KindOf(err) == stream.NotFound { // only the metadata decides that a shard has expired (I17)
 		err = stream.Errorf(stream.Stale, "gateway.receive", "the leader does not know shard %s", id)
 	}

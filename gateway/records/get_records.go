@@ -2,10 +2,12 @@ package records
 
 import (
 	"context"
+	"errors"
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -36,7 +38,7 @@ const (
 	// These limits apply while memory for large answers is short. They keep an
 	// answer below the transport's threshold for large bodies (1.5 MiB), unless a
 	// single record is larger.
-	busyReadBytes   = 3 << 18
+	busyReadBytes   = shardread.OrdinaryBatch
 	busyReadRecords = 1500
 )
 
@@ -154,25 +156,37 @@ func answerRead(
 	defer space.Return()
 	var stored shardread.Answer
 	held, about := 0, t.Subject()
-	defer func() { c.Reads.For(c.Owner).Release(int64(held)) }()
+	atTip := c.Tips.Has(t.ID(), i.Offset)
+	reads, large := c.Reads.ForReader(c.Owner, atTip), c.LargeBatch(atTip)
+	release := func() {
+		reads.Release(int64(held))
+		large.Release()
+		held = 0
+	}
+	defer release()
 	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
 	// UpdateShardCount have no leader to ask.
 	if !IsAtEnd(t.Shard, i.Offset) && !hasExpired(t.Shard) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-			if limit, held, err = holdRead(c, limit); err != nil {
+			if limit, held, err = holdRead(c, reads, limit); err != nil {
 				about = operation.Subject{} // the gateway is busy, not the shard
 				return 0, "", err
 			}
-			request := shardread.Request{Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.ReadLimit(held), Metered: true}
+			request := shardread.Request{
+				Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.ReadLimit(held), Metered: true, Large: large,
+			}
 			if stored, err = shardread.Read(ctx, data, request, loan.Option(), &space); err != nil {
-				c.Reads.For(c.Owner).Release(int64(held)) // hold no memory while waiting for a leader
-				held = 0
+				release() // hold no memory while waiting for a leader
+			}
+			if errors.Is(err, shardread.ErrNoMemory) {
+				about = operation.Subject{}
 			}
 			return 0, "", err
 		})
 		if err != nil {
 			return run, 0, c.Fail(err, about)
 		}
+		c.Tips.Note(t.ID(), stored.HighWatermark, c.Clock.NowMs())
 	}
 	limits := shardread.Limits{Records: limit, Bytes: c.ReadLimit(held)}
 	run, err := stored.Open(uint64(i.Offset), limits, func(b stream.Batch) (stream.Batch, error) {
@@ -214,8 +228,7 @@ func answerRead(
 // holdRead reserves memory for a read, and returns how many records and bytes
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
-func holdRead(c *operation.Call, limit int) (records, bytes int, err error) {
-	reads := c.Reads.For(c.Owner)
+func holdRead(c *operation.Call, reads membudget.Share, limit int) (records, bytes int, err error) {
 	if c.HasRoom(maxReadBytes) && reads.Has(c.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
 		return limit, maxReadBytes, nil
 	}

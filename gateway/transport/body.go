@@ -16,7 +16,7 @@ import (
 // bufferSizes lists the sizes of pooled buffers. A body gets a buffer above
 // firstRead only after firstRead bytes have arrived, so a declared length alone
 // allocates little memory.
-var bufferSizes = [...]int{16 << 10, 64 << 10, 256 << 10, firstRead, 4 << 20, 16 << 20}
+var bufferSizes = [...]int{16 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10, firstRead, 4 << 20, 16 << 20}
 
 // firstRead is the size in bytes above which a body counts as large. A record of 1 MiB in base64
 // stays below this size.
@@ -70,10 +70,11 @@ var (
 // together. Slow clients can hold that memory for minutes, so the rest stays
 // free for smaller requests.
 func largeBudget(all int64, maxBody int) int64 {
-	return min(all, max(bufferSize(maxBody), all/4*3))
+	return min(all, max(BufferSize(maxBody), all/4*3))
 }
 
-func bufferSize(n int) int64 {
+// BufferSize returns the memory that GetBuffer(n) takes.
+func BufferSize(n int) int64 {
 	if class := sizeClass(n); class < len(bufferSizes) {
 		return int64(bufferSizes[class])
 	}
@@ -138,7 +139,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 	if length > firstRead {
 		// Reserve all that the body needs before it holds any memory. Otherwise large
 		// bodies could block each other.
-		n := min(bufferSize(int(length)), s.large.Size)
+		n := min(BufferSize(int(length)), s.large.Size)
 		if err := s.acquireFor(parent, b, s.large, n); err != nil {
 			return err
 		}
@@ -169,7 +170,7 @@ func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *bo
 			case cap(b.bytes) >= firstRead:
 				next = limit
 				// Don't wait: the body already holds memory that others may wait for.
-				n := min(bufferSize(limit), s.large.Size)
+				n := min(BufferSize(limit), s.large.Size)
 				if !s.large.For(b.owner).TryAcquire(n) {
 					return stream.Errorf(stream.Throttled, "gateway.readBody", "no room for a body of unknown length")
 				}
@@ -233,7 +234,7 @@ func (s *Server) acquireFor(ctx func() context.Context, b *body, from *membudget
 
 // growBody moves the body to a buffer with room for n bytes.
 func (s *Server) growBody(ctx func() context.Context, b *body, n int) error {
-	need := min(bufferSize(n), s.cfg.Memory.Size)
+	need := min(BufferSize(n), s.cfg.Memory.Size)
 	if err := s.acquireFor(ctx, b, s.cfg.Memory, need-b.held); err != nil {
 		return err
 	}

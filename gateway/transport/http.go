@@ -172,13 +172,13 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 	}
 	c.freeAnswer() // waiting while holding memory could deadlock
 	if n > firstRead {
-		need := min(bufferSize(n), c.server.large.Size)
+		need := min(BufferSize(n), c.server.large.Size)
 		if err := c.server.acquire(ctx, c.server.large.For(c.Owner), need); err != nil {
 			return err
 		}
 		c.large = need
 	}
-	need := min(bufferSize(n), c.server.cfg.Memory.Size)
+	need := min(BufferSize(n), c.server.cfg.Memory.Size)
 	if err := c.server.acquire(ctx, c.server.cfg.Memory.For(c.Owner), need); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (c *Request) Reserve(ctx func() context.Context, n int) error {
 
 // HasRoom reports whether a large answer of n bytes could be reserved without waiting.
 func (c *Request) HasRoom(n int) bool {
-	return c.server.large.For(c.Owner).Has(min(bufferSize(n), c.server.large.Size))
+	return c.server.large.For(c.Owner).Has(min(BufferSize(n), c.server.large.Size))
 }
 
 // maxDiscarded limits discardBody, as a multiple of Config.MaxBody.

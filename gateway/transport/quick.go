@@ -52,6 +52,7 @@ type quickSet struct {
 // returns bytes to net/http only from the first request that is not plain.
 type quickConn struct {
 	net.Conn
+	socket net.Conn // below all wrappers
 	server *Server
 	peer   *peer // nil without authentication
 

@@ -71,6 +71,9 @@ const (
 // peerKey is the context key of a request's *peer.
 type peerKey struct{}
 
+// socketKey is the context key of a request's net.Conn, below all wrappers.
+type socketKey struct{}
+
 // Server serves HTTP/1.1 and HTTP/2 on one port.
 type Server struct {
 	cfg    Config
@@ -118,6 +121,7 @@ func New(cfg Config) *Server {
 		},
 		ConnState: s.countConnections,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			ctx = context.WithValue(ctx, socketKey{}, c.(*quickConn).socket)
 			return context.WithValue(ctx, peerKey{}, c.(*quickConn).peer)
 		},
 	}
@@ -194,6 +198,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 	q := &quickConn{Conn: &boundedConn{Conn: tcp.Quiet(c), release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
+	q.socket = c
 	if g != nil {
 		q.peer = g.add(q.Conn)
 		q.peer.hasTLS = l.tls != nil
@@ -239,6 +244,8 @@ func (s *Server) Handler() http.Handler {
 		}
 		// An event stream runs for minutes, so it starts after route has released the request's memory.
 		if events := s.route(w, r); events != nil {
+			socket, _ := r.Context().Value(socketKey{}).(net.Conn)
+			tcp.LimitUnsent(socket)
 			s.serveEvents(w, events)
 		}
 	})

@@ -85,7 +85,7 @@ func (s *Server) readUnproven(c *Request, r bodyReader, length int64, b *body, g
 
 // growUnproven moves a body to the next larger buffer, and reports whether there was memory for it.
 func (s *Server) growUnproven(c *Request, b *body) bool {
-	size := bufferSize(cap(b.bytes) + 1)
+	size := BufferSize(cap(b.bytes) + 1)
 	if sizeClass(int(size)) == len(bufferSizes) {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -18,6 +19,21 @@ type Request struct {
 	From           uint64
 	Records, Bytes int
 	Metered        bool // the read counts against the shard's limits, which belong to its consumers
+	// Large pays for a batch that exceeds Bytes and OrdinaryBatch. A reader whose concurrency is small may leave it nil.
+	Large *LargeBatch
+}
+
+const (
+	// OrdinaryBatch is the size of a batch that a reader's own reservation must cover.
+	OrdinaryBatch = 768 << 10
+	// BatchCopies is how many times its size a batch can take: as received, in a pooled buffer, decrypted or decompressed.
+	BatchCopies = 3
+)
+
+// A LargeBatch reserves memory from a share. The reader must call Release when it has finished with the answer.
+type LargeBatch struct {
+	membudget.Hold
+	From membudget.Share
 }
 
 // Tip is the end of a shard as its leader reports it.
@@ -32,6 +48,9 @@ var (
 	ErrSettling error = stream.Errorf(stream.NotLeader, "shardread", "the shard's new leader waits for its followers")
 	ErrLost     error = stream.Errorf(stream.Stale, "shardread", "the shard ends before a record that it had")
 )
+
+// ErrNoMemory means that a read has timed out while other readers held the memory for large batches.
+var ErrNoMemory error = stream.Errorf(stream.Throttled, "shardread", "other reads are using this gateway's memory")
 
 // Reaches returns nil if the leader has committed an offset that the reader knows to have been committed.
 // Otherwise it returns ErrSettling, or ErrLost if the offset will go to a new record.
@@ -55,14 +74,28 @@ type Answer struct {
 	loan   *rpc.Loan // for unpacked batches; may be nil
 }
 
-// Read calls a leader once. A refusal has the leader's Kind. options choose the memory for the batches.
+// Read calls a leader, and calls again if it must first reserve memory. A refusal has the leader's Kind. options choose the memory for the batches.
 func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.CallOption) (Answer, error) {
 	loan := rpc.LoanOf(options)
 	loan.Return()
-	out, err := leader.Read(ctx, &pb.ReadRequest{
+	in := &pb.ReadRequest{
 		Shard:  &pb.ShardRef{StreamId: uint64(r.Shard.Stream), Shard: r.Shard.Number},
 		Offset: r.From, MaxRecords: uint32(r.Records), MaxBytes: uint32(r.Bytes), ForQueue: !r.Metered, KnownFlags: stream.KnownFlags,
-	}, options...)
+	}
+	if r.Large != nil {
+		in.MaxBatchBytes = uint32(max(r.Bytes, OrdinaryBatch))
+	}
+	out, err := leader.Read(ctx, in, options...)
+	for err == nil && r.Large != nil && out.NeedsBytes > 0 {
+		if space := rpc.SpaceOf(options); space != nil {
+			space.Return() // it has the batch that was too large
+		}
+		if err := r.Large.Set(ctx, r.Large.From, BatchCopies*int64(out.NeedsBytes)); err != nil {
+			return Answer{}, ErrNoMemory
+		}
+		in.MaxBatchBytes, in.Repeated = out.NeedsBytes, true
+		out, err = leader.Read(ctx, in, options...)
+	}
 	if err != nil {
 		return Answer{}, err
 	}

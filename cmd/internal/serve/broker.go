@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/broker"
 	"shardstream/broker/archive"
 	"shardstream/broker/member"
@@ -85,7 +87,12 @@ For a cluster on this machine, to try out: shardstream playground`
 // address fails before anything runs. The admin port is next, because /readyz reports what
 // the node waits for while it looks for its cluster. The broker and its gateway follow.
 // They stop in the reverse order.
-func (c *BrokerCmd) Run(e *cli.Env) (err error) {
+func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
+	if c.GatewayListen == "" {
+		fitMemory(e, command, nil, &c.storageFlags)
+	} else {
+		fitMemory(e, command, &c.gatewayFlags, &c.storageFlags)
+	}
 	cfg, err := c.config(e)
 	if err != nil {
 		return cli.Usagef("%w", err)
@@ -311,6 +318,8 @@ type storageFlags struct {
 	ArchiveWhenFull bool `help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
 
 	OnDemand onDemandFlags `embed:"" prefix:"on-demand-"`
+
+	memoryLimit int64 // see fitMemory
 }
 
 func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
@@ -319,7 +328,7 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
 		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
-		HighWater: float64(f.DiskHighWater) / 100,
+		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit,
 	}
 	if f.DiskHighWater < 20 || f.DiskHighWater > 90 {
 		return cfg, cli.Usagef("--disk-high-water %d: want a percentage from 20 to 90", f.DiskHighWater)

@@ -98,6 +98,7 @@ func parseSeeds(args []string) ([]seed, error) {
 // address fails before anything runs. Then it starts the broker, creates the streams of
 // --stream, and starts the gateway. It stops them in the reverse order.
 func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
+	fitMemory(e, command, &c.gatewayFlags, &c.storageFlags)
 	ready := &readyFile{path: c.ReadyFile}
 	if err := ready.prepare(); err != nil {
 		return err

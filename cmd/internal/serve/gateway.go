@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/playground"
 	"shardstream/internal/mtls"
@@ -39,7 +41,8 @@ Examples:
 
 // Run serves until e.Ctx ends. A request that arrives before the gateway knows the cluster
 // waits. The admin port closes last, so that /readyz reports the shutdown.
-func (c *GatewayCmd) Run(e *cli.Env) (err error) {
+func (c *GatewayCmd) Run(e *cli.Env, command *kong.Context) (err error) {
+	fitMemory(e, command, &c.gatewayFlags, nil)
 	p := &kinesisPort{
 		flag: "--listen", listen: c.Listen, brokers: c.Brokers, ownBuckets: c.PlaygroundBuckets, shutdownTimeout: c.ShutdownTimeout,
 	}

@@ -53,8 +53,10 @@ type gatewayFlags struct {
 	StreamMetrics []string `placeholder:"PATTERN" help:"Give only these streams their own series in the gateway's metrics, such as 'orders,team-a-*', or 'none'. The others are added up (default: all streams)."`
 
 	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
-	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait (${default})."`
+	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for the bodies of requests and answers. Further requests wait (${default}, or a quarter of a lower memory limit)."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
+
+	memoryLimit int64 // see fitMemory
 }
 
 // auditLog returns the sink or the stream that --audit-log names.
@@ -167,7 +169,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		QueuesOnProvisioned: f.QueuesOnProvisioned,
 		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
-		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log,
+		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log, MemoryLimit: f.memoryLimit,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer

@@ -114,8 +114,11 @@ func (p *poll) target(s *shard) operation.Target {
 // records, whichever is larger.
 func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
 	var answer shardread.Answer
+	large := c.LargeBatch(false)
+	defer large.Release()
 	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		answer, err = shardread.Read(ctx, data, shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes})
+		request := shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes, Large: large}
+		answer, err = shardread.Read(ctx, data, request)
 		return 0, "", err
 	})
 	if err != nil {

@@ -365,6 +365,7 @@ func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
 		var tail interface{ Recv() (*pb.TailEvent, error) }
 		tail, err = data.Tail(ctx, &pb.TailRequest{
 			Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offset: offset, KnownFlags: stream.KnownFlags,
+			MaxEventBytes: 1, // only the high watermark is needed
 		})
 		for e := (*pb.TailEvent)(nil); err == nil && e.GetHighWatermark() <= offset; {
 			e, err = tail.Recv()

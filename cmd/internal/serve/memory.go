@@ -1,0 +1,37 @@
+package serve
+
+import (
+	"github.com/alecthomas/kong"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/membudget"
+)
+
+const (
+	minBudget       = 16 << 20 // holds the largest request
+	minArchiveCache = 32 << 20
+)
+
+// fitMemory lowers the budgets that the user has not set to their parts of the process's memory limit. g or s is nil if the
+// process has no gateway or no broker. If it has both, each gets half.
+func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFlags) {
+	limit := membudget.Limit()
+	if g != nil && s != nil {
+		limit /= 2
+	}
+	fit := func(flag string, bytes *int64, part int64) {
+		if fitting := max(part, minBudget); fitting < *bytes && cli.OriginOf(command, flag).Rank == cli.ByDefault {
+			e.Log.Info("the memory limit lowers a default", "flag", "--"+flag, "bytes", fitting)
+			*bytes = fitting
+		}
+	}
+	if g != nil {
+		g.memoryLimit = limit
+		fit("max-in-flight", &g.MaxInFlight, limit/4)
+	}
+	if s != nil {
+		s.memoryLimit = limit
+		fit("tail-cache", &s.TailCache, limit/16)
+		fit("archive-cache", &s.ArchiveCache, max(limit/4, minArchiveCache))
+	}
+}

@@ -719,17 +719,18 @@ func TestBubbleDamagedCopyAtTheFloor_I13(t *testing.T) {
 }
 
 // TestBubbleCaughtUp checks that CaughtUp returns nil when the replicas of a restarted node
-// have caught up, and after catchUpLimit in any case.
+// have caught up, and after DefaultCatchUpLimit in any case.
 func TestBubbleCaughtUp(t *testing.T) {
 	inLoadedCluster(t, 3, func(c *bubbleCluster, _ *bubbleLoad) {
 		n := c.follower()
 		n.kill()
 		time.Sleep(2 * time.Second)
 		bringUp(n)
-		if err := n.broker().CaughtUp(); err == nil {
+		must(t, n.broker().CaughtUp(0)) // one caller's limit must not end another's wait
+		if err := n.broker().CaughtUp(DefaultCatchUpLimit); err == nil {
 			t.Error("CaughtUp returns nil as soon as the node serves")
 		}
-		c.await("the node has caught up", func() bool { return n.broker().CaughtUp() == nil })
+		c.await("the node has caught up", func() bool { return n.broker().CaughtUp(DefaultCatchUpLimit) == nil })
 		if late := controller.Behind(c.state(), n.name); late > 0 {
 			t.Errorf("%d replicas are not in sync", late)
 		}
@@ -737,9 +738,9 @@ func TestBubbleCaughtUp(t *testing.T) {
 		n.partition(true, true, true)
 		c.await("the node is not in sync", func() bool { return controller.Behind(c.state(), n.name) > 0 })
 		n.partition(true, true, false)
-		n.broker().opened = time.Now().Add(-catchUpLimit)
-		if err := n.broker().CaughtUp(); err != nil {
-			t.Errorf("after catchUpLimit, CaughtUp returns: %v", err)
+		n.broker().opened = time.Now().Add(-DefaultCatchUpLimit)
+		if err := n.broker().CaughtUp(DefaultCatchUpLimit); err != nil {
+			t.Errorf("after DefaultCatchUpLimit, CaughtUp returns: %v", err)
 		}
 	})
 }

@@ -317,7 +317,7 @@ func TestBubbleDisksAreReplacedInAHurry(t *testing.T) {
 		for _, n := range c.nodes {
 			n.join()
 			n.awaitUp()
-			c.await(n.name+" has caught up", func() bool { return n.broker().CaughtUp() == nil })
+			c.await(n.name+" has caught up", func() bool { return n.broker().CaughtUp(DefaultCatchUpLimit) == nil })
 		}
 		c.awaitHealthy()
 	})

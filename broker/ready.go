@@ -10,24 +10,21 @@ import (
 	"shardstream/broker/restart"
 )
 
-// catchUpLimit is how long a restarted node may delay a rolling restart. A slow disk must not block
-// the restart forever.
-const catchUpLimit = 10 * time.Minute
+// DefaultCatchUpLimit is how long a restarted node delays a rolling restart, unless the caller chooses a time.
+const DefaultCatchUpLimit = 10 * time.Minute
 
 // CaughtUp returns nil when the next node can be restarted, even with an empty disk: this node's
 // replicas have caught up since its start, and the metadata has all its voters. From then on, or
-// after catchUpLimit, it always returns nil.
-func (b *Broker) CaughtUp() error {
-	if b.caughtUp.Load() {
+// once the node has run for limit, it always returns nil.
+func (b *Broker) CaughtUp(limit time.Duration) error {
+	if b.caughtUp.Load() || time.Since(b.opened) >= limit {
 		return nil
 	}
-	if time.Since(b.opened) < catchUpLimit {
-		if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
-			return fmt.Errorf("%d replicas are catching up", n)
-		}
-		if replacesVoter(b.meta.Servers(), b.meta.ID()) {
-			return errors.New("raft is still replacing the vote of a lost disk")
-		}
+	if n := controller.Behind(b.meta.State(), string(b.identity.NodeID)); n > 0 {
+		return fmt.Errorf("%d replicas are catching up", n)
+	}
+	if replacesVoter(b.meta.Servers(), b.meta.ID()) {
+		return errors.New("raft is still replacing the vote of a lost disk")
 	}
 	b.caughtUp.Store(true)
 	return nil

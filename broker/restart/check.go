@@ -42,6 +42,8 @@ type Verdict struct {
 	Risks []Risk `json:"risks"`
 	// Unavoidable has the risks that no wait can remove, for example in a cluster of one broker.
 	Unavoidable []Risk `json:"unavoidable"`
+
+	awaitsCatchUp bool // a risk ends when a running broker has caught up
 }
 
 // Facts is what a broker knows when it checks.
@@ -72,6 +74,8 @@ func Check(f Facts) Verdict {
 		v.checkShards(f, others)
 	}
 	v.Safe = len(v.Risks) == 0
+	runs := func(node string) bool { return staysUp(f.State.Broker(node)) }
+	v.awaitsCatchUp = slices.ContainsFunc(v.Risks, func(r Risk) bool { return r.Shards > 0 && slices.ContainsFunc(r.WaitsFor, runs) })
 	return v
 }
 

@@ -3,6 +3,7 @@ package restart
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -12,7 +13,8 @@ import (
 )
 
 const (
-	maxWait = time.Hour
+	maxWait    = time.Hour
+	maxCatchUp = 30 * 24 * time.Hour
 	// checkEvery is how long all requests share one verdict. The port is not authenticated, so the
 	// number of requests must not decide how often the broker examines its shards.
 	checkEvery   = 100 * time.Millisecond
@@ -56,20 +58,19 @@ type Handler struct {
 
 // ServeHTTP answers 200 if a restart is safe, and 503 if not. With ?wait=DURATION, it first waits until
 // a restart is safe and the broker has its turn, or until the time is up.
+// With &catch-up=DURATION, the wait begins again while a running broker that it needs is catching up, for that long at most.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var wait time.Duration
-	if query := r.URL.Query(); query.Has("wait") {
-		var err error
-		if wait, err = time.ParseDuration(query.Get("wait")); err != nil || wait < 0 || wait > maxWait {
-			http.Error(w, fmt.Sprintf("wait: want a time from 0s to %v, such as 300s", maxWait), http.StatusBadRequest)
-			return
-		}
+	wait, waitErr := parameter(r, "wait", maxWait)
+	catchUp, catchUpErr := CatchUpLimit(r)
+	if err := errors.Join(waitErr, catchUpErr); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
 	}
 	// The server's own deadline is shorter than most waits.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(wait + writeTimeout))
-	ctx, cancel := context.WithTimeout(r.Context(), wait)
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(wait + catchUp + writeTimeout))
+	ctx, cancel := context.WithTimeout(r.Context(), wait+catchUp)
 	defer cancel()
-	verdict := h.await(ctx)
+	verdict := h.await(ctx, wait)
 	w.Header().Set("Content-Type", "application/json")
 	if !verdict.Safe {
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -77,10 +78,30 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(verdict) // fails only if the client is gone
 }
 
-func (h *Handler) await(ctx context.Context) Verdict {
+// CatchUpLimit returns a request's parameter catch-up, or 0.
+func CatchUpLimit(r *http.Request) (time.Duration, error) {
+	return parameter(r, "catch-up", maxCatchUp)
+}
+
+func parameter(r *http.Request, name string, most time.Duration) (time.Duration, error) {
+	if !r.URL.Query().Has(name) {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(r.URL.Query().Get(name))
+	if err != nil || d < 0 || d > most {
+		return 0, fmt.Errorf("%s: want a time from 0s to %v, such as 300s", name, most)
+	}
+	return d, nil
+}
+
+func (h *Handler) await(ctx context.Context, wait time.Duration) Verdict {
+	began := time.Now()
 	for {
 		verdict, turn := h.check()
-		if verdict.Safe && turn || ctx.Err() != nil {
+		if verdict.awaitsCatchUp {
+			began = time.Now()
+		}
+		if verdict.Safe && turn || ctx.Err() != nil || time.Since(began) >= wait {
 			return verdict
 		}
 		select {

@@ -199,3 +199,18 @@ func TestBrokersTakeTurns(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitLastsWhileABrokerCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "abc", "abc", "abc").start("b", "disk")
+		for stale, want := range map[bool]time.Duration{false: time.Hour + 30*time.Second, true: 30 * time.Second} {
+			facts := w.facts("a")
+			facts.Stale = stale // as when the whole cluster stops
+			began := time.Now()
+			got := get(&Handler{Facts: func() Facts { return facts }}, "?wait=30s&catch-up=1h")
+			if got.Code != http.StatusServiceUnavailable || time.Since(began) != want {
+				t.Errorf("status %d after %v, want %v", got.Code, time.Since(began), want)
+			}
+		}
+	})
+}

@@ -73,7 +73,7 @@ spec:
     spec:
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
-      terminationGracePeriodSeconds: 345
+      terminationGracePeriodSeconds: 86745
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker
       # would read SHARDSTREAM_... as its own settings.
@@ -144,7 +144,7 @@ spec:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait=300s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait=300s&catch-up=86400s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -155,12 +155,14 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung broker must not get the pod's time for waiting until others have caught up.
+            terminationGracePeriodSeconds: 345
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
-          # no other broker may stop, or shards could lose too many replicas. After 10 minutes,
+          # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays
           # ready if a replica falls behind later.
           readinessProbe:
-            httpGet: {path: /readyz/in-sync, port: admin}
+            httpGet: {path: "/readyz/in-sync?catch-up=86400s", port: admin}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2

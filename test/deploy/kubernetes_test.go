@@ -244,7 +244,8 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	preStop := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second
 	if cmd.name == "broker" {
 		hook := c.Lifecycle.PreStop.HTTPGet
-		if preStop, err = time.ParseDuration(strings.TrimPrefix(hook.Path, "/v1/restart-check?wait=")); err != nil || hook.Port != "admin" {
+		bothWaits := strings.NewReplacer("/v1/restart-check?wait=", "", "&catch-up=", "").Replace(hook.Path) // 300s60s is their sum
+		if preStop, err = time.ParseDuration(bothWaits); err != nil || hook.Port != "admin" {
 			bad("stops without the restart check of the admin port")
 		}
 	}
@@ -425,7 +426,7 @@ func checkProbes(w object, c container) (problems []string) {
 	}
 	ready := "/readyz"
 	if w.Kind == "StatefulSet" {
-		ready = "/readyz/in-sync"
+		ready = "/readyz/in-sync?catch-up=86400s"
 	}
 	if r := c.ReadinessProbe; r == nil || r.HTTPGet.Path != ready || r.HTTPGet.Port != "admin" {
 		bad("its readiness is not %s of the admin port", ready)
@@ -527,7 +528,7 @@ func TestKubernetes(t *testing.T) {
 		{"an unknown key", "podManagementPolicy: Parallel", "podManagmentPolicy: Parallel", "podManagmentPolicy"},
 		{"a word for a number", "  replicas: 3", "  replicas: three", "replicas"},
 		{"minReadySeconds", "  replicas: 3", "  replicas: 3\n  minReadySeconds: 20", "stop all pods at once"},
-		{"ready before its replicas are in sync", "path: /readyz/in-sync", "path: /readyz", "readiness"},
+		{"ready before its replicas are in sync", "/readyz/in-sync?catch-up=86400s", "/readyz", "readiness"},
 		{"an empty field", "  replicas: 3", "  replicas:", "replicas"},
 		{"a required field is missing", "  serviceName: shardstream-broker\n", "", "serviceName"},
 		{"another API version", "apiVersion: apps/v1", "apiVersion: apps/v1beta1", "no schema"},
@@ -545,7 +546,7 @@ func TestKubernetes(t *testing.T) {
 		{"a port that the network policy blocks", "        - {port: raft}\n", "", "opens"},
 		{"killed during the shutdown", "terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 30", "is killed after 30 s"},
 		{"a shutdown longer than the grace period", "--shutdown-timeout=30s", "--shutdown-timeout=60s", "is killed after 45 s"},
-		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 345 s"},
+		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 86745 s"},
 		{"no restart check", "/v1/restart-check?wait=300s", "/healthz", "without the restart check"},
 		{"liveness that depends on the cluster", "path: /healthz", "path: /readyz", "liveness"},
 		{"impatient", "failureThreshold: 6", "failureThreshold: 1", "is killed after 10 s"},

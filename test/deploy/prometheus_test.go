@@ -47,7 +47,7 @@ var words = []string{
 func metrics(t *testing.T) []string {
 	t.Helper()
 	names := slices.Clone(foreign)
-	for _, dir := range []string{"broker", "gateway", "cmd", "admin", "raftfsm"} {
+	for _, dir := range []string{"broker", "gateway", "cmd", "admin", "raftfsm", "internal/bucket"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"net"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"shardstream/broker"
+	"shardstream/broker/restart"
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/tcp"
 )
@@ -90,6 +93,18 @@ func probe(check func() error) http.HandlerFunc {
 			return
 		}
 		w.Write([]byte("ok\n"))
+	}
+}
+
+// catchUpProbe is like probe, and passes the request's limit for a catch-up to the check.
+func catchUpProbe(check func(limit time.Duration) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		limit, err := restart.CatchUpLimit(r)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		probe(func() error { return check(cmp.Or(limit, broker.DefaultCatchUpLimit)) })(w, r)
 	}
 }
 

@@ -138,11 +138,11 @@ func (c *BrokerCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if a != nil {
 		defer a.close()
 		cfg.HTTPAddress = advertisedAddress(c.Advertise, a.address)
-		a.mux.Handle("GET /readyz/in-sync", probe(func() error {
+		a.mux.Handle("GET /readyz/in-sync", catchUpProbe(func(limit time.Duration) error {
 			if err := serves(); err != nil {
 				return err
 			}
-			return opened.Load().CaughtUp()
+			return opened.Load().CaughtUp(limit)
 		}))
 		a.mux.Handle("GET /v1/restart-check", &restart.Handler{Stopping: e.Ctx.Done(), Facts: func() restart.Facts {
 			if node := opened.Load(); node != nil {
@@ -354,7 +354,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 		return cfg, nil
 	case f.ArchiveAfter <= 0:
 		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
-	case f.ArchiveCache < 32<<20:
+	case f.ArchiveCache < minArchiveCache:
 		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
 	case f.ArchiveAfter < stream.RepeatWindow:
 		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")

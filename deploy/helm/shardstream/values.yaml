@@ -41,8 +41,11 @@ broker:
   # Keeps the stored forms of the previous release, so that `helm rollback` works after an update. New
   # features wait for `shardstream cluster upgrade finish`. docs/upgrades.md has the steps.
   holdUpgrade: false
-  # Before a broker stops, it waits this long at most for a moment in which its stop harms no shard.
+  # Before a broker stops, it waits this long for a moment in which its stop harms no shard.
   restartCheckSeconds: 300
+  # How long a rollout or a node drain also waits for a running broker that is catching up. At the
+  # default --catch-up-rate, a day is enough to rebuild about 5 TB.
+  catchUpSeconds: 86400
   # For an archive without keys, set one of these two. The first names your own ServiceAccount. With
   # the second, the chart creates the account shardstream-broker, for example with
   # {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/archive"}.

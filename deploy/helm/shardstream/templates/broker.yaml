@@ -73,9 +73,11 @@ spec:
         prometheus.io/path: /metrics
         {{- include "shardstream.accountChecksum" .Values.broker }}
     spec:
+      {{- /* --reuse-values of an older release has no such value. */}}
+      {{- $catchUp := int (dig "catchUpSeconds" 86400 .Values.broker) }}
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
-      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
+      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds $catchUp 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
       {{- with and .Values.restore.enabled (include "shardstream.account" (list . "backup")) | default (include "shardstream.account" (list . "broker")) }}
       {{- include "shardstream.useAccount" . | nindent 6 }}
@@ -185,7 +187,7 @@ spec:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s&catch-up={{ $catchUp }}s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -196,12 +198,14 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung broker must not get the pod's time for waiting until others have caught up.
+            terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
-          # no other broker may stop, or shards could lose too many replicas. After 10 minutes,
+          # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays
           # ready if a replica falls behind later.
           readinessProbe:
-            httpGet: {path: /readyz/in-sync, port: admin}
+            httpGet: {path: "/readyz/in-sync?catch-up={{ $catchUp }}s", port: admin}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2

@@ -35,6 +35,7 @@ archives:
       - {src: deploy/setup.sh, info: *root}
       - {src: deploy/systemd, info: *root}
       - {src: deploy/prometheus, info: *root}
+      - {src: deploy/proxy, info: *root}
       - {src: deploy/grafana, info: *root}
 
 nfpms:
@@ -64,6 +65,7 @@ nfpms:
       - {src: bin/release/files/share/zsh/site-functions/*, dst: /usr/share/zsh/vendor-completions/, packager: deb}
       - {src: bin/release/files/share/man/man1/*, dst: /usr/share/man/man1/}
       - {src: deploy/setup.sh, dst: /usr/share/shardstream/, file_info: {mode: 0o755}}
+      - {src: deploy/proxy/*, dst: /usr/share/shardstream/proxy/, file_info: *readable}
       - {src: deploy/prometheus/rules.yaml, dst: /usr/share/shardstream/prometheus/, file_info: *readable}
       - {src: deploy/grafana/shardstream.json, dst: /usr/share/shardstream/grafana/, file_info: *readable}
       # Slim systems drop /usr/share/doc at the installation, so the licences are elsewhere.
@@ -73,6 +75,7 @@ nfpms:
       # rpm removes only the directories that it owns.
       - {dst: /etc/shardstream, type: dir}
       - {dst: /usr/share/shardstream, type: dir}
+      - {dst: /usr/share/shardstream/proxy, type: dir}
       - {dst: /usr/share/shardstream/prometheus, type: dir}
       - {dst: /usr/share/shardstream/grafana, type: dir}
       - {dst: /usr/share/licenses/shardstream, type: dir}

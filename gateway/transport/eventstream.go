@@ -104,6 +104,7 @@ type Events struct {
 func (s *Server) serveEvents(w http.ResponseWriter, e *Events) {
 	h := w.Header()
 	h["Content-Type"] = []string{contentTypeEventStream}
+	h["X-Accel-Buffering"] = []string{"no"} // nginx would hold events back until its buffer is full
 	ew := &EventWriter{
 		server: s, w: w, rc: http.NewResponseController(w),
 		// Allow for the silence between frames, because HTTP/2 resets even an idle

@@ -62,6 +62,7 @@ func suites() []suite {
 		part("test-outside", "statefulset", ""),
 		{name: "packages", command: "make test-outside ONLY=dist", proof: goTestPassed},
 		part("test-outside", "hosts", ""),
+		part("test-outside", "proxies", ""),
 		part("test-outside", "arm64", ""),
 		part("test-long", "floods", ""),
 		{name: "disasters", command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},

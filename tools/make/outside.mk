@@ -77,3 +77,9 @@ $(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
 test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/tree-$(PREVIOUS))
 	SHARDSTREAM_BEFORE=$(word 2,$^) SHARDSTREAM_BEFORE_TREE=$(word 3,$^) \
 	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/($(RUN))'
+
+# Needs Debian's packages nginx and haproxy.
+## Run the shipped configurations of nginx and HAProxy in front of two gateways.
+test-outside.proxies:
+	$(GO) list -deps -test ./cmd/shardstream ./test/cluster >/dev/null # downloads the modules
+	SHARDSTREAM_PROXIES=1 PATH="$$PATH:/usr/sbin" $(OWN_NETWORK) $(GO) test -v -count=1 -parallel 4 -run TestProxies ./test/cluster

@@ -65,6 +65,8 @@ func suites() []suite {
 		part("test-outside", "proxies", ""),
 		part("test-outside", "arm64", ""),
 		part("test-long", "floods", ""),
+		part("test-long", "links", ""),
+		part("test-long", "overload", ""),
 		{name: "disasters", command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},
 		part("test-long", "aging", ""),
 		{

@@ -401,6 +401,7 @@ func (w *world) wait(d time.Duration) {
 // must accept a put, no committed record may be lost, and all replicas must
 // catch up.
 func (w *world) heal() {
+	clear(w.slow)
 	for _, n := range w.nodes {
 		n.disk.hangs, n.disk.full = 0, false
 	}

@@ -52,7 +52,15 @@ func (w *world) moves() []move {
 	if w.Two {
 		moves = append(moves, move{1, w.changeSetting}, move{1, func() { w.addReplicaOn(w.anyShard(), w.anyNode()) }}, move{3, w.rush})
 	}
+	if w.Slow {
+		moves = append(moves, move{2, w.chooseSlow})
+	}
 	return moves
+}
+
+func (w *world) chooseSlow() {
+	w.slow = map[stream.NodeID]bool{w.anyNode().id: w.chance(70), w.anyNode().id: w.chance(30)}
+	w.logf("slow: %v", w.slow)
 }
 
 func (w *world) anyNode() *node { return w.nodes[w.rng.IntN(len(w.nodes))] }

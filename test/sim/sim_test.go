@@ -39,6 +39,15 @@ func TestSchedulesWithTwo(t *testing.T) {
 	runSchedules(t, 20_000, withTwo(options), func(c Counts) int { return min(c.Acked, c.Fetches, c.SpareChanges, c.Losses) })
 }
 
+// TestSchedulesWithSlowNodes checks that no finding about slow nodes, right or wrong, costs a record.
+func TestSchedulesWithSlowNodes(t *testing.T) {
+	runSchedules(t, 10_000, func(seed uint64) Options {
+		o := options(seed)
+		o.Slow, o.Two = true, seed%5 == 0
+		return o
+	}, func(c Counts) int { return min(c.Acked, c.Elections, c.InSyncChanges) })
+}
+
 func withTwo(options func(seed uint64) Options) func(seed uint64) Options {
 	return func(seed uint64) Options {
 		o := options(seed)

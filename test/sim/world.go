@@ -29,7 +29,9 @@ type Options struct {
 	Reshards             int           // limit on splits and merges
 	Queue                *QueueOptions // nil for a run without a queue
 	// Two starts the brokers with --acknowledge two, and adds moves that change the setting.
-	Two   bool
+	Two bool
+	// Slow adds a move that declares any node slow, or well again.
+	Slow  bool
 	Trace bool
 }
 
@@ -48,6 +50,7 @@ type world struct {
 	catchUpBusy bool
 	// alarms counts the alarms about each node once a disk has lost writes. While it is nil, an alarm is a violation.
 	alarms map[stream.NodeID]int
+	slow   map[stream.NodeID]bool
 
 	states    []*metadata.State // the metadata after each command, oldest first
 	proposals []*pb.Command     // commands that raft has not committed yet

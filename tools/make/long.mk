@@ -20,6 +20,16 @@ test-long.disasters:
 	SHARDSTREAM_ROUNDS=$(ROUNDS) $(OWN_NETWORK) test/with_s3.sh $(GO) test -v -count=1 -timeout 60m \
 	  -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
+# Needs root. SHARDSTREAM_MINUTES shortens the three runs without a fault.
+## Measure the recovery from slow, lossy and cut links, and check for false alarms (40 minutes).
+test-long.links:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestLinks.*$(RUN)' ./test/cluster
+
+# Needs root and the memory controller of cgroups.
+## Overload servers that have the chart's memory limits with readers.
+test-long.overload:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run 'TestOverload' ./test/cluster
+
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
 ## Flood the API without a key, and print memory and the latency of good clients (two minutes).
 test-long.floods:

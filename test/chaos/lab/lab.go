@@ -241,7 +241,7 @@ func (l *Lab) Majority(gateway int, except func(node string) bool) bool {
 			up++
 		}
 	}
-	return 2*up > len(l.Brokers) && l.Gateways[gateway].Active()
+	return 2*up > len(l.Brokers) && l.Gateways[gateway].Active() && l.Network.Connected(l.Clients, l.Gateways[gateway].Host)
 }
 
 // Endpoint returns the URL of a gateway for processes on the clients' host.

@@ -71,6 +71,7 @@ type Host struct {
 	tap     *os.File // the switch's end of the connection
 	queue   *queue   // frames on their way to this host
 	ports   sync.WaitGroup
+	in, out wire // guarded by network.mu
 }
 
 // AddHost creates a host and connects it to the switch.
@@ -214,6 +215,13 @@ func (n *Network) Both(a, b *Host, r Rule) {
 	n.Set(b, a, r)
 }
 
+// Narrow limits all traffic of a host to some bytes per second in each direction, as its own link would.
+func (n *Network) Narrow(h *Host, rate int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h.in.rate, h.out.rate = rate, rate
+}
+
 // Connected reports whether the link between two hosts is uncut in both directions.
 func (n *Network) Connected(a, b *Host) bool {
 	n.mu.Lock()
@@ -226,6 +234,9 @@ func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.rules)
+	for _, h := range n.hosts {
+		h.in, h.out = wire{}, wire{}
+	}
 }
 
 // Close disconnects all hosts. Their processes must have ended.

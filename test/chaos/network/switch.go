@@ -87,10 +87,35 @@ func (n *Network) passLocked(from int, to *Host, frame []byte) {
 			delay += time.Duration(n.noise.Int64N(int64(r.Jitter)))
 		}
 	}
-	if !to.queue.put(from, frame, delay, r) {
+	leaves, sent := n.hosts[from].out.pass(len(frame))
+	if !sent {
 		n.Dropped++
 		return
 	}
+	arrives, received := to.in.pass(len(frame))
+	if !received || !to.queue.put(from, frame, delay+leaves+arrives, r) {
+		n.Dropped++
+		return
+	}
+}
+
+// A wire is one direction of a host's own link.
+type wire struct {
+	rate   int // bytes per second; 0: no limit
+	freeAt time.Time
+}
+
+// pass returns how long a frame waits for the wire, or false if that would exceed half of maxWait.
+func (w *wire) pass(bytes int) (time.Duration, bool) {
+	if w.rate == 0 {
+		return 0, true
+	}
+	wait := max(0, time.Until(w.freeAt))
+	if wait > maxWait/2 {
+		return 0, false
+	}
+	w.freeAt = time.Now().Add(wait + time.Duration(bytes)*time.Second/time.Duration(w.rate))
+	return wait, true
 }
 
 // deliver passes frames to the host when they are due, until the host is closed.

@@ -200,6 +200,10 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 	}
 	reshards := rand.New(rand.NewPCG(seed, 2))
 	w.Reshard = func(ctx context.Context) error { return clients.Reshard(ctx, reshards, 2, 3*int(cfg.Shards)) }
+	w.Acknowledged = func() int {
+		_, acknowledged, _ := clients.Counts()
+		return acknowledged
+	}
 	w.Pause = func(on bool) {
 		condition.setIdle(on)
 		clients.Pause(on)

@@ -64,6 +64,8 @@ type World struct {
 	Reshard func(ctx context.Context) error
 	// Pause pauses the writers, or resumes them.
 	Pause func(on bool)
+	// Acknowledged returns the number of acknowledged records so far.
+	Acknowledged func() int
 
 	*condition
 	watcher *verdict.Watcher
@@ -215,7 +217,7 @@ func (w *World) startGateway(ctx context.Context, g *lab.Process) error {
 // likely to find bugs come first.
 func Nemeses() []Nemesis {
 	all := slices.Concat(fileNemeses(), lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
-	all = append(all, mappingNemeses()...)
+	all = slices.Concat(all, grayNemeses(), mappingNemeses())
 	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
 }
 

@@ -97,7 +97,7 @@ func serverGroups(own ...cli.Group) []cli.Group {
 		{
 			Title: "Storage and replication",
 			Names: "node-id hold-upgrade acknowledge leaders tail-cache journal-budget disk-* scrub-interval replace-after catch-up-rate " +
-				"auto-rebalance",
+				"auto-rebalance avoid-slow-brokers",
 		},
 		{Title: "Requests and shutdown", Names: "request-timeout max-in-flight shutdown-*"},
 		{Title: forTests, Names: testFlags},

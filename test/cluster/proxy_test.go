@@ -38,7 +38,7 @@ func TestProxies(t *testing.T) {
 				proctest.CreateStream(t, k, stream, 1)
 				checkLargestRequest(t, k)
 				checkFanOutAndLongPoll(t, k)
-				checkRollingRestart(t, k, gateways)
+				checkRollingRestart(t, k, gateways, file == "haproxy.cfg")
 			})
 		}
 	}
@@ -108,19 +108,30 @@ func checkFanOutAndLongPoll(t *testing.T, k *kinesis.Client) {
 			break
 		}
 	}
-	arn := QUEUE
-	_, err := k.ReceiveQueueRecords(t.Context(), &kinesis.ReceiveQueueRecordsInput{QueueARN: arn, WaitTimeSeconds: new(int32(20))})
-	must(t, err)
+	arn := succeed(t, k.CreateQueue, &kinesis.CreateQueueInput{
+		QueueName: new("q"), StreamConfigurationList: []types.QueueStreamConfiguration{{
+			StreamARN: proctest.AwaitActive(t, k, stream).StreamARN, StartingPosition: &types.QueueStartingPosition{Type: "LATEST"},
+		}},
+	}).QueueDescription.QueueARN
+	proctest.Eventually(t, func() error { // until the queue is active
+		_, err := k.ReceiveQueueRecords(t.Context(), &kinesis.ReceiveQueueRecordsInput{QueueARN: arn, WaitTimeSeconds: new(int32(20))})
+		return err
+	})
 }
 
-func checkRollingRestart(t *testing.T, k *kinesis.Client, gateways []*process) {
+// checkRollingRestart wants no failure. Without health checks, a connection can arrive just as a gateway closes its port.
+func checkRollingRestart(t *testing.T, k *kinesis.Client, gateways []*process, checksHealth bool) {
 	restarting, done := context.WithCancel(t.Context())
 	defer done()
 	var writers errgroup.Group
 	for range 2 {
 		writers.Go(func() (err error) {
-			for err == nil && restarting.Err() == nil {
+			for resets := 0; err == nil && restarting.Err() == nil; {
 				err = putSmall(t.Context(), k, stream)
+				if !checksHealth && resets < len(gateways) && strings.Contains(fmt.Sprint(err), "StatusCode: 502") {
+					t.Log("an SDK would retry:", err)
+					resets, err = resets+1, nil
+				}
 			}
 			return err
 		})

@@ -563,9 +563,11 @@ type NodeStatusResponse struct {
 	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
 	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
-	Disk           *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                            // only if the request has replicas; absent if the node's release is older
-	Placement      *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                                  // only from the raft leader, once it knows the disks
-	LeadersStatus  *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"`     // only from the raft leader; absent on a lone node, and if its release is older
+	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`
+	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                // those that have called in the last seconds
+	Disk           *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
+	Placement      *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
+	LeadersStatus  *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -796,6 +798,20 @@ func (x *NodeStatusResponse) GetAlarms() []*Alarm {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetSlowBrokers() []*SlowBroker {
+	if x != nil {
+		return x.SlowBrokers
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetGateways() []*GatewayReport {
+	if x != nil {
+		return x.Gateways
+	}
+	return nil
+}
+
 func (x *NodeStatusResponse) GetDisk() *DiskStatus {
 	if x != nil {
 		return x.Disk
@@ -903,16 +919,19 @@ func (x *LeadersStatus) GetGathersInMs() int64 {
 }
 
 type ArchiveStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                                  // why the node can't use the archive; empty if it can
-	BehindMs      int64                  `protobuf:"varint,2,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"`               // how long the upload of the node's oldest record is overdue
-	Location      string                 `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`                                // its --archive; empty without that flag, and if the node's release is older
-	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`                                   // the other brokers have seen the node's newest stamp
-	Waiting       string                 `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                                  // why the node postpones its uploads, although nothing has failed
-	OtherClusters []string               `protobuf:"bytes,6,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"` // ids of the other clusters that have lately written to the location
-	ReadProblem   string                 `protobuf:"bytes,7,opt,name=read_problem,json=readProblem,proto3" json:"read_problem,omitempty"`       // why a reader has not got archived records within the last minute
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Problem           string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`                                               // why the node can't use the archive; empty if it can
+	BehindMs          int64                  `protobuf:"varint,2,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"`                            // how long the upload of the node's oldest record is overdue
+	Location          string                 `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`                                             // its --archive; empty without that flag, and if the node's release is older
+	Shared            bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`                                                // the other brokers have seen the node's newest stamp
+	Waiting           string                 `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                                               // why the node postpones its uploads, although nothing has failed
+	OtherClusters     []string               `protobuf:"bytes,6,rep,name=other_clusters,json=otherClusters,proto3" json:"other_clusters,omitempty"`              // ids of the other clusters that have lately written to the location
+	ReadProblem       string                 `protobuf:"bytes,7,opt,name=read_problem,json=readProblem,proto3" json:"read_problem,omitempty"`                    // why a reader has not got archived records within the last minute
+	RepeatedDownloads uint32                 `protobuf:"varint,8,opt,name=repeated_downloads,json=repeatedDownloads,proto3" json:"repeated_downloads,omitempty"` // of chunks that the caches could not keep, within the last minute
+	ReaderWaitMs      int64                  `protobuf:"varint,9,opt,name=reader_wait_ms,json=readerWaitMs,proto3" json:"reader_wait_ms,omitempty"`              // the longest time for which a shard's readers have now been waiting for a download
+	ReaderWaitShard   string                 `protobuf:"bytes,10,opt,name=reader_wait_shard,json=readerWaitShard,proto3" json:"reader_wait_shard,omitempty"`     // that shard, as operators know it
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ArchiveStatus) Reset() {
@@ -990,6 +1009,27 @@ func (x *ArchiveStatus) GetOtherClusters() []string {
 func (x *ArchiveStatus) GetReadProblem() string {
 	if x != nil {
 		return x.ReadProblem
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetRepeatedDownloads() uint32 {
+	if x != nil {
+		return x.RepeatedDownloads
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetReaderWaitMs() int64 {
+	if x != nil {
+		return x.ReaderWaitMs
+	}
+	return 0
+}
+
+func (x *ArchiveStatus) GetReaderWaitShard() string {
+	if x != nil {
+		return x.ReaderWaitShard
 	}
 	return ""
 }
@@ -2200,7 +2240,7 @@ var File_shardstream_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a shardstream/v1/replication.proto\"C\n" +
+	"\x1cshardstream/v1/cluster.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a shardstream/v1/replication.proto\"C\n" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
@@ -2235,8 +2275,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xb2\n" +
-	"\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xac\v\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2270,7 +2309,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\rheld_since_ms\x18# \x01(\x03R\vheldSinceMs\x12A\n" +
 	"\x0funlisted_copies\x18$ \x03(\v2\x18.shardstream.v1.KeepCopyR\x0eunlistedCopies\x12%\n" +
 	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
-	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12.\n" +
+	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12=\n" +
+	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x129\n" +
+	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
 	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
@@ -2280,7 +2321,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x04busy\x18\x03 \x01(\rR\x04busy\x12\x18\n" +
 	"\acalming\x18\x04 \x01(\rR\acalming\x12\x14\n" +
 	"\x05large\x18\x05 \x01(\rR\x05large\x12\"\n" +
-	"\rgathers_in_ms\x18\x06 \x01(\x03R\vgathersInMs\"\xde\x01\n" +
+	"\rgathers_in_ms\x18\x06 \x01(\x03R\vgathersInMs\"\xdf\x02\n" +
 	"\rArchiveStatus\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1b\n" +
 	"\tbehind_ms\x18\x02 \x01(\x03R\bbehindMs\x12\x1a\n" +
@@ -2288,7 +2329,11 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\tR\awaiting\x12%\n" +
 	"\x0eother_clusters\x18\x06 \x03(\tR\rotherClusters\x12!\n" +
-	"\fread_problem\x18\a \x01(\tR\vreadProblem\"\xd3\x01\n" +
+	"\fread_problem\x18\a \x01(\tR\vreadProblem\x12-\n" +
+	"\x12repeated_downloads\x18\b \x01(\rR\x11repeatedDownloads\x12$\n" +
+	"\x0ereader_wait_ms\x18\t \x01(\x03R\freaderWaitMs\x12*\n" +
+	"\x11reader_wait_shard\x18\n" +
+	" \x01(\tR\x0freaderWaitShard\"\xd3\x01\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
@@ -2465,10 +2510,12 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*Broker)(nil),               // 32: shardstream.v1.Broker
 	(*MetadataCheck)(nil),        // 33: shardstream.v1.MetadataCheck
 	(*KeepCopy)(nil),             // 34: shardstream.v1.KeepCopy
-	(*DiskStatus)(nil),           // 35: shardstream.v1.DiskStatus
-	(*PlacementStatus)(nil),      // 36: shardstream.v1.PlacementStatus
-	(*ReplicaRef)(nil),           // 37: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 38: shardstream.v1.EpochStart
+	(*SlowBroker)(nil),           // 35: shardstream.v1.SlowBroker
+	(*GatewayReport)(nil),        // 36: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 37: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 38: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 39: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 40: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	27, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -2486,41 +2533,43 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	33, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
 	34, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
 	24, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	35, // 15: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
-	36, // 16: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
-	9,  // 17: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	12, // 18: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	12, // 19: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 20: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 21: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	37, // 22: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 23: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 24: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	38, // 25: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 26: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	37, // 27: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 28: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 29: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	37, // 30: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 31: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 32: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 33: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 34: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 35: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 36: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 37: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 38: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 39: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 40: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 41: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 42: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 43: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 44: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	38, // [38:45] is the sub-list for method output_type
-	31, // [31:38] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	35, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
+	36, // 16: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
+	37, // 17: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	38, // 18: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	9,  // 19: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	12, // 20: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	12, // 21: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 22: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 23: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	39, // 24: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 25: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 26: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	40, // 27: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 28: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	39, // 29: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 30: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 31: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	39, // 32: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 33: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 34: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 35: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 36: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 37: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 38: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 39: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 40: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 41: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 42: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 43: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 44: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 45: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 46: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	40, // [40:47] is the sub-list for method output_type
+	33, // [33:40] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2531,6 +2580,7 @@ func file_shardstream_v1_cluster_proto_init() {
 	file_shardstream_v1_command_proto_init()
 	file_shardstream_v1_disk_proto_init()
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_paths_proto_init()
 	file_shardstream_v1_replication_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -880,7 +880,10 @@ type ReadRequest struct {
 	ForQueue   bool                   `protobuf:"varint,5,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"` // the read does not count against the shard's limits (Q10)
 	// The flags of a batch that the reader knows. All readers know encryption. The broker unpacks
 	// a batch with another flag, or fails if it can't.
-	KnownFlags    uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
+	KnownFlags uint32 `protobuf:"varint,6,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"`
+	// The largest first batch, decompressed, for which the reader has memory; 0: any. Older brokers ignore it.
+	MaxBatchBytes uint32 `protobuf:"varint,7,opt,name=max_batch_bytes,json=maxBatchBytes,proto3" json:"max_batch_bytes,omitempty"`
+	Repeated      bool   `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"` // after a response with needs_bytes, which has counted as the call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -957,6 +960,20 @@ func (x *ReadRequest) GetKnownFlags() uint32 {
 	return 0
 }
 
+func (x *ReadRequest) GetMaxBatchBytes() uint32 {
+	if x != nil {
+		return x.MaxBatchBytes
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
 type ReadResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Error  ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
@@ -969,7 +986,9 @@ type ReadResponse struct {
 	HighWatermark uint64   `protobuf:"varint,5,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`   // offset after the last committed record
 	LastArrivalMs int64    `protobuf:"varint,6,opt,name=last_arrival_ms,json=lastArrivalMs,proto3" json:"last_arrival_ms,omitempty"` // arrival of the last committed record; 0 if none
 	// The leader is new, and its high watermark may still be too low.
-	Settling      bool `protobuf:"varint,7,opt,name=settling,proto3" json:"settling,omitempty"`
+	Settling      bool   `protobuf:"varint,7,opt,name=settling,proto3" json:"settling,omitempty"`
+	NeedsBytes    uint32 `protobuf:"varint,8,opt,name=needs_bytes,json=needsBytes,proto3" json:"needs_bytes,omitempty"` // the first batch has this size, above max_batch_bytes; no other field is set
+	Reason        uint32 `protobuf:"varint,9,opt,name=reason,proto3" json:"reason,omitempty"`                           // the error's stream.Reason
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1053,14 +1072,31 @@ func (x *ReadResponse) GetSettling() bool {
 	return false
 }
 
+func (x *ReadResponse) GetNeedsBytes() uint32 {
+	if x != nil {
+		return x.NeedsBytes
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
+}
+
 type TailRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Shard        *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	Offset       uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`                                   // first offset wanted
 	MaxSilenceMs uint32                 `protobuf:"varint,3,opt,name=max_silence_ms,json=maxSilenceMs,proto3" json:"max_silence_ms,omitempty"` // maximum time between two events; 0: no limit
 	// The consumer's subscription. Absent: the reader is no consumer, and has no limits.
-	Subscription  *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
-	KnownFlags    uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
+	Subscription *Subscription `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	KnownFlags   uint32        `protobuf:"varint,5,opt,name=known_flags,json=knownFlags,proto3" json:"known_flags,omitempty"` // as in ReadRequest
+	// The stored bytes for which the reader has memory, in one event and in all events; 0: any. Older brokers ignore them.
+	MaxEventBytes uint32 `protobuf:"varint,6,opt,name=max_event_bytes,json=maxEventBytes,proto3" json:"max_event_bytes,omitempty"`
+	MaxTotalBytes uint32 `protobuf:"varint,7,opt,name=max_total_bytes,json=maxTotalBytes,proto3" json:"max_total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1126,6 +1162,20 @@ func (x *TailRequest) GetSubscription() *Subscription {
 func (x *TailRequest) GetKnownFlags() uint32 {
 	if x != nil {
 		return x.KnownFlags
+	}
+	return 0
+}
+
+func (x *TailRequest) GetMaxEventBytes() uint32 {
+	if x != nil {
+		return x.MaxEventBytes
+	}
+	return 0
+}
+
+func (x *TailRequest) GetMaxTotalBytes() uint32 {
+	if x != nil {
+		return x.MaxTotalBytes
 	}
 	return 0
 }
@@ -1222,8 +1272,10 @@ type TailEvent struct {
 	LastArrivalMs int64    `protobuf:"varint,4,opt,name=last_arrival_ms,json=lastArrivalMs,proto3" json:"last_arrival_ms,omitempty"`
 	// The shard is closed, and there are no records after this event (I21). It is the
 	// last event.
-	Ended         bool `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
-	Settling      bool `protobuf:"varint,6,opt,name=settling,proto3" json:"settling,omitempty"` // as in ReadResponse
+	Ended    bool `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
+	Settling bool `protobuf:"varint,6,opt,name=settling,proto3" json:"settling,omitempty"` // as in ReadResponse
+	// The next batch has about this size, which exceeds a limit of the request. No event follows: the reader calls again.
+	NeedsBytes    uint32 `protobuf:"varint,7,opt,name=needs_bytes,json=needsBytes,proto3" json:"needs_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1298,6 +1350,13 @@ func (x *TailEvent) GetSettling() bool {
 		return x.Settling
 	}
 	return false
+}
+
+func (x *TailEvent) GetNeedsBytes() uint32 {
+	if x != nil {
+		return x.NeedsBytes
+	}
+	return 0
 }
 
 type LocateRequest struct {
@@ -1389,7 +1448,8 @@ type LocateResponse struct {
 	Error         ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
 	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
 	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	Number        string                 `protobuf:"bytes,4,opt,name=number,proto3" json:"number,omitempty"` // for AT_OFFSET: a sequence number at and after which a reader gets this offset
+	Number        string                 `protobuf:"bytes,4,opt,name=number,proto3" json:"number,omitempty"`  // for AT_OFFSET: a sequence number at and after which a reader gets this offset
+	Reason        uint32                 `protobuf:"varint,5,opt,name=reason,proto3" json:"reason,omitempty"` // the error's stream.Reason
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1450,6 +1510,13 @@ func (x *LocateResponse) GetNumber() string {
 		return x.Number
 	}
 	return ""
+}
+
+func (x *LocateResponse) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
 }
 
 type ProgressRequest struct {
@@ -2190,7 +2257,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"baseOffset\x12\x1d\n" +
 	"\n" +
 	"arrival_ms\x18\x04 \x01(\x03R\tarrivalMs\x12\x1a\n" +
-	"\badmitted\x18\x05 \x01(\rR\badmitted\"\xd1\x01\n" +
+	"\badmitted\x18\x05 \x01(\rR\badmitted\"\x95\x02\n" +
 	"\vReadRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1f\n" +
@@ -2199,7 +2266,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x1b\n" +
 	"\tfor_queue\x18\x05 \x01(\bR\bforQueue\x12\x1f\n" +
 	"\vknown_flags\x18\x06 \x01(\rR\n" +
-	"knownFlags\"\xf9\x01\n" +
+	"knownFlags\x12&\n" +
+	"\x0fmax_batch_bytes\x18\a \x01(\rR\rmaxBatchBytes\x12\x1a\n" +
+	"\brepeated\x18\b \x01(\bR\brepeated\"\xb2\x02\n" +
 	"\fReadResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -2207,39 +2276,47 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\tlog_start\x18\x04 \x01(\x04R\blogStart\x12%\n" +
 	"\x0ehigh_watermark\x18\x05 \x01(\x04R\rhighWatermark\x12&\n" +
 	"\x0flast_arrival_ms\x18\x06 \x01(\x03R\rlastArrivalMs\x12\x1a\n" +
-	"\bsettling\x18\a \x01(\bR\bsettling\"\xde\x01\n" +
+	"\bsettling\x18\a \x01(\bR\bsettling\x12\x1f\n" +
+	"\vneeds_bytes\x18\b \x01(\rR\n" +
+	"needsBytes\x12\x16\n" +
+	"\x06reason\x18\t \x01(\rR\x06reason\"\xae\x02\n" +
 	"\vTailRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12$\n" +
 	"\x0emax_silence_ms\x18\x03 \x01(\rR\fmaxSilenceMs\x12@\n" +
 	"\fsubscription\x18\x04 \x01(\v2\x1c.shardstream.v1.SubscriptionR\fsubscription\x12\x1f\n" +
 	"\vknown_flags\x18\x05 \x01(\rR\n" +
-	"knownFlags\"\x99\x01\n" +
+	"knownFlags\x12&\n" +
+	"\x0fmax_event_bytes\x18\x06 \x01(\rR\rmaxEventBytes\x12&\n" +
+	"\x0fmax_total_bytes\x18\a \x01(\rR\rmaxTotalBytes\"\x99\x01\n" +
 	"\fSubscription\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\tR\bconsumer\x12,\n" +
 	"\x12consumer_created_s\x18\x02 \x01(\x03R\x10consumerCreatedS\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x18\n" +
 	"\aresumed\x18\x04 \x01(\bR\aresumed\x12\x15\n" +
-	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\"\xc3\x01\n" +
+	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\"\xe4\x01\n" +
 	"\tTailEvent\x12\x18\n" +
 	"\abatches\x18\x01 \x03(\fR\abatches\x12\x1b\n" +
 	"\tlog_start\x18\x02 \x01(\x04R\blogStart\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04R\rhighWatermark\x12&\n" +
 	"\x0flast_arrival_ms\x18\x04 \x01(\x03R\rlastArrivalMs\x12\x14\n" +
 	"\x05ended\x18\x05 \x01(\bR\x05ended\x12\x1a\n" +
-	"\bsettling\x18\x06 \x01(\bR\bsettling\"\xda\x01\n" +
+	"\bsettling\x18\x06 \x01(\bR\bsettling\x12\x1f\n" +
+	"\vneeds_bytes\x18\a \x01(\rR\n" +
+	"needsBytes\"\xda\x01\n" +
 	"\rLocateRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x124\n" +
 	"\bposition\x18\x02 \x01(\x0e2\x18.shardstream.v1.PositionR\bposition\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
 	"\biterator\x18\x04 \x01(\bR\biterator\x12\x16\n" +
 	"\x06number\x18\x05 \x01(\tR\x06number\x12\x16\n" +
-	"\x06offset\x18\x06 \x01(\x04R\x06offset\"\x89\x01\n" +
+	"\x06offset\x18\x06 \x01(\x04R\x06offset\"\xa1\x01\n" +
 	"\x0eLocateResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x16\n" +
-	"\x06number\x18\x04 \x01(\tR\x06number\"\x83\x01\n" +
+	"\x06number\x18\x04 \x01(\tR\x06number\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\rR\x06reason\"\x83\x01\n" +
 	"\x0fProgressRequest\x125\n" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +

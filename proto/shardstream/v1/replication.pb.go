@@ -1741,6 +1741,7 @@ type Beat struct {
 	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
 	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"`    // too little room for moves that no operator has asked for
 	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"`    // the sender's release calls ReportDisk
+	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`             // the sender's network link is far slower than those of its peers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1862,6 +1863,13 @@ func (x *Beat) GetDiskCrowded() bool {
 func (x *Beat) GetReportsDisk() bool {
 	if x != nil {
 		return x.ReportsDisk
+	}
+	return false
+}
+
+func (x *Beat) GetLinkSlow() bool {
+	if x != nil {
+		return x.LinkSlow
 	}
 	return false
 }
@@ -2557,7 +2565,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xa1\x03\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xbe\x03\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2573,7 +2581,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	" \x01(\x04R\fjournalFrame\x12.\n" +
 	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\x12!\n" +
 	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12!\n" +
-	"\freports_disk\x18\r \x01(\bR\vreportsDisk\"[\n" +
+	"\freports_disk\x18\r \x01(\bR\vreportsDisk\x12\x1b\n" +
+	"\tlink_slow\x18\x0e \x01(\bR\blinkSlow\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -12,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kms/types"
 	"github.com/aws/smithy-go"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
 	"shardstream/stream"
 )
@@ -31,15 +31,11 @@ const AWSEndpoint = "aws"
 // region is empty, OpenAWS takes it from the environment or the profile. AWS needs a
 // region, a URL does not. OpenAWS does not connect to the service.
 func OpenAWS(ctx context.Context, endpoint, region string) (*AWS, error) {
-	options := []func(*config.LoadOptions) error{
-		config.WithRegion(region),
-		// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
-		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) }),
-	}
+	options := []func(*config.LoadOptions) error{config.WithRegion(region)}
 	if endpoint != AWSEndpoint {
 		options = append(options, config.WithDefaultRegion("us-east-1")) // the SDK needs a region for signing, and to find STS
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, options...)
+	cfg, err := awsconfig.Load(ctx, options...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}

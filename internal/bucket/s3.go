@@ -18,6 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"shardstream/internal/awsconfig"
 )
 
 const (
@@ -82,13 +84,11 @@ func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
 	options := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(client), config.WithRegion(c.Region),
 		config.WithDefaultRegion("us-east-1"), // the SDK needs a region for signing, and to find STS
-		// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
-		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) }),
 	}
 	if c.AccessKey != "" {
 		options = append(options, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, "")))
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, options...)
+	cfg, err := awsconfig.Load(ctx, options...)
 	if err != nil {
 		return cfg, fmt.Errorf("cannot read the AWS configuration: %w", err)
 	}

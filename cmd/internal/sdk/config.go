@@ -9,15 +9,17 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	endpoints "github.com/aws/smithy-go/endpoints"
+
+	"shardstream/internal/awsconfig"
 )
 
-// LoadConfig is like config.LoadDefaultConfig, but roles are assumed at AWS_ENDPOINT_URL or the profile's
+// LoadConfig is like awsconfig.Load, but roles are assumed at AWS_ENDPOINT_URL or the profile's
 // endpoint_url, as in the AWS CLI. The SDK reads these only after it has made its client of STS, and
 // would send a web identity's token to AWS.
 func LoadConfig(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
 	late := new(lateEndpoint)
 	resolveLate := func(o *sts.Options) { o.EndpointResolverV2 = late }
-	cfg, err := config.LoadDefaultConfig(ctx, append(options,
+	cfg, err := awsconfig.Load(ctx, append(options,
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
 			if client, ok := o.Client.(*sts.Client); ok {
 				o.Client = sts.New(client.Options(), resolveLate)

@@ -12,6 +12,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/values"
 )
 
@@ -24,10 +25,10 @@ type Profile struct {
 
 // LoadProfile reads a profile from AWS's files. It makes no calls.
 func LoadProfile(name string) (Profile, error) {
-	file := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename())
+	file, credentials := awsconfig.Files()
 	shared, err := config.LoadSharedConfigProfile(context.Background(), name, func(o *config.LoadSharedConfigOptions) {
 		o.ConfigFiles = []string{file}
-		o.CredentialsFiles = []string{cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())}
+		o.CredentialsFiles = []string{credentials}
 	})
 	if _, missing := errors.AsType[config.SharedConfigProfileNotExistError](err); missing {
 		return Profile{}, fmt.Errorf("%s has no section [profile %s]", file, name)
@@ -73,5 +74,8 @@ func profileOptions(name string) ([]func(*config.LoadOptions) error, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ca_bundle of profile %s: %w", name, err)
 	}
-	return append(options, config.WithCustomCABundle(bytes.NewReader(values.TextOf(bundle)))), nil
+	return append(options, func(o *config.LoadOptions) error {
+		o.CustomCABundle = bytes.NewReader(values.TextOf(bundle)) // each reload needs a new reader
+		return nil
+	}), nil
 }

@@ -1,0 +1,152 @@
+// Package awsconfig loads AWS's configuration for every feature that calls an AWS-compatible service. Its credentials
+// follow changes of AWS's credentials and config files.
+package awsconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
+)
+
+// rotationWindow is how long after a rotation a request with the previous key can still be in flight.
+const rotationWindow = time.Minute
+
+// Files returns the paths of AWS's config file and credentials file.
+func Files() (configFile, credentialsFile string) {
+	return cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename()),
+		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())
+}
+
+// Load is like config.LoadDefaultConfig, and the result's provider is a *Credentials. Each reload applies the options again.
+func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
+	// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
+	early := config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) })
+	c := &Credentials{options: append(slices.Clone(options), early)}
+	c.paths[0], c.paths[1] = Files()
+	c.versions = c.stat()
+	cfg, err := config.LoadDefaultConfig(ctx, c.options...)
+	if err != nil {
+		return cfg, c.withEncoding(err)
+	}
+	c.current = cfg.Credentials
+	cfg.Credentials = c
+	return cfg, nil
+}
+
+// Credentials is a provider that loads the configuration again when one of AWS's files has changed.
+type Credentials struct {
+	options []func(*config.LoadOptions) error
+	paths   [2]string
+
+	mu        sync.Mutex     // guards the fields below
+	versions  [2]os.FileInfo // nil for a missing file
+	current   aws.CredentialsProvider
+	loadedAt  time.Time
+	rotatedAt time.Time
+	problem   error
+}
+
+// Retrieve returns the credentials of the latest usable configuration.
+func (c *Credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	keys, err := c.refresh().Retrieve(ctx)
+	if err != nil {
+		return keys, c.withEncoding(err)
+	}
+	return keys, nil
+}
+
+// JustRotated reports whether a request that a server refuses now may have had the previous key.
+func (c *Credentials) JustRotated() bool {
+	c.refresh()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.rotatedAt) < rotationWindow
+}
+
+// Problem returns why the latest change of the files is not in use, or nil.
+func (c *Credentials) Problem() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.problem
+}
+
+func (c *Credentials) refresh() aws.CredentialsProvider {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	versions := c.stat()
+	mayHavePassed := c.problem != nil && time.Since(c.loadedAt) >= time.Second // a file may have got its owner late
+	if !mayHavePassed && slices.EqualFunc(versions[:], c.versions[:], sameVersion) {
+		return c.current
+	}
+	c.versions, c.loadedAt = versions, time.Now()
+	cfg, err := config.LoadDefaultConfig(context.Background(), c.options...)
+	// A file that is half written or deleted must not give the process another identity.
+	if err == nil && isMachineRole(cfg.Credentials) && !isMachineRole(c.current) {
+		err = errors.New("the profile has no key")
+	}
+	if err != nil {
+		c.problem = fmt.Errorf("AWS's credentials or config file has changed, but the previous key stays in use: %w", c.withEncoding(err))
+		return c.current
+	}
+	c.current, c.rotatedAt, c.problem = cfg.Credentials, time.Now(), nil
+	return c.current
+}
+
+func (c *Credentials) stat() (versions [2]os.FileInfo) {
+	for i, path := range c.paths {
+		versions[i], _ = os.Stat(path) // the SDK takes an unreadable file for an empty one
+	}
+	return versions
+}
+
+func sameVersion(x, y os.FileInfo) bool {
+	if x == nil || y == nil {
+		return x == y
+	}
+	return os.SameFile(x, y) && x.Size() == y.Size() && x.Mode() == y.Mode() && x.ModTime().Equal(y.ModTime())
+}
+
+// isMachineRole reports whether a provider is the SDK's last resort: the role of an instance or a container.
+func isMachineRole(provider aws.CredentialsProvider) bool {
+	described, ok := provider.(aws.CredentialProviderSource)
+	if !ok {
+		return false
+	}
+	sources := described.ProviderSources()
+	return len(sources) == 1 && (sources[0] == aws.CredentialSourceIMDS || sources[0] == aws.CredentialSourceHTTP)
+}
+
+// withEncoding adds the likely cause to an error if a file begins with a byte order mark, which hides a profile from the SDK.
+func (c *Credentials) withEncoding(err error) error {
+	for _, path := range c.paths {
+		text, _ := os.ReadFile(path) // a missing file has no mark
+		if len(text) > 0 && text[0] >= utf8.RuneSelf {
+			return &EncodingError{path, err}
+		}
+	}
+	return err
+}
+
+// EncodingError means that the SDK has failed, and can't read the encoding of one of its files.
+type EncodingError struct {
+	Path string
+	Err  error
+}
+
+// Remedy returns what the user must do.
+func (e *EncodingError) Remedy() string {
+	return "save " + e.Path + " as UTF-8 without a byte order mark"
+}
+
+func (e *EncodingError) Error() string { return fmt.Sprintf("%v (%s)", e.Err, e.Remedy()) }
+
+func (e *EncodingError) Unwrap() error { return e.Err }

@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// callTimeout limits one call to the bucket.
+	// callTimeout is how long a call to the bucket, with its retries, may go without progress.
 	callTimeout = time.Minute
 	// failureMemory is how long the status shows a failed read.
 	failureMemory = time.Minute
@@ -182,7 +182,7 @@ func (a *Archive) markers(ctx context.Context, cluster *pb.ClusterInfo) ([]strin
 	if a.cfg.Bucket == nil || cluster.GetArchive() == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	marker := markerOf(cluster)
 	keys, err := a.cfg.Bucket.ListAfter(ctx, markersDir, marker[:len(marker)-1])
@@ -190,13 +190,13 @@ func (a *Archive) markers(ctx context.Context, cluster *pb.ClusterInfo) ([]strin
 }
 
 func (a *Archive) put(ctx context.Context, key string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	return a.cfg.Bucket.Put(ctx, key, content)
 }
 
 func (a *Archive) delete(ctx context.Context, key string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	return a.cfg.Bucket.Delete(ctx, key)
 }

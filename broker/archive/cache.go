@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/bucket"
 	"shardstream/stream"
 )
 
@@ -190,7 +191,7 @@ func (c *cache) start(l load) *entry {
 	}
 	c.resizeLocked(e, l.size)
 	c.loads.Go(func() {
-		ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
+		ctx, cancel := bucket.UntilStalled(c.ctx, callTimeout)
 		defer cancel()
 		size, err := l.fill(ctx, e)
 		c.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -170,7 +171,7 @@ func (a *Archive) readBack(ctx context.Context, c object, always bool) error {
 	if !always && !a.damaged.has(c.key) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	_, err := a.loadOf(c).fill(ctx, new(entry))
 	return err

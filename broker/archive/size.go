@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/broker/recordlog"
+	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -91,7 +92,7 @@ func isGivenUp(sh *pb.Shard, from, to uint64) bool {
 
 // listSizes returns one page of the chunks that end after an offset, and their sizes by key.
 func (a *Archive) listSizes(ctx context.Context, dir string, o uint64) ([]object, map[string]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	listed, err := a.cfg.Bucket.ListPage(ctx, dir, keyAfter(dir, o))
 	var keys []string

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/internal/bucket"
 	"shardstream/internal/foreign"
 	"shardstream/internal/parallel"
 	"shardstream/metadata"
@@ -81,7 +82,7 @@ func (a *Archive) readOwnStamp(ctx context.Context) error {
 	if a.hasRead {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	if _, err := a.cfg.Bucket.Get(ctx, a.stamping.key); err != nil {
 		return fmt.Errorf("records stay on the disks, because readers could not get them from the archive: %w", err)
@@ -191,7 +192,7 @@ func (a *Archive) FindStamp(ctx context.Context, key string) (*pb.FindStampRespo
 		return nil, stream.Errorf(stream.Invalid, "archive.FindStamp", "%q is not a stamp of this cluster", key)
 	}
 	answer := &pb.FindStampResponse{Location: a.cfg.Location}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	if a.cfg.Bucket == nil {
 		answer.Problem = "it has no archive"
@@ -206,7 +207,7 @@ var errCopy = errors.New("a copy of this cluster's disks has written to the arch
 // survey returns the keys of this cluster's stamps. If the metadata does not know one of them, survey
 // returns errCopy, and stores an objection, which stops the deletions of the stamp's writer (T4).
 func (a *Archive) survey(ctx context.Context) (keys []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	objects, err := a.cfg.Bucket.List(ctx, stampsDir)
 	if err != nil {

@@ -174,7 +174,7 @@ func (a *Archive) sweep(ctx context.Context, swept, state *metadata.State) (bool
 func (a *Archive) nextGarbage(ctx context.Context, state *metadata.State, r *keyRange) (gone []string, err error) {
 	var keys []string
 	if r.after == "" {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 		defer cancel()
 		keys, err = bucket.ListFirst(ctx, a.cfg.Bucket, r.prefix, firstKeys)
 	} else {
@@ -200,7 +200,7 @@ func (a *Archive) nextGarbage(ctx context.Context, state *metadata.State, r *key
 }
 
 func (a *Archive) list(ctx context.Context, prefix, after string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := bucket.UntilStalled(ctx, callTimeout)
 	defer cancel()
 	return a.cfg.Bucket.ListAfter(ctx, prefix, after)
 }

@@ -51,7 +51,7 @@ func TestGatewayFlagsAreTheSame(t *testing.T) {
 	own = append(own, "PlaygroundNodes", "PlaygroundBuckets") // the playground runs its gateway as a separate process
 	of := func(command any) (names []string) {
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(command)) {
-			if !f.Anonymous {
+			if !f.Anonymous && f.IsExported() {
 				names = append(names, f.Name)
 			}
 		}

@@ -26,6 +26,7 @@ import (
 	"shardstream/cmd/internal/operate"
 	"shardstream/cmd/internal/serve"
 	"shardstream/cmd/internal/use"
+	"shardstream/internal/bucket"
 	"shardstream/internal/tracing"
 )
 
@@ -165,6 +166,7 @@ func settingsOf(command *kong.Context) map[string]string {
 func newMetrics(build cli.BuildInfo) *prometheus.Registry {
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	metrics.MustRegister(bucket.Collectors()...)
 	metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "shardstream_build_info", Help: "Always 1. The labels name the program's release.",
 		ConstLabels: prometheus.Labels{"version": build.Version, "commit": build.Commit[:min(12, len(build.Commit))], "go_version": build.Go},

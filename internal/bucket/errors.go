@@ -17,6 +17,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
 
+	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
 )
 
@@ -80,8 +81,12 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 			r.status, r.region = answer.HTTPStatusCode(), answer.Response.Header.Get("X-Amz-Bucket-Region")
 		}
 		err = r
+	} else if file, ok := errors.AsType[*awsconfig.EncodingError](err); ok {
+		err = fmt.Errorf("found no AWS credentials: %s", file.Remedy())
 	} else if unsigned {
 		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%w)", foreign.Quote(cause))
+	} else if stall, ok := errors.AsType[stallError](err); ok {
+		err = stall
 	} else if call, ok := errors.AsType[*url.Error](err); ok {
 		err = foreign.OfCall(call.Err)
 	} else if errors.As(err, new(*smithy.DeserializationError)) {
@@ -144,6 +149,8 @@ func (b *s3Bucket) cureConnection(err error) string {
 		return "set AWS_CA_BUNDLE to a file with the certificate of the store's authority"
 	case b.config.VirtualHosts && (unresolved || errors.As(err, new(x509.HostnameError))):
 		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
+	case errors.As(err, new(stallError)):
+		return "check the network path to the store, and " + b.setting("endpoint", "")
 	case call != nil && call.Op == "dial" || errors.Is(err, http.ErrSchemeMismatch) || errors.Is(err, context.DeadlineExceeded):
 		return "check that the store runs, and " + b.setting("endpoint", "")
 	}

@@ -62,11 +62,11 @@ func (b *s3Bucket) find(ctx context.Context, key string) (Found, error) {
 func Read(ctx context.Context, s Store, key string) (io.ReadCloser, error) {
 	switch s := s.(type) {
 	case *s3Bucket:
-		out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.name, Key: new(s.prefix + key)})
+		d, err := s.download(ctx, key)
 		if err != nil {
-			return nil, s.explain("read", key, err)
+			return nil, err
 		}
-		return out.Body, nil
+		return d, nil
 	case dirStore:
 		if err := checkKey(key); err != nil {
 			return nil, err

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net/http"
 	"strings"
 	"time"
 
@@ -23,9 +21,8 @@ import (
 )
 
 const (
-	attemptTimeout = 5 * time.Minute
-	answerTimeout  = time.Minute // from the end of a request to the start of its answer
-	attempts       = 6
+	// credentialsTimeout limits a call to STS or another source of credentials.
+	credentialsTimeout = time.Minute
 	// maxStoreGet limits what a Store reads into memory, because clients can write to its bucket.
 	maxStoreGet = 64 << 20
 )
@@ -42,11 +39,11 @@ func openS3(ctx context.Context, location string, c S3Config) (Bucket, error) {
 	if name == "" {
 		return nil, errors.New("s3:// needs the name of a bucket")
 	}
-	client, err := newClient(ctx, c, attempts)
+	server, err := newServer(ctx, c, archivePolicy)
 	if err != nil {
 		return nil, err
 	}
-	return &s3Bucket{s3Server: s3Server{client, new(checksumChoice), c}, name: name, prefix: prefix, maxGet: math.MaxInt64 - 1}, nil
+	return &s3Bucket{s3Server: server, name: name, prefix: prefix, maxGet: math.MaxInt64 - 1}, nil
 }
 
 // S3Config names an S3-compatible server. Empty fields come from AWS's variables and profiles.
@@ -58,16 +55,16 @@ type S3Config struct {
 	Flags string
 }
 
-// NewS3 returns a server for callers that have their own backoff. It makes three attempts per request.
+// NewS3 returns a server for callers that have their own backoff.
 func NewS3(ctx context.Context, c S3Config) (Server, error) {
-	client, err := newClient(ctx, c, 3)
-	return s3Server{client, new(checksumChoice), c}, err
+	return newServer(ctx, c, deliveryPolicy)
 }
 
 type s3Server struct {
 	client *s3.Client
 	sums   *checksumChoice
 	config S3Config
+	keys   *awsconfig.Credentials
 }
 
 func (s s3Server) Open(name, owner string) Store {
@@ -80,7 +77,7 @@ func (s s3Server) Open(name, owner string) Store {
 
 // AWS returns the region and the credentials with which the server's requests are signed.
 func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
-	client := awshttp.NewBuildableClient().WithTimeout(attemptTimeout).WithTransportOptions(func(t *http.Transport) { t.ResponseHeaderTimeout = answerTimeout })
+	client := awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)
 	options := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(client), config.WithRegion(c.Region),
 		config.WithDefaultRegion("us-east-1"), // the SDK needs a region for signing, and to find STS
@@ -95,13 +92,15 @@ func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
 	return cfg, nil
 }
 
-func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, error) {
+func newServer(ctx context.Context, c S3Config, p policy) (s3Server, error) {
 	cfg, err := c.AWS(ctx)
 	if err != nil {
-		return nil, err
+		return s3Server{}, err
 	}
-	cfg.RetryMaxAttempts = maxAttempts
-	return s3.NewFromConfig(cfg, func(o *s3.Options) {
+	s := s3Server{sums: new(checksumChoice), config: c, keys: cfg.Credentials.(*awsconfig.Credentials)}
+	s.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
+		o.HTTPClient = newTransfers(cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport(), p.use)
+		o.Retryer, o.RetryMaxAttempts = newRetryer(p, s.keys), 0
 		if c.Endpoint != "" {
 			o.BaseEndpoint = &c.Endpoint
 		}
@@ -109,7 +108,8 @@ func newClient(ctx context.Context, c S3Config, maxAttempts int) (*s3.Client, er
 		o.APIOptions = append(o.APIOptions, unsignedEncoding)
 		// Many S3-compatible servers refuse the SDK's checksum trailers. All of them verify Content-MD5.
 		o.RequestChecksumCalculation, o.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
-	}), nil
+	})
+	return s, nil
 }
 
 // unsignedEncoding sets Accept-Encoding after the signature, because Google's front end rewrites that header.
@@ -123,43 +123,6 @@ func unsignedEncoding(stack *middleware.Stack) error {
 func (b *s3Bucket) Put(ctx context.Context, key string, content []byte) error {
 	_, err := b.client.PutObject(ctx, &s3.PutObjectInput{Bucket: &b.name, Key: new(b.prefix + key), Body: bytes.NewReader(content), ContentMD5: contentMD5(content)})
 	return b.explain("write", key, err)
-}
-
-func (b *s3Bucket) Get(ctx context.Context, key string) (content []byte, err error) {
-	for range attempts { // the SDK does not repeat a call whose body breaks off
-		var out *s3.GetObjectOutput
-		if out, err = b.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &b.name, Key: new(b.prefix + key)}); err != nil {
-			break
-		}
-		// A buffer of the right size saves readers of the archive a copy, and half of their garbage.
-		buffer := bytes.NewBuffer(make([]byte, 0, min(max(aws.ToInt64(out.ContentLength), 0), 2*PartSize)+bytes.MinRead))
-		_, err = buffer.ReadFrom(&pacedReader{Reader: io.LimitReader(out.Body, b.maxGet+1)})
-		content = buffer.Bytes()
-		if _ = out.Body.Close(); err == nil {
-			break
-		}
-	}
-	if int64(len(content)) > b.maxGet {
-		content, err = nil, fmt.Errorf("the object has more than %d bytes", b.maxGet)
-	}
-	return content, b.explain("read", key, err)
-}
-
-// pacedReader pauses for a millisecond before each 512 KiB. Otherwise a chunk from a fast server occupies
-// a core for several milliseconds in a row, and puts wait for that core.
-type pacedReader struct {
-	io.Reader
-	left int // bytes until the next pause
-}
-
-func (r *pacedReader) Read(p []byte) (int, error) {
-	if r.left == 0 {
-		r.left = 512 << 10
-		time.Sleep(time.Millisecond)
-	}
-	n, err := r.Reader.Read(p[:min(len(p), r.left)])
-	r.left -= n
-	return n, err
 }
 
 func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, err error) {
@@ -177,5 +140,9 @@ func (b *s3Bucket) List(ctx context.Context, prefix string) (objects []Object, e
 
 func (b *s3Bucket) Delete(ctx context.Context, key string) error {
 	_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.name, Key: new(b.prefix + key)})
-	return b.explain("delete", key, err)
+	err = b.explain("delete", key, err)
+	if r, ok := errors.AsType[*refusal](err); ok && r.code == "NoSuchKey" { // Google's response for a missing object
+		return nil
+	}
+	return err
 }

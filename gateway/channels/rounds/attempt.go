@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/channels/delivery"
 	"shardstream/gateway/operation"
+	"shardstream/internal/bucket"
 	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -19,7 +20,7 @@ import (
 
 const (
 	renewEvery = assignmentTime / 3
-	// maxStall is how long an attempt may go without reading records or storing a file.
+	// maxStall is how long an attempt may go without reading records, moving bytes or storing a file.
 	maxStall = 5 * time.Minute
 	// releaseTimeout limits how long a shutdown waits for the raft leader.
 	releaseTimeout = time.Second
@@ -36,7 +37,7 @@ type attempt struct {
 	cluster string
 	stream  *metadata.Stream
 	channel *pb.Channel
-	steps   atomic.Uint64 // reads and stored files
+	steps   atomic.Uint64 // grows with each kind of progress
 }
 
 // run delivers the round and records the outcome. It returns the time until the runner's next step.
@@ -76,11 +77,12 @@ func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs in
 	a.store.Forked.Store(false)
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
-	work, stop := context.WithCancelCause(ctx)
+	progress := func() { a.steps.Add(1) }
+	work, stop := context.WithCancelCause(bucket.OnProgress(ctx, progress))
 	defer stop(nil)
 	renewing.Go(func() { stop(a.renew(work)) })
 	result, err := sink.Deliver(work, delivery.Round{
-		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: func() { a.steps.Add(1) },
+		Cluster: a.cluster, Number: a.channel.Rounds + 1, Plan: a.channel.Round, Jobs: jobs, Read: a.records, Progress: progress,
 		LastMark: a.channel.Mark, Warn: a.warn,
 	})
 	if err == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/gateway/mappings/function"
+	buckets "shardstream/internal/bucket"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -31,7 +32,7 @@ func ParseDestination(arn string) (bucket, stream string) {
 
 const (
 	failureTime = "2006-01-02T15:04:05.000Z"
-	// objectTimeout limits the upload of a failure record with its event.
+	// objectTimeout is how long the upload of a failure record with its event may go without progress.
 	objectTimeout = 2 * time.Minute
 )
 
@@ -113,7 +114,7 @@ func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record 
 	record = maps.Clone(record)
 	record["payload"] = string(event)
 	object, _ := json.Marshal(record) // can't fail for these types
-	ctx, cancel := context.WithTimeout(s.finishing, objectTimeout)
+	ctx, cancel := buckets.UntilStalled(s.finishing, objectTimeout)
 	defer cancel()
 	return s.PutObject(ctx, s.settings.Function, bucket, key, object)
 }

@@ -1,0 +1,135 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+)
+
+// maxBreaks is how many responses in a row may break off without progress.
+const maxBreaks = 6
+
+var errReplaced = errors.New("the object was replaced during its download")
+
+func (b *s3Bucket) Get(ctx context.Context, key string) ([]byte, error) {
+	d, err := b.download(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	// A buffer of the right size saves readers of the archive a copy, and half of their garbage.
+	buffer := bytes.NewBuffer(make([]byte, 0, min(max(d.size, 0), 2*PartSize)+bytes.MinRead))
+	size, err := buffer.ReadFrom(&pacedReader{Reader: io.LimitReader(d, b.maxGet+1)})
+	if size > b.maxGet {
+		return nil, b.explain("read", key, fmt.Errorf("the object has more than %d bytes", b.maxGet))
+	}
+	return buffer.Bytes(), err
+}
+
+// download reads an object. If a response breaks off or stalls, it requests the rest, which the SDK does not do.
+type download struct {
+	ctx  context.Context
+	b    *s3Bucket
+	key  string
+	etag string // empty if unknown
+	size int64  // at most 0 if unknown
+
+	body   io.ReadCloser
+	began  int64 // the position at the last request
+	pos    int64 // of the next byte for the caller
+	skip   int64 // bytes of body before pos
+	breaks int
+}
+
+func (b *s3Bucket) download(ctx context.Context, key string) (*download, error) {
+	d := &download{ctx: ctx, b: b, key: key}
+	return d, b.explain("read", key, d.request())
+}
+
+func (d *download) request() error {
+	in := &s3.GetObjectInput{Bucket: &d.b.name, Key: new(d.b.prefix + d.key)}
+	if d.pos > 0 {
+		in.Range = new(fmt.Sprintf("bytes=%d-", d.pos))
+	}
+	out, err := d.b.client.GetObject(context.WithValue(d.ctx, earlierAttemptsKey{}, d.breaks), in)
+	if err != nil {
+		return err
+	}
+	d.body, d.began, d.skip = out.Body, d.pos, 0
+	switch etag := aws.ToString(out.ETag); {
+	case d.pos == 0:
+		d.etag, d.size = etag, aws.ToInt64(out.ContentLength)
+	case d.etag != "" && etag != d.etag:
+		return errReplaced
+	case out.ContentRange == nil: // the server ignores ranges
+		d.skip = d.pos
+	case !strings.HasPrefix(*out.ContentRange, fmt.Sprintf("bytes %d-", d.pos)):
+		return errors.New("the store has sent another range than the requested one")
+	}
+	return nil
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	for {
+		n, err := d.readBody(p)
+		d.pos += int64(n)
+		if err == nil || err == io.EOF && d.pos >= d.size {
+			return n, err
+		}
+		if err := d.resume(err); err != nil || n > 0 {
+			return n, d.b.explain("read", d.key, err)
+		}
+	}
+}
+
+func (d *download) readBody(p []byte) (int, error) {
+	if d.skip > 0 {
+		if _, err := io.CopyN(io.Discard, d.body, d.skip); err != nil {
+			return 0, err
+		}
+		d.skip = 0
+	}
+	return d.body.Read(p)
+}
+
+// resume requests the rest after a response has ended early with cause.
+func (d *download) resume(cause error) error {
+	_ = d.body.Close()
+	d.breaks++
+	if d.pos-d.began >= leastProgress {
+		d.breaks = 0
+	}
+	switch {
+	case d.breaks < maxBreaks && d.ctx.Err() == nil:
+		return d.request()
+	case cause == io.EOF:
+		return io.ErrUnexpectedEOF
+	}
+	return cause
+}
+
+func (d *download) Close() error { return d.body.Close() }
+
+// pacedReader pauses for a millisecond before each 512 KiB. Otherwise a chunk from a fast server occupies
+// a core for several milliseconds in a row, and puts wait for that core.
+type pacedReader struct {
+	io.Reader
+	left int // bytes until the next pause
+}
+
+func (r *pacedReader) Read(p []byte) (int, error) {
+	if r.left == 0 {
+		r.left = 512 << 10
+		time.Sleep(time.Millisecond)
+	}
+	n, err := r.Reader.Read(p[:min(len(p), r.left)])
+	r.left -= n
+	return n, err
+}

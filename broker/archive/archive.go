@@ -223,6 +223,10 @@ func (a *Archive) join(ctx context.Context) error {
 		if a.newID == cluster.GetArchive().GetId() {
 			a.newID = uuid.NewString() // the bucket was emptied, so it is another archive
 		}
+		// With a wrong endpoint, listings fail while uploads go to another place.
+		if _, err := a.list(ctx, markersDir, ""); err != nil {
+			return err
+		}
 		c.ArchiveId, err = a.newID, a.put(ctx, markersDir+a.newID, []byte(markerText))
 	}
 	joined := ""

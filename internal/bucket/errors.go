@@ -41,7 +41,7 @@ func (r *refusal) Is(target error) bool {
 	case http.StatusNotFound:
 		return target == fs.ErrNotExist
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return target == fs.ErrPermission && r.code != "RequestTimeTooSkewed"
+		return target == fs.ErrPermission && r.code != "RequestTimeTooSkewed" && r.code != "QuotaExceeded"
 	case http.StatusPreconditionFailed:
 		return target == fs.ErrExist
 	}
@@ -49,11 +49,11 @@ func (r *refusal) Is(target error) bool {
 }
 
 var (
-	regionCodes = []string{"PermanentRedirect", "MovedPermanently", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "InvalidRegion"}
+	regionCodes = []string{"PermanentRedirect", "MovedPermanently", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "InvalidRegion", "InvalidRegionName"}
 	// requestCodes refuse what a request asks for. Other answers with the status 400 can be about a damaged body.
 	requestCodes = []string{
 		"InvalidArgument", "InvalidBucketName", "InvalidRequest", "InvalidStorageClass", "KeyTooLongError", "MethodNotAllowed", "NotImplemented",
-		"KMS.DisabledException", "KMS.NotFoundException",
+		"InvalidObjectName", "KMS.DisabledException", "KMS.NotFoundException",
 	}
 )
 
@@ -69,6 +69,7 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	if err == nil {
 		return nil
 	}
+	mistake := b.endpointMistake(action, err)
 	api, answered := errors.AsType[smithy.APIError](err)
 	_, cause, unsigned := strings.Cut(err.Error(), "get identity: ") // the SDK has no type for this error
 	if unsigned && answered {
@@ -92,7 +93,7 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	} else if errors.As(err, new(*smithy.DeserializationError)) {
 		err = foreign.OfCall(err)
 	}
-	if cure := b.cure(action, err); cure != "" {
+	if cure := cmp.Or(mistake, b.cure(action, err)); cure != "" {
 		err = fmt.Errorf("%w (%s)", err, cure)
 	}
 	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
@@ -111,6 +112,14 @@ func (b *s3Bucket) cure(action string, err error) string {
 	switch {
 	case r.code == coldCode:
 		return "it is in cold storage: thaw it with 'aws s3api restore-object', and check the bucket's lifecycle rules"
+	case r.code == "InvalidRegionName":
+		return "set " + b.setting("region", "AWS_REGION") + " to a region of this store: Cloudflare R2 takes auto"
+	case r.code == "QuotaExceeded":
+		return "raise the quota of the bucket or its owner at the store"
+	case r.code == "UserSuspended" || r.code == "NotEntitled":
+		return "the store has disabled the account: ask its administrator"
+	case r.code == "ObjectLockedByBucketPolicy":
+		return "remove the bucket's lock rule for this prefix"
 	case slices.Contains(regionCodes, r.code) && r.region != signedFor:
 		return fmt.Sprintf("the bucket is not in %s: set %s to %s", signedFor, b.setting("region", "AWS_REGION"), cmp.Or(r.region, "its region"))
 	case slices.Contains(regionCodes, r.code):
@@ -120,7 +129,10 @@ func (b *s3Bucket) cure(action string, err error) string {
 			return "virtual hosts need a host name in " + b.setting("endpoint", "") + ", and a bucket's name without periods"
 		}
 		return "the store needs the bucket's name in the host name: set " + b.setting("virtual-hosts", "")
-	case r.code == "InvalidAccessKeyId" || r.code == "SignatureDoesNotMatch" || r.code == "ExpiredToken" || r.code == "InvalidToken":
+	case r.code == "InvalidAccessKeyId" || r.code == "SignatureDoesNotMatch" || r.code == "ExpiredToken" || r.code == "InvalidToken" || r.status == http.StatusUnauthorized:
+		if problem := b.keys.Problem(); problem != nil {
+			return problem.Error()
+		}
 		return "check " + b.setting("access-key and secret-key", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile") + ", and " + b.setting("endpoint", "")
 	case r.code == "RequestTimeTooSkewed":
 		return "correct the clock of this machine or of the store"
@@ -151,7 +163,7 @@ func (b *s3Bucket) cureConnection(err error) string {
 		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
 	case errors.As(err, new(stallError)):
 		return "check the network path to the store, and " + b.setting("endpoint", "")
-	case call != nil && call.Op == "dial" || errors.Is(err, http.ErrSchemeMismatch) || errors.Is(err, context.DeadlineExceeded):
+	case call != nil && call.Op == "dial" || errors.Is(err, context.DeadlineExceeded):
 		return "check that the store runs, and " + b.setting("endpoint", "")
 	}
 	return ""

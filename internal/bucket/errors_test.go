@@ -57,6 +57,9 @@ func TestErrorsNameTheirCure(t *testing.T) {
 		{status: 400, code: "InvalidStorageClass", want: "--storage-class"},
 		{status: 400, code: "KMS.NotFoundException", want: "the KMS key must exist"},
 		{status: 403, code: "RequestTimeTooSkewed", want: "correct the clock", passes: true},
+		{status: 400, code: "InvalidRegionName", want: "R2 takes auto"},
+		{status: 401, code: "Unauthorized", want: "check the role's access-key"},
+		{status: 403, code: "QuotaExceeded", want: "raise the quota", passes: true},
 		{status: 400, code: "BadDigest", want: "BadDigest: no", passes: true},
 		{status: 503, code: "SlowDown", want: "SlowDown: no", passes: true},
 	} {

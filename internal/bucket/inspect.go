@@ -115,3 +115,22 @@ func (p *Prediction) Found() Found {
 	}
 	return Found{p.size, fmt.Sprintf("%x-%d", md5.Sum(sums), len(sums)/md5.Size)}
 }
+
+// HasPredictableETags reports whether Prediction holds for objects of a size. It stores a tiny test object under key, in the
+// same way as such objects: Google's ETags are MD5 sums only for uploads in one request.
+func HasPredictableETags(ctx context.Context, s Store, key string, o Options, size int64) (bool, error) {
+	upload, want := s.Upload(ctx, key, o), NewPrediction().Found()
+	defer upload.Close()
+	if u, ok := upload.(*s3Upload); ok && size > PartSize {
+		part := []byte{'\n'}
+		sum := md5.Sum(part)
+		want = Found{1, fmt.Sprintf("%x-1", md5.Sum(sum[:]))}
+		_, _ = u.Write(part) // it stays in the buffer
+		u.err = u.b.explain("write", key, u.beginParts())
+	}
+	if err := upload.Commit(true); err != nil {
+		return false, err
+	}
+	found, err := Find(ctx, s, key)
+	return found == want, err
+}

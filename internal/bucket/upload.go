@@ -58,7 +58,7 @@ type s3Upload struct {
 func (u *s3Upload) Write(p []byte) (written int, _ error) {
 	for u.err == nil && written < len(p) {
 		if u.used == PartSize {
-			u.err = u.b.explain("write", u.key, u.sendPart())
+			u.err = u.send(u.sendPart)
 			continue
 		}
 		n := copy(u.buffer[u.used:], p[written:])
@@ -66,6 +66,27 @@ func (u *s3Upload) Write(p []byte) (written int, _ error) {
 		written += n
 	}
 	return written, u.err
+}
+
+// send calls step, which sends the buffer. If a server refuses the first body with two checksums, as R2 does, the upload
+// begins again with MD5 alone.
+func (u *s3Upload) send(step func() error) error {
+	err := u.b.explain("write", u.key, step())
+	r, refused := errors.AsType[*refusal](err)
+	if !refused || r.code != "InvalidRequest" || u.sums != bothChecksums || len(u.parts) > 0 {
+		return err
+	}
+	u.b.sums.failed(err)
+	u.sums = onlyMD5
+	u.buffer = new(*u.buffer) // the HTTP client may still be reading the previous buffer
+	if u.id != nil {
+		u.abort(u.ctx, u.id)
+		u.id = nil
+		if err := u.beginParts(); err != nil {
+			return u.b.explain("write", u.key, err)
+		}
+	}
+	return u.b.explain("write", u.key, step())
 }
 
 func (u *s3Upload) beginParts() error {
@@ -106,7 +127,7 @@ func (u *s3Upload) Commit(replace bool) error {
 		u.put.IfNoneMatch = new("*")
 	}
 	if u.err == nil {
-		u.err = u.b.explain("write", u.key, u.commit())
+		u.err = u.send(u.commit)
 	}
 	if len(u.parts) > 0 && (u.err == nil || errors.Is(u.err, fs.ErrExist)) {
 		u.abortOthers()

@@ -86,10 +86,11 @@ func (b Bucket) resembles(ctx context.Context, key string, want bucket.Found, c 
 		return err == nil && found == want, unlessRefused(err)
 	}
 	probe := keys.Marks(c.Id) + "etag-test"
-	if err = b.touch(ctx, probe, c); err == nil {
-		found, err = bucket.Find(ctx, b.Store, probe)
+	if want.Size > bucket.PartSize {
+		probe += "-parts" // the two kinds of test can run at once
 	}
-	return err != nil || found != bucket.NewPrediction().Found(), unlessRefused(err)
+	predictable, err := bucket.HasPredictableETags(ctx, b.Store, probe, bucket.Options{KMSKey: c.Settings.KmsKeyId}, want.Size)
+	return !predictable, unlessRefused(err)
 }
 
 // touch stores an empty object.

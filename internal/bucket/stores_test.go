@@ -1,0 +1,92 @@
+package bucket
+
+import (
+	"crypto/md5"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"shardstream/test/harness/testkit"
+)
+
+func refuse(status int, code, message string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, message)
+	}
+}
+
+func TestEndpointMistakesAreNamed(t *testing.T) {
+	for _, c := range []struct {
+		endpoint string
+		serve    http.HandlerFunc
+		want     string
+	}{
+		{"http://HOST/lake/", refuse(404, "NoSuchKey", "no"), "remove /lake from its end"},
+		{"http://HOST", refuse(404, "NoSuchKey", "no"), "must not contain a bucket's name"},
+		{"HOST", nil, "beginning with https://"},
+		{"s3://HOST", nil, "beginning with https://"},
+		{"https://HOST", nil, "does not use TLS"},
+		{"http://HOST", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "this is an HTTPS server", 400) }, "if the server uses TLS"},
+		{"http://HOST", refuse(400, "InvalidArgument", "S3 API Requests must be made to API port."), "the store's console"},
+		{"http://HOST", func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "<!doctype html><html><meta charset=x></html>")
+		}, "a web page"},
+	} {
+		t.Run(c.want, func(t *testing.T) {
+			t.Parallel()
+			server := httptest.NewServer(c.serve)
+			defer server.Close()
+			endpoint := strings.Replace(c.endpoint, "HOST", server.Listener.Addr().String(), 1)
+			_, err := newS3Server(t, endpoint, "s").Open("lake", "").List(t.Context(), "a/")
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: got %v", c.endpoint, err)
+			}
+		})
+	}
+}
+
+func TestGoogleRefusesToDeleteAMissingObject(t *testing.T) {
+	for code, fails := range map[string]bool{"NoSuchKey": false, "NoSuchBucket": true} {
+		if err := openAt(t, S3Config{}, "", refuse(404, code, "no")).Delete(t.Context(), "k"); (err != nil) != fails {
+			t.Errorf("%s: got %v", code, err)
+		}
+	}
+}
+
+const uploadStarted = "<Result><UploadId>1</UploadId></Result>"
+
+func TestR2RefusesTwoChecksums(t *testing.T) {
+	for _, size := range []int{1, PartSize + 1} {
+		s := openAt(t, S3Config{}, "", func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			if r.Method == http.MethodPut && (r.Header.Get("Content-MD5") == "" || r.Header.Get("X-Amz-Checksum-Crc32c") != "") {
+				refuse(400, "InvalidRequest", "no")(w, r)
+			} else if r.Method == http.MethodPost {
+				io.WriteString(w, uploadStarted)
+			}
+		})
+		testkit.Must(t, upload(t, s, "k", make([]byte, size), Options{}, false))
+	}
+}
+
+func TestETagsOfMultipartUploadsAreTestedApart(t *testing.T) {
+	sum := md5.Sum([]byte("\n"))
+	for etag, want := range map[string]bool{fmt.Sprintf("%x-1", md5.Sum(sum[:])): true, "opaque": false} {
+		s := openAt(t, S3Config{}, "", func(w http.ResponseWriter, r *http.Request) {
+			switch r.Method {
+			case http.MethodHead:
+				w.Header().Set("ETag", etag)
+				w.Header().Set("Content-Length", "1")
+			case http.MethodPost:
+				io.WriteString(w, uploadStarted)
+			}
+		})
+		if got, err := HasPredictableETags(t.Context(), s, "k", Options{}, PartSize+1); got != want || err != nil {
+			t.Errorf("%s: got %v, %v", etag, got, err)
+		}
+	}
+}

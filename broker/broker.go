@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/broker/archive/spill"
 	"shardstream/broker/ballast"
 	"shardstream/broker/controller"
 	"shardstream/broker/datadir"
@@ -225,10 +226,11 @@ func (b *Broker) openRecords() (err error) {
 	if err != nil && !errors.Is(err, stream.Corrupt) { // findPlace and register handle damage
 		return err
 	}
+	b.cfg.Archive.DiskCache = spill.Open(cfg.DataDir, cfg.ArchiveDiskCache, cfg.DiskReserve, b.logger)
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal,
+		OnSync: b.syncs.observeJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
 		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,

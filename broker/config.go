@@ -102,7 +102,8 @@ type Config struct {
 	// HoldUpgrade keeps the stored forms of the previous release, until an operator finishes the update.
 	HoldUpgrade bool
 
-	Archive archive.Config
+	Archive          archive.Config
+	ArchiveDiskCache int64 // the most bytes of temporary files for readers of the archive
 
 	JournalBudget int64         // bytes of journal before a checkpoint; default 2 GiB
 	TailCache     int64         // bytes of recent batches in memory; default 64 MiB

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/archive/spill"
 	"shardstream/broker/ballast"
 	"shardstream/broker/datadir"
 	"shardstream/broker/recordlog"
@@ -128,7 +129,7 @@ func makePrivate(dir string) error {
 	shared := statErr != nil || info.Mode()&fs.ModeSticky != 0
 	for _, e := range entries {
 		switch e.Name() {
-		case "raft", newRaftDir, "journal", "shards", "removed", "trash":
+		case "raft", newRaftDir, "journal", "shards", "removed", "trash", spill.Name:
 			err = errors.Join(err, os.Chmod(filepath.Join(dir, e.Name()), 0o700))
 		case "LOCK", ballast.Name, "identity.json", "incarnation.json", "promise.json", "peers.json", refoundFile, "keyring.yaml", "tls", "lost+found":
 		default:

@@ -10,8 +10,26 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// maxArchiveDelay is how long an upload may be overdue without a finding.
-const maxArchiveDelay = 15 * time.Minute
+const (
+	// maxArchiveDelay is how long an upload may be overdue without a finding.
+	maxArchiveDelay = 15 * time.Minute
+	// maxReaderWait is how long readers may wait for a download without a finding. One stalled connection stays below it.
+	maxReaderWait = 15 * time.Second
+	// maxRepeatedDownloads is how many chunks a broker may download again in a minute without a finding.
+	maxRepeatedDownloads = 5
+)
+
+// archiveReaders reports replays that are slow or expensive.
+func (x *examiner) archiveReaders(name string, s *pb.ArchiveStatus) {
+	if n := s.GetRepeatedDownloads(); n > maxRepeatedDownloads {
+		x.find(Warning, "raise --archive-disk-cache, free disk space or raise --archive-cache, by 8 MiB for each shard that is being read; or replay fewer shards at once",
+			"%s has repeated %d downloads from the archive in the last minute, because its caches are too small", name, n)
+	}
+	if waited := time.Duration(s.GetReaderWaitMs()) * time.Millisecond; waited > maxReaderWait && s.ReadProblem == "" {
+		x.find(Warning, "check the store and the link to it (shardstream_object_store_requests_total shows stalls and throttling), or replay fewer shards at once",
+			"readers of %s have waited %v for a download from the archive at %s", s.ReaderWaitShard, waited.Round(time.Second), name)
+	}
+}
 
 func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
 	if s.GetReadProblem() != "" {
@@ -35,6 +53,7 @@ func (x *examiner) archives() {
 	for _, b := range x.v.Meta.Brokers {
 		s := x.v.Nodes[b.NodeId].Status.GetArchive()
 		x.archive("broker "+b.NodeId, s)
+		x.archiveReaders("broker "+b.NodeId, s)
 		others, shared = append(others, s.GetOtherClusters()...), shared && (s.GetLocation() == "" || s.Shared)
 	}
 	if locations, nodes := x.v.archiveLocations(); len(locations) > 1 {

@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/broker/archive/chunk"
+	"shardstream/broker/archive/spill"
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
@@ -45,6 +46,7 @@ type Config struct {
 	After      time.Duration // how long records stay on the brokers' disks
 	WhenFull   bool          // a disk above its high-water mark also archives the streams that After leaves out
 	CacheBytes int64         // memory for readers; default 256 MiB
+	DiskCache  *spill.Folder // for the chunks that do not fit into that memory; may be nil
 	ChunkBytes int           // the unpacked size at which a chunk is complete; default 8 MiB
 }
 
@@ -69,8 +71,10 @@ type Archive struct {
 	incarnation uint64
 	logger      *slog.Logger
 	cache       *cache
+	waits       waits
 	damaged     damagedKeys
 	encoding    chan struct{}                    // has one element per chunk that is being encoded
+	background  sync.WaitGroup                   // Run waits for it
 	wake        chan struct{}                    // capacity 1; starts a round
 	evictions   atomic.Pointer[map[string]int64] // see Evict
 	evictedAt   time.Time                        // owned by the caller of Evict
@@ -97,7 +101,7 @@ type failure struct {
 
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
-	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes), newID: uuid.NewString()}
+	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.NewString()}
 	a.encoding = make(chan struct{}, chunk.AtOnce())
 	a.wake = make(chan struct{}, 1)
 	a.doubt.Store(&failure{err: postponed("it has just started")})
@@ -107,10 +111,10 @@ func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Log
 // Run archives the shards that leading returns, and deletes expired chunks, until ctx ends.
 func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 	defer a.cache.close()
-	var sweeping sync.WaitGroup
-	defer sweeping.Wait()
+	defer a.background.Wait()
 	if a.cfg.Bucket != nil {
-		sweeping.Go(func() { a.sweepForever(ctx) })
+		a.background.Go(func() { a.sweepForever(ctx) })
+		a.background.Go(func() { a.cache.giveWay(ctx) })
 	}
 	for pause := time.Duration(0); a.rest(ctx, pause) == nil; {
 		more, err := a.round(ctx, leading)
@@ -123,6 +127,7 @@ func (a *Archive) Run(ctx context.Context, leading func() []Shard) {
 			a.fail(&a.roundFailure, err)
 		}
 		a.cache.expire()
+		a.waits.longest() // forgets the readers that have left
 		// Each round can cost a raft entry, so rounds are as rare as the local time allows.
 		pause = min(max(a.cfg.After/4, time.Second), time.Minute)
 		switch {

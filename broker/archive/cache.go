@@ -9,89 +9,86 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/broker/archive/spill"
 	"shardstream/internal/bucket"
-	"shardstream/stream"
+	"shardstream/internal/wait"
 )
 
 const (
-	// loadsAtOnce limits the calls to the bucket for readers. Read-ahead may use half of them.
+	// loadsAtOnce limits the downloads for readers, and apart from them the listings. Read-ahead may use half of them.
 	loadsAtOnce = 16
 	// readerWait is how long after the start of a load readers wait for it. Later readers get a retryable
 	// error at once. A waiting reader holds memory at its gateway, which readers of the tail need.
 	readerWait = time.Second
-	// failureLife is how long readers get the error of a failed load, before the next load begins.
-	failureLife = time.Second
-	// entryLife is how long a load is reused. Listings become outdated, and idle memory should be freed.
-	entryLife = time.Minute
+	// These shares of the memory are in eighths. Unfinished chunks beyond residentShare go to the disk. Loads can always
+	// take loadShare, and the rest is for listings.
+	residentShare = 5
+	loadShare     = 2
+	// farAheadShare is the share up to which readers get more than their next chunk in advance.
+	farAheadShare = 3
 	// keyCost and batchCost estimate the memory for a listed key and for a batch's slice, in bytes.
 	keyCost   = 256
 	batchCost = 24
+	// indexRatio estimates the bytes of a file for each byte of its index.
+	indexRatio = 2048
 )
 
-// entry is a chunk or a page of a listing. The fields after done are valid when done is closed.
-type entry struct {
-	key   string
-	dir   string // set for a page
-	began time.Time
-	size  int64         // guarded by cache.mu
-	place *list.Element // guarded by cache.mu; nil after the eviction
-	used  bool          // guarded by cache.mu; a reader has reached the chunk's end
-
-	done    chan struct{}
-	ended   time.Time
-	batches []stream.Batch
-	bytes   int // of the unpacked batches
-	objects []object
-	err     error
-}
-
-func (e *entry) loaded() bool {
-	select {
-	case <-e.done:
-		return true
-	default:
-		return false
-	}
-}
-
-func (e *entry) outdated() bool {
-	return e.loaded() && (time.Since(e.ended) >= entryLife || e.err != nil && time.Since(e.ended) >= failureLife)
-}
-
-// pinned reports whether the entry must not be evicted. The readers of a slow load have given up, and
-// need time to ask again. Otherwise busy readers would evict each other's loads forever.
-func (e *entry) pinned() bool {
-	return !e.loaded() || e.ended.Sub(e.began) >= readerWait && time.Since(e.ended) < readerWait
-}
-
-// cache has what readers have loaded from the bucket. A load continues if its reader gives up, so
+// cache has what readers have loaded from the bucket, in memory or on the disk. A load continues if its reader gives up, so
 // the reader's next attempt finds the result.
 type cache struct {
-	limit int64
-	slots chan struct{} // has one element per running load
-	loads sync.WaitGroup
-	ctx   context.Context // of the loads
-	stop  context.CancelFunc
+	limit int64         // of the memory
+	disk  *spill.Folder // may be nil
+	slots chan struct{} // has one element per running download
+	// pageSlots does the same for listings, which readers of cached chunks need too.
+	pageSlots chan struct{}
+	loads     sync.WaitGroup
+	ctx       context.Context // of the loads
+	stop      context.CancelFunc
+	// spilled tells giveWay that the disk has files. Its capacity is 1.
+	spilled chan struct{}
+	repeats repeats
 
-	mu      sync.Mutex // guards the fields below
+	mu      sync.Mutex // guards the fields below; release it with unlock
 	entries map[string]*entry
 	pages   map[string][]*entry // by directory
-	order   list.List           // the next entry to evict is first
-	size    int64
-	unused  int64 // the size of the entries that readers still need
+	order   list.List           // the least recently used entry is first
+	size    int64               // of all entries' memory
+	needed  int64               // the part of size that is not finished
+	loading int64               // the part of needed that is for running loads
+	evicted []*spill.File       // for unlock
 }
 
-func newCache(limit int64) *cache {
-	c := &cache{limit: limit, slots: make(chan struct{}, loadsAtOnce), entries: make(map[string]*entry), pages: make(map[string][]*entry)}
+func newCache(limit int64, disk *spill.Folder) *cache {
+	c := &cache{
+		limit: limit, disk: disk, slots: make(chan struct{}, loadsAtOnce), spilled: make(chan struct{}, 1),
+		pageSlots: make(chan struct{}, loadsAtOnce), entries: make(map[string]*entry), pages: make(map[string][]*entry),
+	}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
+}
+
+func (c *cache) share(eighths int64) int64 { return c.limit / 8 * eighths }
+
+// unlock releases mu, and then deletes the files of evicted entries, so that other readers do not wait for the disk.
+func (c *cache) unlock() {
+	evicted := c.evicted
+	c.evicted = nil
+	c.mu.Unlock()
+	for _, file := range evicted {
+		file.Remove()
+	}
 }
 
 func (c *cache) close() {
 	c.mu.Lock()
 	c.stop()
-	c.mu.Unlock()
+	c.unlock()
 	c.loads.Wait()
+	c.mu.Lock()
+	defer c.unlock()
+	for _, e := range c.entries {
+		c.removeLocked(e)
+	}
 }
 
 // load describes how to fill an entry. fill returns the entry's size.
@@ -101,9 +98,17 @@ type load struct {
 	fill     func(context.Context, *entry) (int64, error)
 }
 
+func (c *cache) slotsOf(l load) chan struct{} {
+	if l.dir != "" {
+		return c.pageSlots
+	}
+	return c.slots
+}
+
 var (
-	errSlow = fmt.Errorf("the bucket has not answered within %v", readerWait)
-	errBusy = errors.New("too many other reads wait for the bucket")
+	errSlow    = fmt.Errorf("the bucket has not answered within %v", readerWait)
+	errEvicted = errors.New("the chunk has left the disk cache, and is downloaded again")
+	errBusy    = errors.New("too many other reads wait for the bucket")
 )
 
 // get returns a loaded entry.
@@ -111,7 +116,7 @@ func (c *cache) get(ctx context.Context, l load) (*entry, error) {
 	e := c.find(l.key)
 	if e == nil {
 		select {
-		case c.slots <- struct{}{}:
+		case c.slotsOf(l) <- struct{}{}:
 			e = c.start(l)
 		case <-time.After(readerWait / 10):
 		}
@@ -125,29 +130,38 @@ func (c *cache) get(ctx context.Context, l load) (*entry, error) {
 		case <-time.After(readerWait - time.Since(e.began)):
 			return nil, errSlow
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, errSlow // the reader's deadline is no failure of the archive
 		}
 	}
 	return e, e.err
 }
 
-// prefetch starts a load, unless that would take a slot or memory that readers need.
-func (c *cache) prefetch(l load) {
+// prefetch starts to load a chunk that is some chunks ahead of its reader, unless that would take a slot or room that
+// readers need. It keeps an entry that exists from expiring before a slow reader arrives.
+func (c *cache) prefetch(l load, ahead int) {
+	if c.find(l.key) != nil || len(c.slots) >= loadsAtOnce/2 {
+		return
+	}
+	share := int64(residentShare)
+	if ahead > 1 {
+		share = farAheadShare
+	}
 	c.mu.Lock()
-	wanted := c.entries[l.key] == nil && c.unused+l.size <= c.limit && len(c.slots) < loadsAtOnce/2
-	c.mu.Unlock()
+	wanted := c.needed+l.size <= c.share(share)-c.forResponses()
+	c.unlock()
 	if wanted {
 		select {
-		case c.slots <- struct{}{}:
+		case c.slotsOf(l) <- struct{}{}:
 			c.start(l)
 		default:
 		}
 	}
 }
 
+// find returns an entry that a reader needs, or nil.
 func (c *cache) find(key string) *entry {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	e := c.entries[key]
 	if e == nil {
 		return nil
@@ -157,91 +171,119 @@ func (c *cache) find(key string) *entry {
 		return nil
 	}
 	c.order.MoveToBack(e.place)
+	e.usedAt = time.Now()
+	c.setLocked(e, e.size, false)
 	return e
 }
 
-// start begins a load with the caller's slot. It returns nil if pinned entries have taken the memory.
-// They may take three quarters, so that the readers' listings stay too.
-func (c *cache) start(l load) *entry {
+// peek returns a loaded entry or nil, and does not count as a use.
+func (c *cache) peek(key string) *entry {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.entries[l.key]; e != nil {
-		<-c.slots
+	defer c.unlock()
+	if e := c.entries[key]; e != nil && e.loaded() {
 		return e
 	}
-	var pinned int64
-	for _, e := range c.entries {
-		if e.pinned() {
-			pinned += e.size
-		}
-	}
-	if l.size > 0 && pinned+l.size > c.limit/4*3 {
-		<-c.slots
-		return nil
+	return nil
+}
+
+// start begins a load with the caller's slot. It returns nil if other loads have taken the memory.
+func (c *cache) start(l load) *entry {
+	c.mu.Lock()
+	defer c.unlock()
+	if e := c.entries[l.key]; e != nil || !c.admitsLocked(l.size) {
+		<-c.slotsOf(l)
+		return e
 	}
 	e := &entry{key: l.key, dir: l.dir, began: time.Now(), done: make(chan struct{})}
 	if e.err = c.ctx.Err(); e.err != nil {
-		<-c.slots
+		<-c.slotsOf(l)
 		close(e.done)
 		return e
 	}
 	c.entries[e.key], e.place = e, c.order.PushBack(e)
-	if e.dir != "" {
+	if e.isPage() {
 		c.pages[e.dir] = append(c.pages[e.dir], e)
 	}
-	c.resizeLocked(e, l.size)
-	c.loads.Go(func() {
-		ctx, cancel := bucket.UntilStalled(c.ctx, callTimeout)
-		defer cancel()
-		size, err := l.fill(ctx, e)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.resizeLocked(e, size+keyCost)
-		e.err, e.ended = err, time.Now()
-		<-c.slots
-		close(e.done)
-	})
+	c.repeats.noteLoad(e.key)
+	c.loading += l.size
+	c.setLocked(e, l.size, false)
+	c.freeMemoryLocked()
+	c.loads.Go(func() { c.fill(e, l) })
 	return e
 }
 
-// resizeLocked sets an entry's size, and evicts entries while the cache is too large.
-func (c *cache) resizeLocked(e *entry, size int64) {
-	c.size, c.unused, e.size = c.size+size-e.size, c.unused+size-e.size, size
-	for at := c.order.Front(); at != nil && c.size > c.limit; {
-		old := at.Value.(*entry)
-		if at = at.Next(); !old.pinned() {
-			c.removeLocked(old)
-		}
+// fill runs a load, and moves a chunk to the disk if other readers need the memory.
+func (c *cache) fill(e *entry, l load) {
+	ctx, cancel := bucket.UntilStalled(c.ctx, callTimeout)
+	defer cancel()
+	size, err := l.fill(ctx, e)
+	c.mu.Lock()
+	defer c.unlock()
+	if len(e.batches) > 0 && c.needed-c.loading+size > c.share(residentShare)-c.forResponses() {
+		c.unlock()
+		c.freeDisk(size, isAbandoned)
+		e.file = c.disk.Write(e.batches)
+		c.mu.Lock()
 	}
+	if e.file != nil {
+		e.batches, size = nil, size/indexRatio
+		wait.Wake(c.spilled)
+	}
+	c.loading -= l.size
+	c.setLocked(e, size+keyCost, false)
+	c.freeMemoryLocked()
+	e.err, e.ended, e.usedAt = err, time.Now(), time.Now()
+	<-c.slotsOf(l)
+	close(e.done)
 }
 
+// setLocked changes an entry's size and state, and the cache's sums.
+func (c *cache) setLocked(e *entry, size int64, finished bool) {
+	if !e.finished {
+		c.needed -= e.size
+	}
+	if !finished {
+		c.needed += size
+	}
+	c.size += size - e.size
+	e.size, e.finished = size, finished
+}
+
+// removeLocked removes a loaded entry.
 func (c *cache) removeLocked(e *entry) {
 	c.order.Remove(e.place)
+	e.place = nil
 	delete(c.entries, e.key)
 	if c.pages[e.dir] = slices.DeleteFunc(c.pages[e.dir], func(p *entry) bool { return p == e }); len(c.pages[e.dir]) == 0 {
 		delete(c.pages, e.dir)
 	}
-	if e.place, c.size = nil, c.size-e.size; !e.used {
-		c.unused -= e.size
+	c.setLocked(e, 0, true)
+	if e.file != nil {
+		c.evicted = append(c.evicted, e.file)
 	}
 }
 
-// release makes a chunk the next to evict, because a reader has reached its end.
+// release records that a reader has reached a chunk's end.
 func (c *cache) release(e *entry) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e.place == nil {
-		return
+	defer c.unlock()
+	c.setLocked(e, e.size, true)
+}
+
+// dropUnreadable removes a chunk whose file has failed, and returns the error for its reader.
+func (c *cache) dropUnreadable(e *entry) error {
+	c.mu.Lock()
+	defer c.unlock()
+	if e.place != nil {
+		c.evictLocked(e)
 	}
-	if c.order.MoveToFront(e.place); !e.used {
-		e.used, c.unused = true, c.unused-e.size
-	}
+	return errEvicted
 }
 
 // listed returns a chunk that has an offset, if a page in the cache lists one.
 func (c *cache) listed(dir string, o uint64) (object, bool) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	for _, page := range c.pages[dir] {
 		if page.loaded() && !page.outdated() {
 			if found, ok := covering(page.objects, o); ok {
@@ -256,7 +298,7 @@ func (c *cache) listed(dir string, o uint64) (object, bool) {
 // forgetPages drops the listings of a directory, because its chunks may have changed.
 func (c *cache) forgetPages(dir string) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	for _, page := range slices.Clone(c.pages[dir]) {
 		if page.loaded() {
 			c.removeLocked(page)
@@ -267,7 +309,7 @@ func (c *cache) forgetPages(dir string) {
 // expire frees the outdated entries, and returns the size of the others.
 func (c *cache) expire() int64 {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	for _, e := range c.entries {
 		if e.outdated() {
 			c.removeLocked(e)

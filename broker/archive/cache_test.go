@@ -16,7 +16,7 @@ func TestSlowLoadsReachTheirReaders(t *testing.T) {
 	const readers, chunks = 40, 3
 	for _, limit := range []int64{32 << 20, 128 << 20, 256 << 20} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCache(limit)
+			c := newCache(limit, nil)
 			defer c.close()
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()

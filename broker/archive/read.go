@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 
 	"shardstream/broker/replica"
 	"shardstream/metadata"
@@ -16,7 +15,9 @@ import (
 const (
 	// readAhead is how many chunks after a reader's chunk are loaded in advance.
 	readAhead = 3
-	// unknownSize is the size that Examine assumes for a record if its chunk is not in memory.
+	// listedAhead is how many chunks of a listing stay in the cache. Whole pages of many shards would fill it.
+	listedAhead = 128
+	// unknownSize is the size that Examine assumes for a record if its chunk is not in the cache.
 	unknownSize = 4 << 10
 )
 
@@ -127,6 +128,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if err != nil {
 				return replica.ReadResult{}, a.readError(p, err)
 			}
+			a.waits.served(p.id)
 			if len(r.Batches) > 0 {
 				if first > uint64(from) { // a chunk can begin with offsets that had expired before its upload
 					r.Start = max(stream.Offset(first), r.Batches[0].Base())
@@ -161,9 +163,9 @@ func (a *Archive) Examine(ctx context.Context, id stream.ShardID, o stream.Offse
 	if load {
 		_, _ = a.load(ctx, c) // after a failure, the estimate stays
 	}
-	if e := a.cache.find(c.key); e != nil && e.loaded() {
-		if rest := batchesFrom(e.batches, uint64(o)); len(rest) > 0 {
-			r.ArrivalMs, r.Exact, r.Size = rest[0].Arrival(), true, uint64(e.bytes)/(c.To-c.From)+1
+	if e := a.cache.peek(c.key); e != nil {
+		if b, _ := e.first(fromOffset(uint64(o))); b != nil {
+			r.ArrivalMs, r.Exact, r.Size = b.Arrival(), true, uint64(e.bytes)/(c.To-c.From)+1
 		}
 	}
 	return r
@@ -174,7 +176,9 @@ func (a *Archive) readError(p part, err error) error {
 	if err == nil {
 		return nil
 	}
-	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) && !errors.Is(err, context.Canceled) {
+	if errors.Is(err, errSlow) || errors.Is(err, errBusy) || errors.Is(err, errEvicted) {
+		a.waits.refused(p.id)
+	} else if !errors.Is(err, context.Canceled) {
 		a.fail(&a.readFailure, failedRead{fmt.Errorf("can't read %s: %w", a.title(p.id), err), p.id, len(p.shard.GetRecoveries())})
 	}
 	return stream.Errorf(stream.Unavailable, "archive.Read", "the archive does not return the records of shard %s now: %v", p.id, err)
@@ -201,9 +205,13 @@ func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact
 			if err != nil {
 				return 0, err
 			}
+			b, err := e.first(fromTime(ms))
+			if err != nil {
+				return 0, a.cache.dropUnreadable(e)
+			}
 			first := c.To
-			if i := sort.Search(len(e.batches), func(i int) bool { return e.batches[i].Arrival() >= ms }); i < len(e.batches) {
-				first = min(first, uint64(e.batches[i].Base()))
+			if b != nil {
+				first = min(first, uint64(b.Base()))
 			}
 			if lo = min(max(first, lo), hi); first < c.To {
 				return lo, nil
@@ -228,7 +236,10 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 		if err != nil {
 			return nil, err
 		}
-		for _, b := range batchesFrom(e.batches, from) {
+		for b, err := range e.read(fromOffset(from)) {
+			if err != nil {
+				return nil, a.cache.dropUnreadable(e)
+			}
 			if uint64(b.Base()) >= min(c.To, p.end) {
 				break
 			}
@@ -246,14 +257,10 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 	return batches, nil
 }
 
-func batchesFrom(batches []stream.Batch, o uint64) []stream.Batch {
-	return batches[sort.Search(len(batches), func(i int) bool { return uint64(batches[i].End()) > o }):]
-}
-
 // prefetch starts to load a chunk and the next chunks of its directory, as far as the cache lists them.
 func (a *Archive) prefetch(p part, c object) {
 	for n, ok := 0, c.key != ""; ok && n <= readAhead; n++ {
-		a.cache.prefetch(a.loadOf(c))
+		a.cache.prefetch(a.loadOf(c), n)
 		span, _ := spanAt(p.shard, c.To)
 		if span == nil || c.To >= p.end {
 			return
@@ -298,7 +305,11 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 	page, err := a.cache.get(ctx, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
 		keys, err := a.cfg.Bucket.ListAfter(ctx, dir, e.key)
 		e.objects = parseKeys(dir, keys)
-		return int64(len(keys)) * keyCost, err
+		next := e.objects[:min(len(e.objects), listedAhead)]
+		if _, ok := covering(next, o); ok {
+			e.objects = slices.Clone(next)
+		}
+		return int64(len(e.objects)) * keyCost, err
 	}})
 	if err != nil {
 		return object{}, err

@@ -30,6 +30,11 @@ func (a *Archive) Status() *pb.ArchiveStatus {
 	if doubt != nil && isPostponed(doubt.err) && s.BehindMs > 0 {
 		s.Waiting = doubt.err.Error()
 	}
+	repeated, _ := a.cache.repeats.counts()
+	s.RepeatedDownloads = uint32(repeated)
+	if waited, shard := a.waits.longest(); waited > 0 {
+		s.ReaderWaitMs, s.ReaderWaitShard = waited.Milliseconds(), a.title(shard)
+	}
 	if others := a.others.Load(); others != nil {
 		s.OtherClusters = *others
 	}
@@ -66,6 +71,7 @@ func (a *Archive) Collect(ch chan<- prometheus.Metric) {
 	if status.GetProblem() != "" {
 		failing = 1
 	}
+	_, repeated := a.cache.repeats.counts()
 	for _, m := range []struct {
 		name, help string
 		kind       prometheus.ValueType
@@ -77,6 +83,9 @@ func (a *Archive) Collect(ch chan<- prometheus.Metric) {
 		{"shardstream_archive_downloaded_bytes_total", "Bytes of chunks that this node has loaded for readers.", prometheus.CounterValue, float64(a.downloaded.Load())},
 		{"shardstream_archive_deleted_chunks_total", "Chunks that this node has deleted, because they had expired or their stream was deleted.", prometheus.CounterValue, float64(a.deleted.Load())},
 		{"shardstream_archive_cache_bytes", "Bytes of memory for readers of the archive.", prometheus.GaugeValue, float64(a.cache.expire())},
+		{"shardstream_archive_disk_cache_bytes", "Bytes of temporary files for readers of the archive. They count as free disk space.", prometheus.GaugeValue, float64(a.cfg.DiskCache.Bytes())},
+		{"shardstream_archive_repeated_downloads_total", "Chunks that this node has downloaded again, because its caches had no room to keep them for their readers.", prometheus.CounterValue, float64(repeated)},
+		{"shardstream_archive_reader_wait_seconds", "The longest time for which a shard's readers have now been waiting for a download.", prometheus.GaugeValue, float64(status.GetReaderWaitMs()) / 1000},
 	} {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.name, m.help, nil, nil), m.kind, m.value)
 	}

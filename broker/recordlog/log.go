@@ -61,6 +61,9 @@ type Config struct {
 	// DiskReserve is the free space in bytes below which appends fail. The default
 	// is 256 MiB. A negative value disables the reserve.
 	DiskReserve int64
+	// Borrowed returns the bytes on a folder's file system that a cache gives up as the disk fills. They
+	// count as free. It may be nil.
+	Borrowed func(folder string) int64
 	// ScrubInterval is the pause between two scrubs of all segments. The first
 	// scrub begins at Open, where the previous process has stopped. Zero disables the scrub.
 	ScrubInterval time.Duration

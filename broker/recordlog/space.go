@@ -70,7 +70,7 @@ func (l *Log) Measure() Usage {
 		}
 	}
 	unspilled := l.unspilled.Load()
-	free, err := l.fs.Free(l.shardsDisk.folder) // during a copy, the flusher's value is too old
+	free, err := l.freeAt(l.shardsDisk.folder) // during a copy, the flusher's value is too old
 	if err != nil {
 		free = l.shardsDisk.free.Load() // checkSpace reports the error
 	}
@@ -78,6 +78,15 @@ func (l *Log) Measure() Usage {
 	l.stored.Store(u.Used)
 	l.replicaShare.Store(max(1, u.Capacity/int64(max(1, len(all)))))
 	return u
+}
+
+// freeAt returns the bytes that the log can still use on a folder's file system.
+func (l *Log) freeAt(folder string) (int64, error) {
+	free, err := l.fs.Free(folder)
+	if l.cfg.Borrowed != nil && free > l.cfg.DiskReserve { // the reserve must really be free
+		free += l.cfg.Borrowed(folder)
+	}
+	return free, err
 }
 
 // Disks returns the file systems that the disk reserve protects, the fullest first.
@@ -138,9 +147,9 @@ func (l *Log) checkSpace() {
 		l.findDisks()
 	}
 	for _, d := range l.disks {
-		free, err := l.fs.Free(d.folder)
+		free, err := l.freeAt(d.folder)
 		if errors.Is(err, fs.ErrNotExist) { // if the folder returns, it is on the data directory's disk
-			free, err = l.fs.Free(l.cfg.Dir)
+			free, err = l.freeAt(l.cfg.Dir)
 		}
 		if err != nil {
 			l.logger.Error("can't measure the free disk space", slog.String("folder", d.folder), slog.Any("error", err))

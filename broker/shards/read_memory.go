@@ -35,7 +35,7 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 		budget = h.TipMemory
 	}
 	share := budget.For(strconv.FormatUint(uint64(s.Key().Shard.Stream), 10))
-	// Only the read shows the size of its batches. Recent and archived batches are in caches, so finding them takes no memory.
+	// Only the read shows the size of its batches. Finding recent batches takes no memory, and the archive limits its own reads.
 	id, bytes := s.Key().Shard, 0
 	isArchived := q.from < s.log.Start() && h.meta.State().Shard(uint64(id.Stream), id.Number).GetArchive() != nil
 	if q.maxRecords > 0 && (!isRecent && !isArchived || q.knownFlags != stream.KnownFlags) {

@@ -221,6 +221,14 @@ groups:
           summary: "{{ $labels.instance }} can't use the archive. Its disk can fill up, and readers of old records can wait."
           runbook_url: docs/alerts.md#shardstreamarchivefails
 
+      - alert: ShardstreamArchiveReadsSlow
+        expr: shardstream_archive_reader_wait_seconds > 15 or rate(shardstream_archive_repeated_downloads_total[5m]) > 0.1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Readers of the archive wait long at {{ $labels.instance }}, or it downloads the same chunks again and again."
+          runbook_url: docs/alerts.md#shardstreamarchivereadsslow
+
       - alert: ShardstreamArchiveBehind
         expr: shardstream_archive_behind_seconds > 3600
         for: 15m

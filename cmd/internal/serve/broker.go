@@ -313,7 +313,9 @@ type storageFlags struct {
 	Archive string `placeholder:"LOCATION" help:"Move older records to s3://BUCKET/PREFIX, or to a directory that all brokers share. S3 takes its credentials and region from AWS's variables and profiles. Give all brokers the same value. Off when empty."`
 	connect.ArchiveFlags
 	ArchiveAfter time.Duration `default:"24h" placeholder:"TIME" help:"How long records stay on the brokers' disks with --archive. Streams whose retention is not longer are not archived (${default})."`
-	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB, and 32 MiB for full speed (${default})."`
+	ArchiveCache int64         `default:"268435456" placeholder:"BYTES" help:"Memory for readers of archived records. Each shard that is being read needs 8 MiB here or in --archive-disk-cache (${default})."`
+
+	ArchiveDiskCache int64 `default:"68719476736" placeholder:"BYTES" help:"Disk space for readers of archived records that do not fit into --archive-cache. It takes at most half of the free space, and shrinks as the disk fills. 0 turns it off (${default})."`
 
 	ArchiveWhenFull bool `help:"Above --disk-high-water, also archive the streams that --archive-after leaves out. Give all brokers the same value."`
 
@@ -328,7 +330,7 @@ func (f *storageFlags) config(e *cli.Env) (broker.Config, error) {
 		ShardLimits: f.ShardLimits == "aws", TailCache: f.TailCache, ScrubInterval: f.ScrubInterval,
 		OnDemand: ondemand.Rules{SplitRate: o.SplitRate, MaxShards: o.MaxShards, PeakWindow: o.PeakWindow, Quiet: o.Quiet, Interval: o.Interval},
 		Version:  e.Build.Short(), Logger: e.Log, Account: f.AccountID, HoldUpgrade: f.HoldUpgrade,
-		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit,
+		HighWater: float64(f.DiskHighWater) / 100, MemoryLimit: f.memoryLimit, ArchiveDiskCache: f.ArchiveDiskCache,
 	}
 	if f.DiskHighWater < 20 || f.DiskHighWater > 90 {
 		return cfg, cli.Usagef("--disk-high-water %d: want a percentage from 20 to 90", f.DiskHighWater)

@@ -874,6 +874,16 @@ func TestBubbleArchiveUploadsDuringExpiry(t *testing.T) {
 // TestBubbleArchiveOneShardFails checks that a shard whose uploads fail does not slow the other shards' uploads.
 func TestBubbleArchiveOneShardFails(t *testing.T) {
 	t.Parallel()
+	besideBadUploads(t, func(context.Context) error { return errBucket }, 0)
+}
+
+func TestBubbleArchiveOneShardIsSlow(t *testing.T) {
+	t.Parallel()
+	besideBadUploads(t, func(ctx context.Context) error { return wait.For(ctx, 50*time.Second) }, 20)
+}
+
+// besideBadUploads applies a fault to one shard's uploads. That shard must still archive some records.
+func besideBadUploads(t *testing.T, fault func(context.Context) error, records uint64) {
 	b := new(memBucket)
 	inBubbleCluster(t, 1, func(c *bubbleCluster) {
 		a := c.archivedShard()
@@ -885,7 +895,7 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 		}
 		b.setFault(func(ctx context.Context, op, key string) error {
 			if op == "put" && strings.Contains(key, fmt.Sprintf("/%d/0.0/", broken.stream.Id)) {
-				return errBucket
+				return fault(ctx)
 			} else if op == "put" && strings.HasPrefix(key, "chunks/") {
 				_ = wait.For(ctx, time.Second)
 			}
@@ -897,6 +907,10 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 		if took := c.await("ten chunks are archived", func() bool { return metadata.ArchivedEnd(a.meta()) >= 100 }); took > 15*time.Second {
 			c.t.Errorf("ten uploads of a second have taken %v", took)
 		}
+		time.Sleep(3 * time.Minute)
+		if end := metadata.ArchivedEnd(broken.meta()); end < records {
+			c.t.Errorf("the slow shard has archived %d records", end)
+		}
 	}, withArchive(b, time.Minute))
 }
 
@@ -904,13 +918,14 @@ func TestBubbleArchiveOneShardFails(t *testing.T) {
 // SHARDSTREAM_LONG, it only checks that the edits match the code.
 func TestArchiveMutants(t *testing.T) {
 	const read, upload, sweep = "broker/archive/read.go", "broker/archive/upload.go", "broker/archive/sweep.go"
+	const sending = "broker/archive/sending.go"
 	const stamps, check, keys = "broker/archive/stamps.go", "broker/archive/check.go", "broker/archive/keys.go"
 	for _, m := range []struct {
 		name, test string
 		edit       mutants.Edit
 	}{
-		{"trim before commit", "Failovers", mutants.Edit{upload, "j.uploaded += bytes\n", "j.uploaded += bytes\nj.TrimTo(last.End())\n"}},
-		{"commit without upload", "Faults", mutants.Edit{upload, "key, content); err != nil {", "key, content); false {"}},
+		{"trim before commit", "Failovers", mutants.Edit{sending, "j.uploaded += s.bytes\n", "j.uploaded += s.bytes\nj.TrimTo(stream.Offset(s.to))\n"}},
+		{"commit without upload", "Faults", mutants.Edit{sending, "key, content); err != nil {", "key, content); false {"}},
 		{"mended under another name", "MendsEachForm", mutants.Edit{check, `c.key == "" || c.Compressed()`, "true"}},
 		{"gap taken for expiry", "Faults", mutants.Edit{read, "if maxRecords > 1 {", `if c.key == "" { from = c.To; continue } else {`}},
 		{"half on", "HalfOn", mutants.Edit{upload, "lacking[id] = r.NodeId", ""}},

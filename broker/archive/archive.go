@@ -74,6 +74,7 @@ type Archive struct {
 	waits       waits
 	damaged     damagedKeys
 	encoding    chan struct{}                    // has one element per chunk that is being encoded
+	uploads     chan struct{}                    // has one element per running upload
 	background  sync.WaitGroup                   // Run waits for it
 	wake        chan struct{}                    // capacity 1; starts a round
 	evictions   atomic.Pointer[map[string]int64] // see Evict
@@ -103,6 +104,7 @@ func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Log
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
 	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.NewString()}
 	a.encoding = make(chan struct{}, chunk.AtOnce())
+	a.uploads = make(chan struct{}, maxSending)
 	a.wake = make(chan struct{}, 1)
 	a.doubt.Store(&failure{err: postponed("it has just started")})
 	return a

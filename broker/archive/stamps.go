@@ -102,6 +102,7 @@ func (a *Archive) findOwnStamp(ctx context.Context) error {
 	}
 	a.stamping.seenBy = ""
 	for _, p := range a.progress {
+		p.forgetUpload()
 		*p = progress{epoch: p.epoch, oldest: p.oldest, oldestMs: p.oldestMs}
 	}
 	return err

@@ -16,6 +16,8 @@ import (
 const (
 	// workers is how many shards a node archives at once. Each worker holds about two chunks.
 	workers = 4
+	// maxSending limits the uploads, including those that have outlasted their rounds.
+	maxSending = 2 * workers
 	// uploadTime is how long a round starts uploads, and expireTime how long it then looks for expired
 	// chunks. The next round continues at once.
 	uploadTime = 2 * time.Second
@@ -43,6 +45,9 @@ type progress struct {
 	// The first record from the offset oldest on arrived at oldestMs. oldestMs is 0 if that is unknown.
 	oldest   uint64
 	oldestMs int64
+	// sending is the upload that has outlasted its round, or nil. sendErr is the error of the upload before it.
+	sending *sending
+	sendErr error
 }
 
 // job is one round's work on a shard.
@@ -110,6 +115,9 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader && !isPostponed(j.err) {
 			err = fmt.Errorf("can't archive %s: %w", a.title(j.id), j.err)
 		}
+		if j.oldestMs == 0 || a.usable() != nil { // without the marker, it may have gone to another bucket
+			j.forgetUpload()
+		}
 		if more = more || j.more; j.change != nil {
 			changes = append(changes, j.change)
 		}
@@ -166,6 +174,11 @@ func (a *Archive) jobs(shards []Shard) (jobs []*job, lacking map[stream.ShardID]
 			}
 		}
 	}
+	for id, p := range known {
+		if a.progress[id] != p {
+			p.forgetUpload()
+		}
+	}
 	return jobs, lacking
 }
 
@@ -212,7 +225,7 @@ func (a *Archive) isDue(j *job) bool {
 	}
 	status := j.Status()
 	waiting := float64(j.Log.Bytes()) * float64(uint64(status.HighWatermark)-j.next()) / float64(max(1, status.End-status.Start))
-	return a.mayBeIncomplete(j) || waiting >= float64(a.cfg.ChunkBytes)
+	return j.sending != nil || a.mayBeIncomplete(j) || waiting >= float64(a.cfg.ChunkBytes)
 }
 
 // work prepares a shard's change. The change is valid even if work returns an error. It uploads only
@@ -229,10 +242,16 @@ func (a *Archive) work(ctx context.Context, j *job, stamped bool, until time.Tim
 		}
 	}
 	for stamped && a.isDue(j) {
-		if j.more = !time.Now().Before(until); j.more {
-			break
+		if j.sending == nil {
+			if j.more = !time.Now().Before(until); j.more {
+				break
+			}
+			if err := a.beginUpload(ctx, j, a.mayBeIncomplete(j)); err != nil || j.sending == nil {
+				return err
+			}
+			j.sending.await(until.Add(uploadTime))
 		}
-		uploaded, err := a.upload(ctx, j, a.mayBeIncomplete(j))
+		uploaded, err := j.finishUpload()
 		if err == nil {
 			err = a.findOldest(j)
 		}
@@ -241,61 +260,6 @@ func (a *Archive) work(ctx context.Context, j *job, stamped bool, until time.Tim
 		}
 	}
 	return nil
-}
-
-// upload stores the shard's next chunk, and reports whether there was one.
-func (a *Archive) upload(ctx context.Context, j *job, incomplete bool) (bool, error) {
-	if _, err := j.Latest(); err != nil {
-		return false, nil // a new leader does not know yet which chunks its predecessor may have stored
-	}
-	if !j.compared {
-		if err := a.compare(ctx, j); err != nil {
-			return false, err
-		}
-		j.compared = true
-	}
-	next := j.next()
-	r, err := j.Replica.Read(stream.Offset(next), 0, a.cfg.ChunkBytes, a.cfg.ChunkBytes)
-	// After a trim, the chunk would have a false hole.
-	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > next {
-		return false, err
-	}
-	last := r.Batches[len(r.Batches)-1]
-	if last.End() == r.HighWatermark && !incomplete {
-		return false, nil
-	}
-	// The chunk joins the previous one, even if the log has a hole there, or its records have expired.
-	from := max(metadata.ArchivedEnd(j.meta), j.change.GetTo())
-	first := from == j.meta.GetArchive().GetStart() // the archive has no visible record
-	if first {
-		from = next
-	}
-	bytes, err := a.store(ctx, j.dir, from, uint64(last.End()), r.Batches, true)
-	if err != nil {
-		return false, err
-	}
-	j.uploaded += bytes
-	change := j.edit()
-	if first {
-		change.Start, change.FirstMs, change.Size = from, r.Batches[0].Arrival(), nil
-	}
-	if change.To == 0 {
-		change.From = from
-	}
-	change.To, change.LastMs = uint64(last.End()), last.Arrival()
-	return true, nil
-}
-
-// store uploads the chunk of the offsets [from, to), and returns the size that a listing shows.
-func (a *Archive) store(ctx context.Context, dir string, from, to uint64, batches []stream.Batch, mayCompress bool) (uint64, error) {
-	a.encoding <- struct{}{}
-	key, content := encode(dir, from, to, batches, mayCompress && a.control.Meta.State().AllHave(metadata.FeatureCompression))
-	<-a.encoding
-	if err := a.put(ctx, key, content); err != nil {
-		return 0, err
-	}
-	a.uploaded.Add(int64(len(content)))
-	return uint64(len(content)), nil
 }
 
 // compare checks the chunks that earlier leaders have stored but not committed. They differ from the
@@ -382,7 +346,7 @@ func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs
 // expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
 func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
-	if len(old.GetSpans()) == 0 && j.allowed && j.start > end && j.change == nil {
+	if len(old.GetSpans()) == 0 && j.allowed && j.start > end && j.change == nil && j.sending == nil {
 		// These records have expired before their upload. A successor must not take them for lost chunks.
 		j.edit().Start = j.start
 	}

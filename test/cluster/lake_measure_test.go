@@ -89,14 +89,20 @@ func (n lakeNode) bench(t *testing.T, args ...string) (perSecond, p99 float64) {
 	return r.RecordsPerSecond, r.Latency.P99
 }
 
-// call is cheaper than the SDK, which would take most of the machine. It leaves the answer in a buffer.
-func (n lakeNode) call(operation string, body []byte, answer *bytes.Buffer) error {
+func (n lakeNode) send(operation string, body []byte) (*http.Response, error) {
 	r, _ := http.NewRequest(http.MethodPost, n.endpoint, bytes.NewReader(body))
 	r.Header.Set("Content-Type", "application/x-amz-json-1.1")
 	r.Header.Set("X-Amz-Target", "Kinesis_20131202."+operation)
 	r.Header.Set("X-Amz-Date", "20260101T000000Z")
 	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=dev/20260101/us-east-1/kinesis/aws4_request, SignedHeaders=host, Signature=0")
-	response, err := http.DefaultClient.Do(r)
+	return manyConnections.Do(r)
+}
+
+var manyConnections = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1000}}
+
+// call is cheaper than the SDK, which would take most of the machine. It leaves the answer in a buffer.
+func (n lakeNode) call(operation string, body []byte, answer *bytes.Buffer) error {
+	response, err := n.send(operation, body)
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,7 @@ func suites() []suite {
 		part("test-long", "floods", ""),
 		part("test-long", "links", ""),
 		part("test-long", "overload", ""),
+		part("test-long", "replays", ""),
 		{name: "disasters", command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},
 		part("test-long", "aging", ""),
 		{

@@ -25,6 +25,10 @@ test-long.disasters:
 test-long.links:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestLinks.*$(RUN)' ./test/cluster
 
+## Replay 48 and 480 archived shards with each kind of reader. It needs 12 GB of disk.
+test-long.replays:
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestWideReplays' ./test/cluster
+
 # Needs root and the memory controller of cgroups.
 ## Overload servers that have the chart's memory limits with readers.
 test-long.overload:

@@ -92,6 +92,7 @@ type Archive struct {
 
 	roundFailure, readFailure, sweepFailure atomic.Pointer[failure]
 	dueMs                                   atomic.Int64 // when the most overdue upload was due, or 0
+	progressMs                              atomic.Int64 // when a download has last received bytes
 	uploaded, downloaded, deleted           atomic.Int64
 }
 

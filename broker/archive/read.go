@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"shardstream/broker/replica"
+	"shardstream/internal/bucket"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -17,6 +19,8 @@ const (
 	readAhead = 3
 	// listedAhead is how many chunks of a listing stay in the cache. Whole pages of many shards would fill it.
 	listedAhead = 128
+	// recentProgress is how long after their last bytes downloads count as running.
+	recentProgress = 10 * time.Second
 	// unknownSize is the size that Examine assumes for a record if its chunk is not in the cache.
 	unknownSize = 4 << 10
 )
@@ -128,7 +132,6 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if err != nil {
 				return replica.ReadResult{}, a.readError(p, err)
 			}
-			a.waits.served(p.id)
 			if len(r.Batches) > 0 {
 				if first > uint64(from) { // a chunk can begin with offsets that had expired before its upload
 					r.Start = max(stream.Offset(first), r.Batches[0].Base())
@@ -161,7 +164,7 @@ func (a *Archive) Examine(ctx context.Context, id stream.ShardID, o stream.Offse
 	}
 	r.ArrivalMs, r.Exact = max(r.ArrivalMs, c.firstMs), uint64(o) == c.From
 	if load {
-		_, _ = a.load(ctx, c) // after a failure, the estimate stays
+		_, _ = a.load(ctx, p.id, c) // after a failure, the estimate stays
 	}
 	if e := a.cache.peek(c.key); e != nil {
 		if b, _ := e.first(fromOffset(uint64(o))); b != nil {
@@ -176,12 +179,11 @@ func (a *Archive) readError(p part, err error) error {
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, errSlow) || errors.Is(err, errBusy) || errors.Is(err, errEvicted) {
-		a.waits.refused(p.id)
-	} else if !errors.Is(err, context.Canceled) {
+	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) && !errors.Is(err, errEvicted) && !errors.Is(err, context.Canceled) {
 		a.fail(&a.readFailure, failedRead{fmt.Errorf("can't read %s: %w", a.title(p.id), err), p.id, len(p.shard.GetRecoveries())})
 	}
-	return stream.Errorf(stream.Unavailable, "archive.Read", "the archive does not return the records of shard %s now: %v", p.id, err)
+	detail := fmt.Errorf("the archive does not return the records of shard %s now: %v", p.id, err)
+	return &stream.Error{Kind: stream.Unavailable, Op: "archive.Read", Err: stream.WithReason(detail, stream.ReasonOf(err))}
 }
 
 // search returns the offset of the first record in [lo, p.end) that arrived at or after ms, or p.end.
@@ -201,7 +203,7 @@ func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact
 		case c.firstMs >= ms || c.key == "" && c.From > lo || !exact:
 			hi = max(c.From, lo)
 		default:
-			e, err := a.load(ctx, c)
+			e, err := a.load(ctx, p.id, c)
 			if err != nil {
 				return 0, err
 			}
@@ -232,7 +234,7 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 		if maxRecords > 1 { // a caller that wants one record only looks at its age
 			a.prefetch(p, c)
 		}
-		e, err := a.load(ctx, c)
+		e, err := a.load(ctx, p.id, c)
 		if err != nil {
 			return nil, err
 		}
@@ -302,7 +304,7 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 	if c, ok := a.cache.listed(dir, o); ok {
 		return pick([]object{c}, dir, p.shard, o), nil
 	}
-	page, err := a.cache.get(ctx, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
+	page, err := a.fetch(ctx, p.id, load{key: keyAfter(dir, o), dir: dir, fill: func(ctx context.Context, e *entry) (int64, error) {
 		keys, err := a.cfg.Bucket.ListAfter(ctx, dir, e.key)
 		e.objects = parseKeys(dir, keys)
 		next := e.objects[:min(len(e.objects), listedAhead)]
@@ -319,10 +321,10 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 
 // load returns a chunk's batches. If the chunk is missing or damaged, and an operator has given it up,
 // the entry has no batches.
-func (a *Archive) load(ctx context.Context, c object) (e *entry, err error) {
+func (a *Archive) load(ctx context.Context, id stream.ShardID, c object) (e *entry, err error) {
 	if c.key == "" {
 		err = fmt.Errorf("the chunk for the offsets %d-%d is missing below %s: %s", c.From, c.To-1, c.dir, remedy)
-	} else if e, err = a.cache.get(ctx, a.loadOf(c)); !errors.Is(err, errDamaged) {
+	} else if e, err = a.fetch(ctx, id, a.loadOf(c)); !errors.Is(err, errDamaged) {
 		return e, err
 	}
 	if c.givenUp {
@@ -331,9 +333,31 @@ func (a *Archive) load(ctx context.Context, c object) (e *entry, err error) {
 	return nil, err
 }
 
+// fetch returns an entry for a reader of a shard, and keeps track of the reader's wait.
+func (a *Archive) fetch(ctx context.Context, id stream.ShardID, l load) (*entry, error) {
+	e, err := a.cache.get(ctx, l)
+	if !errors.Is(err, errSlow) && !errors.Is(err, errBusy) {
+		a.waits.served(l.key)
+		return e, err
+	}
+	a.waits.refused(l.key, id)
+	if time.Since(time.UnixMilli(a.progressMs.Load())) < recentProgress && !a.damaged.has(l.key) {
+		err = stream.WithReason(err, stream.ArchiveLoading)
+	}
+	return nil, err
+}
+
+// Retain keeps the chunk of an offset in the cache, because the result of a Read could not be passed on.
+func (a *Archive) Retain(id stream.ShardID, o stream.Offset) {
+	if span, _ := spanAt(a.shardOf(id), uint64(o)); span != nil {
+		c, _ := a.cache.listed(dirOf(span.ClusterId, id, span.Era), uint64(o))
+		a.cache.find(c.key)
+	}
+}
+
 func (a *Archive) loadOf(c object) load {
 	return load{key: c.key, size: int64(a.cfg.ChunkBytes), fill: func(ctx context.Context, e *entry) (int64, error) {
-		content, err := a.cfg.Bucket.Get(ctx, c.key)
+		content, err := a.cfg.Bucket.Get(bucket.OnProgress(ctx, func() { a.progressMs.Store(time.Now().UnixMilli()) }), c.key)
 		if err != nil {
 			a.cache.forgetPages(c.dir) // the chunk may have vanished since the listing
 			return 0, err

@@ -67,7 +67,7 @@ func (b fixedBucket) Get(_ context.Context, key string) ([]byte, error) {
 // poll reads one batch from each shard in turn, and returns the number of reads that must be retried.
 func (r *replay) poll(o uint64) (failed int) {
 	for n, c := range r.chunks {
-		e, err := r.load(r.t.Context(), c)
+		e, err := r.load(r.t.Context(), stream.ShardID{}, c)
 		testkit.Must(r.t, err)
 		b, err := e.first(fromOffset(o))
 		if err != nil && errors.Is(r.cache.dropUnreadable(e), errEvicted) {

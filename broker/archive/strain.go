@@ -52,43 +52,46 @@ func (r *repeats) counts() (recent int, total int64) {
 	return len(r.recent), r.total
 }
 
-// waits has the shards whose readers keep being told to retry, although nothing has failed.
+// waits has the chunks and listings whose readers keep being told to retry, although nothing has failed.
 type waits struct {
-	mu      sync.Mutex
-	byShard map[stream.ShardID]attempts
+	mu    sync.Mutex
+	byKey map[string]attempts
 }
 
-type attempts struct{ first, last time.Time }
+type attempts struct {
+	shard       stream.ShardID
+	first, last time.Time
+}
 
-func (w *waits) refused(id stream.ShardID) {
+func (w *waits) refused(key string, id stream.ShardID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.byShard == nil {
-		w.byShard = make(map[stream.ShardID]attempts)
+	if w.byKey == nil {
+		w.byKey = make(map[string]attempts)
 	}
-	a := w.byShard[id]
+	a := w.byKey[key]
 	if time.Since(a.last) > retryGap {
 		a.first = time.Now()
 	}
-	a.last = time.Now()
-	w.byShard[id] = a
+	a.shard, a.last = id, time.Now()
+	w.byKey[key] = a
 }
 
-func (w *waits) served(id stream.ShardID) {
+func (w *waits) served(key string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.byShard, id)
+	delete(w.byKey, key)
 }
 
 // longest returns the longest wait that still lasts, and its shard.
 func (w *waits) longest() (wait time.Duration, shard stream.ShardID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for id, a := range w.byShard {
+	for key, a := range w.byKey {
 		if time.Since(a.last) > retryGap {
-			delete(w.byShard, id)
+			delete(w.byKey, key)
 		} else if waited := a.last.Sub(a.first); waited > wait {
-			wait, shard = waited, id
+			wait, shard = waited, a.shard
 		}
 	}
 	return wait, shard

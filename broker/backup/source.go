@@ -178,6 +178,8 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 		switch {
 		case err == nil, errors.Is(err, ErrGone):
 			return err
+		case stream.ReasonOf(err) == stream.ArchiveLoading:
+			began = time.Now()
 		case time.Since(began) > patience, c.impatient.Load() && (errors.Is(err, errOffline) || time.Since(began) > shortPatience):
 			c.impatient.Store(true)
 			return fmt.Errorf("%w: %w", ErrUnreadable, err)
@@ -204,7 +206,7 @@ func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) 
 	err := c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
 		r, err = data.Locate(ctx, &pb.LocateRequest{Shard: refOf(id), Position: p})
 		if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
-			return errors.New(r.Detail)
+			return stream.WithReason(errors.New(r.Detail), stream.Reason(r.Reason))
 		}
 		return err
 	})

@@ -247,9 +247,10 @@ func (s *Data) readInto(ctx context.Context, req *pb.ReadRequest, space *rpc.Spa
 func (s *Data) ReadHolding(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (*pb.ReadResponse, error) {
 	r, err := s.read(ctx, req, space, hold)
 	if err != nil {
-		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
+		return &pb.ReadResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error(), Reason: uint32(stream.ReasonOf(err))}, nil
 	}
 	if isTooLarge(req, r) {
+		s.Host.Archive.Retain(shardOf(req.Shard), r.Batches[0].Base())
 		return &pb.ReadResponse{NeedsBytes: uint32(r.Batches[0].UnpackedLen())}, nil
 	}
 	response := &pb.ReadResponse{

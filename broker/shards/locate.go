@@ -11,7 +11,7 @@ import (
 func (s *Data) Locate(ctx context.Context, req *pb.LocateRequest) (*pb.LocateResponse, error) {
 	o, number, err := s.locate(ctx, req)
 	if err != nil {
-		return &pb.LocateResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}, nil
+		return &pb.LocateResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error(), Reason: uint32(stream.ReasonOf(err))}, nil
 	}
 	return &pb.LocateResponse{Offset: uint64(o), Number: number}, nil
 }

@@ -55,6 +55,7 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 		if err != nil || hold.TrySet(share, int64(bytes)) {
 			return r, err
 		}
+		h.Archive.Retain(id, r.Batches[0].Base())
 		q.maxRecords = min(q.maxRecords, int(r.Batches[len(r.Batches)-1].End()-q.from)) // more records can arrive during the wait
 	}
 }

@@ -133,7 +133,7 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 		return event, err
 	}
 	first := t.lastEvent.IsZero()
-	event, err := t.read(ctx, first, maxTailRecords)
+	event, err := t.readOnceLoaded(ctx, first)
 	if event != nil || err != nil {
 		return event, err
 	}
@@ -157,6 +157,24 @@ func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
 		}
 		if event, err := t.read(ctx, always, maxTailRecords); event != nil || err != nil {
 			return event, err
+		}
+	}
+}
+
+// readOnceLoaded is like read, but waits while the archive's downloads make progress. Meanwhile it returns events without
+// records, so that the subscription stays open.
+func (t *tailReader) readOnceLoaded(ctx context.Context, always bool) (*pb.TailEvent, error) {
+	const pause = 100 * time.Millisecond
+	for began := time.Now(); ; {
+		event, err := t.read(ctx, always, maxTailRecords)
+		if stream.ReasonOf(err) != stream.ArchiveLoading {
+			return event, err
+		}
+		if t.maxSilence > 0 && time.Since(began) >= t.maxSilence/4 {
+			return t.read(ctx, true, 0)
+		}
+		if err := t.sleep(ctx, pause); err != nil {
+			return nil, err
 		}
 	}
 }
@@ -227,6 +245,7 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 	e := &pb.TailEvent{LogStart: uint64(r.Start), HighWatermark: uint64(r.HighWatermark), LastArrivalMs: r.LastArrival, Settling: r.Settling}
 	if n := len(r.Batches); n > 0 && len(r.Batches[0]) > room {
 		e.NeedsBytes = uint32(len(r.Batches[0]))
+		t.host.Archive.Retain(t.shard, r.Batches[0].Base())
 	} else if n > 0 {
 		e.Batches = make([][]byte, n)
 		for i, b := range r.Batches {

@@ -4,6 +4,7 @@ package shardread
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/grpc"
 
@@ -100,7 +101,7 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 		return Answer{}, err
 	}
 	if out.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return Answer{}, stream.Errorf(stream.Kind(out.Error), "broker", "%s", out.Detail)
+		return Answer{}, stream.Errorf(stream.Kind(out.Error), "broker", "%w", stream.WithReason(errors.New(out.Detail), stream.Reason(out.Reason)))
 	}
 	a := Answer{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart, loan}
 	if len(out.Batches) == 0 {

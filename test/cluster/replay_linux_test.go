@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -147,12 +148,19 @@ func countFields(body io.Reader, name string, limit int) (n int) {
 func (r *replay) subscribe(t *testing.T) {
 	arn := proctest.RegisterConsumer(t, r.client(), stream, "app")
 	r.inEachShard(func(shard *string) {
-		response, err := r.api.send("SubscribeToShard", fmt.Appendf(nil, `{"ConsumerARN":%q,"ShardId":%q,"StartingPosition":{"Type":"TRIM_HORIZON"}}`, arn, *shard))
-		must(t, err)
-		defer response.Body.Close()
-		if n := countFields(response.Body, "PartitionKey", r.perShard); n != r.perShard {
-			t.Errorf("a subscription has ended after %d records, with %s", n, response.Status)
-		}
+		request := fmt.Appendf(nil, `{"ConsumerARN":%q,"ShardId":%q,"StartingPosition":{"Type":"TRIM_HORIZON"}}`, arn, *shard)
+		proctest.Eventually(t, func() error {
+			response, err := r.api.send("SubscribeToShard", request)
+			must(t, err)
+			defer response.Body.Close()
+			if response.StatusCode >= http.StatusInternalServerError { // the shard waits for its first download
+				return errors.New(response.Status)
+			}
+			if n := countFields(response.Body, "PartitionKey", r.perShard); n != r.perShard {
+				t.Errorf("a subscription has ended after %d records, with %s", n, response.Status)
+			}
+			return nil
+		})
 	})
 }
 
@@ -170,23 +178,29 @@ func (r *replay) awaitAll(t *testing.T, count func() int) {
 
 func (r *replay) receive(t *testing.T) {
 	arn := strings.TrimSpace(r.api.run(t, "queue", "create", "q", stream, "--from", "trim-horizon"))
-	request, received := fmt.Appendf(nil, `{"QueueARN":%q,"Limit":100,"VisibilityTimeoutSeconds":3600}`, arn), 0
+	request, received := fmt.Appendf(nil, `{"QueueARN":%q,"Limit":10,"VisibilityTimeoutSeconds":3600}`, arn), 0
 	var response bytes.Buffer
 	r.awaitAll(t, func() int {
-		for n := 1; n > 0 && r.api.call("ReceiveQueueRecords", request, &response) == nil; received += n {
-			n = countFields(&response, "Data", 100)
+		for n := 1; n > 0 && received < len(r.shards)*r.perShard && r.api.call("ReceiveQueueRecords", request, &response) == nil; received += n {
+			n = countFields(&response, "Data", 10)
 		}
 		return received
 	})
 }
 
 func (r *replay) mirror(t *testing.T) {
-	site := harness.New(t, program).Add(harness.Dev, "site", "--transition-delay", "0s", "--delivery-roles", proctest.SourceRoles(t, r.endpoint))
+	other := harness.New(t, program)
+	site := other.Add(harness.Dev, "site", "--transition-delay", "0s", "--delivery-roles", proctest.SourceRoles(t, r.endpoint))
 	harness.Serve(t, site)
 	mustMirror(t, site, "create", "--role", proctest.SourceRole)
 	r.awaitAll(t, func() int {
-		n, _ := site.Metric(t.Context(), "shardstream_mirror_records_total")
-		return int(n)
+		var described struct{ ShardList []struct{ End int } }
+		_ = other.Ask(t.Context(), &described, "stream", "describe", stream) // after an error, the count is 0
+		n := 0
+		for _, s := range described.ShardList {
+			n += s.End
+		}
+		return n
 	})
 }
 
@@ -207,7 +221,8 @@ func TestWideReplays(t *testing.T) {
 			}))
 			t.Cleanup(sink.Close)
 			dir := t.TempDir()
-			r := startReplay(t, newCluster(t, 1, "--archive", dir), shards, 1, "--function", "f=http+"+sink.URL+"/f", "--delivery-endpoint", sink.URL)
+			chunks := max(1, 96/int(shards)) // with less data, the heap would not reach its steady size
+			r := startReplay(t, newCluster(t, 1, "--archive", dir), shards, chunks, "--function", "f=http+"+sink.URL+"/f", "--delivery-endpoint", sink.URL)
 			command := func(args ...string) func(*testing.T) {
 				return func(t *testing.T) {
 					cmd := exec.CommandContext(t.Context(), program, args...)
@@ -216,13 +231,14 @@ func TestWideReplays(t *testing.T) {
 				}
 			}
 			for name, read := range map[string]func(*testing.T){
-				"polling": func(t *testing.T) { r.poll(t, r.perShard, 10) },
-				"fan-out": r.subscribe,
-				"queue":   r.receive,
-				"mirror":  r.mirror,
-				"tail":    command("tail", stream, "--from", "trim-horizon", "--no-follow", "--endpoint", r.endpoint),
-				"search":  command("search", stream, "no such text", "--from", "trim-horizon", "--endpoint", r.endpoint),
-				"backup":  command("backup", t.TempDir(), "--broker", r.Addresses()),
+				"polling":     func(t *testing.T) { r.poll(t, r.perShard, 10) },
+				"large polls": func(t *testing.T) { r.poll(t, r.perShard, 10_000) },
+				"fan-out":     r.subscribe,
+				"queue":       r.receive,
+				"mirror":      r.mirror,
+				"tail":        command("tail", stream, "--from", "trim-horizon", "--no-follow", "--endpoint", r.endpoint),
+				"search":      command("search", stream, "no such text", "--from", "trim-horizon", "--endpoint", r.endpoint),
+				"backup":      command("backup", t.TempDir(), "--broker", r.Addresses()),
 				"mapping": func(t *testing.T) {
 					r.api.run(t, "mapping", "create", "f", stream, "--from", "trim-horizon")
 					r.awaitAll(t, func() int { return int(invoked.Load()) })

@@ -153,6 +153,10 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
 	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
 		p, err := a.read(ctx, r, from, loan)
+		if stream.ReasonOf(err) == stream.ArchiveLoading {
+			began = time.Now()
+			a.steps.Add(1)
+		}
 		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
 		if kind := operation.KindOf(err); err == nil || !operation.MayRetry(kind) && kind != stream.NotFound || time.Since(began) > readPatience {
 			return p, err

@@ -93,10 +93,10 @@ func TestRoles_I23(t *testing.T) {
 	a := certs.New(t)
 	b := openWithTLS(t, a)
 	for role, allowed := range map[mtls.Role]string{
-		mtls.Gateway:  `(Data|Appends|Salvage)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)|Recovery/Inspect`,
+		mtls.Gateway:  `(Data|Appends|Salvage|Relay)/|Probes/Echo|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus)|Recovery/Inspect`,
 		mtls.Backup:   `Data/(Read|Locate)$|Salvage/|Cluster/(WatchMetadata|ReadIndex)`,
 		mtls.Operator: `Data/(Backlog|Progress|CheckArchive|Lease)|Cluster/(WatchMetadata|ReadIndex|NodeStatus|ListDamage|AcceptDamage)|Recovery/|Support/|^command`,
-		mtls.Broker:   `(Data|Appends|Salvage|Replication|Controller|Health)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)|Recovery/Inspect`,
+		mtls.Broker:   `(Data|Appends|Salvage|Replication|Controller|Health|Relay|Probes)/|Cluster/(Propose|WatchMetadata|ReadIndex|NodeStatus|ListDamage)|Recovery/Inspect`,
 	} {
 		conn, err := link.NewConns(a.Identity(role, mtls.Require).Dialer(tcp.Dial)).Open(b.group.Self().GRPC)
 		must(t, err)

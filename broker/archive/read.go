@@ -357,11 +357,13 @@ func (a *Archive) Retain(id stream.ShardID, o stream.Offset) {
 
 func (a *Archive) loadOf(c object) load {
 	return load{key: c.key, size: int64(a.cfg.ChunkBytes), fill: func(ctx context.Context, e *entry) (int64, error) {
-		content, err := a.cfg.Bucket.Get(bucket.OnProgress(ctx, func() { a.progressMs.Store(time.Now().UnixMilli()) }), c.key)
+		progress := func() { a.progressMs.Store(time.Now().UnixMilli()) }
+		content, err := a.cfg.Bucket.Get(bucket.OnProgress(ctx, progress), c.key)
 		if err != nil {
 			a.cache.forgetPages(c.dir) // the chunk may have vanished since the listing
 			return 0, err
 		}
+		progress() // a directory reports none
 		a.downloaded.Add(int64(len(content)))
 		var ok bool
 		e.batches, ok = c.Batches(content)

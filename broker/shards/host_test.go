@@ -20,6 +20,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -183,7 +184,7 @@ func TestClosedTailsLeaveNoWatches(t *testing.T) {
 	h := loneHost(t)
 	id := h.createStream(t, &pb.CreateStream{Name: "s", ShardCount: 1})
 	service := &Data{Host: h}
-	server, l := grpc.NewServer(), bufconn.Listen(1<<16)
+	server, l := grpc.NewServer(rpc.ServerOptions()...), bufconn.Listen(1<<16)
 	pb.RegisterDataServer(server, service)
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(l) })

@@ -274,11 +274,11 @@ func TestPingsBeginBeforeTheReadLeaseEnds(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 			p := newPeers(t.Context(), "n1", "c", 1, &Host{answered: func() time.Duration { return answered }}, nil, e.Elapsed, 1, e.logger)
-			ctx, cancel := context.WithTimeout(t.Context(), link.BeatEvery+time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*link.BeatEvery+time.Millisecond)
 			defer cancel()
 			s := &pingCounter{}
 			_ = p.push(ctx, p.peer("n2"), replica.Recent, s)
-			if (s.pings > 0) != want {
+			if (s.pings > 1) != want { // the first ping measures the distance
 				t.Errorf("%d pings, %v after the raft leader's answer", s.pings, answered)
 			}
 		})

@@ -83,7 +83,7 @@ func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscri
 	case sub.Resumed && t.succeeded && t.startedAt > begun:
 		return nil, errReplaced
 	case sub.Resumed:
-	case !t.mayCall(now):
+	case t.id != id && !t.mayCall(now): // a gateway's retry of a failed call is no new call
 		return nil, stream.Errorf(stream.LimitExceeded, op, "consumer %s calls more than once a second", sub.Consumer)
 	case t.succeeded && now-t.startedAt < takeoverAfter:
 		return nil, stream.Errorf(stream.AlreadyExists, op, "consumer %s has subscribed just now", sub.Consumer)

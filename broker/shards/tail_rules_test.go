@@ -137,3 +137,15 @@ func TestConsumerStatesAreRemoved(t *testing.T) {
 		t.Fatalf("%d consumers are remembered", n)
 	}
 }
+
+func TestRetriesOfOneCallAreNotRateLimited(t *testing.T) {
+	var all subscriptions
+	call := &pb.Subscription{Id: []byte("0123456789abcdef")}
+	for attempt := range 10 {
+		s, err := all.start(call, 0)
+		if err != nil {
+			t.Fatalf("attempt %d: %v", attempt, err)
+		}
+		all.end(call, s, false)
+	}
+}

@@ -67,6 +67,9 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	if !c.Subscriptions.For(c.Owner).Has(1) { // a refusal must cost no call to a broker
+		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
+	}
 	at := in.StartingPosition
 	offset, failure := records.Position(c, t, *at.Type, at.SequenceNumber, at.Timestamp)
 	if failure != nil {
@@ -550,7 +553,11 @@ func (s *subscription) connect(until time.Time) error {
 	if !s.began.IsZero() {
 		in.Subscription.Resumed, in.Subscription.AgeMs = true, uint64(time.Since(s.began).Milliseconds())
 	}
-	s.tail.events, err = data.Tail(ctx, in)
+	var options []grpc.CallOption
+	if s.feed.isTurn() && !s.atTip {
+		options = append(options, rpc.Replay)
+	}
+	s.tail.events, err = data.Tail(ctx, in, options...)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause

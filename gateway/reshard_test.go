@@ -465,6 +465,10 @@ func TestSilentParent(t *testing.T) {
 	id := e.create("s", 2)
 	e.broker.loses = func(*pb.AppendRequest) bool {
 		e.broker.loses = nil
+		// A retry can arrive before the gateway knows of the split.
+		e.broker.onAppend = func(_ string, s stream.ShardID) (stream.Kind, error) {
+			return map[uint32]stream.Kind{0: stream.NotLeader}[s.Number], nil
+		}
 		// Shard 1 does not split, and loses its batch.
 		e.broker.logs[stream.ShardID{Stream: stream.StreamID(id), Number: 1}] = &fakeLog{}
 		_, ev := e.broker.reshardLocked(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtLo: 2})

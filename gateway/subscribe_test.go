@@ -72,7 +72,7 @@ func (e *env) stream(r *http.Request) *events {
 	resp, err := e.http.Do(r.WithContext(ctx))
 	must(e.t, err)
 	e.t.Cleanup(func() { resp.Body.Close() })
-	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "application/vnd.amazon.eventstream" {
+	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "application/vnd.amazon.eventstream" || resp.Header.Get("X-Accel-Buffering") != "no" {
 		raw, _ := io.ReadAll(resp.Body)
 		e.t.Fatalf("%d %s %s", resp.StatusCode, resp.Header, raw)
 	}

@@ -98,7 +98,10 @@ func (w *world) work(s *stream, left int) {
 
 // awaitLag waits until `consumers describe` shows a consumer's true lag.
 func (w *world) awaitLag(s *stream, name string, done set) {
-	want := len(s.except(done))
+	want, excess := len(s.except(done)), s.uncertain
+	if w.archive() != "" {
+		excess += len(s.trimmed) // the lag counts them while their chunk has other records
+	}
 	w.await(func() error {
 		var answer struct {
 			Consumers []struct {
@@ -111,7 +114,7 @@ func (w *world) awaitLag(s *stream, name string, done set) {
 		}
 		if c := answer.Consumers[0]; c.Lag == nil {
 			return fmt.Errorf("the lag of %s is unknown: %s", name, c.Problem)
-		} else if c.Lag.Records < want || c.Lag.Records > want+s.uncertain {
+		} else if c.Lag.Records < want || c.Lag.Records > want+excess {
 			return fmt.Errorf("the lag of %s is %d, want %d", name, c.Lag.Records, want)
 		}
 		return nil

@@ -46,6 +46,8 @@ func causeOf(err error) string {
 	switch {
 	case isLostChunk(err):
 		return "The archive has lost records of this shard. An operator must restore them, or run '" + metadata.GiveUpCommand + "'."
+	case stream.ReasonOf(err) == stream.ArchiveLoading:
+		return "The records are being downloaded from the archive. Retry the call."
 	case KindOf(err) == stream.Corrupt:
 		return "Stored records are damaged, or their data key is missing. The gateway's log has the details."
 	}

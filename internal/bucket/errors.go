@@ -108,6 +108,9 @@ func (b *s3Bucket) cure(action string, err error) string {
 	if !answered {
 		return b.cureConnection(err)
 	}
+	if problem := b.keys.Problem(); problem != nil && r.code != "NoSuchKey" { // stores have many codes for a revoked key
+		return problem.Error()
+	}
 	signedFor := b.client.Options().Region
 	switch {
 	case r.code == coldCode:
@@ -130,9 +133,6 @@ func (b *s3Bucket) cure(action string, err error) string {
 		}
 		return "the store needs the bucket's name in the host name: set " + b.setting("virtual-hosts", "")
 	case r.code == "InvalidAccessKeyId" || r.code == "SignatureDoesNotMatch" || r.code == "ExpiredToken" || r.code == "InvalidToken" || r.status == http.StatusUnauthorized:
-		if problem := b.keys.Problem(); problem != nil {
-			return problem.Error()
-		}
 		return "check " + b.setting("access-key and secret-key", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profile") + ", and " + b.setting("endpoint", "")
 	case r.code == "RequestTimeTooSkewed":
 		return "correct the clock of this machine or of the store"

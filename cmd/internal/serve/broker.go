@@ -356,6 +356,8 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 		return cfg, nil
 	case f.ArchiveAfter <= 0:
 		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
+	case f.ArchiveDiskCache < 0:
+		return cfg, cli.Usagef("--archive-disk-cache %d: want a size, or 0 for none", f.ArchiveDiskCache)
 	case f.ArchiveCache < minArchiveCache:
 		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
 	case f.ArchiveAfter < stream.RepeatWindow:

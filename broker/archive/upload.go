@@ -82,7 +82,7 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 			j.err = a.findOldest(j)
 		}
 	})
-	due := slices.ContainsFunc(jobs, func(j *job) bool { return lacking[j.id] == "" && j.lack == nil && a.isDue(j) })
+	due := slices.ContainsFunc(jobs, func(j *job) bool { return lacking[j.id] == "" && j.lack == nil && a.isDue(j) && !j.onlyWaits() })
 	if unusable == nil {
 		unusable = a.vouch(ctx, due)
 	}

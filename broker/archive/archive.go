@@ -72,7 +72,8 @@ type Archive struct {
 	logger      *slog.Logger
 	cache       *cache
 	waits       waits
-	damaged     damagedKeys
+	damaged     keySet                           // the chunks that failed their checksums at their last load
+	failed      keySet                           // those whose last download has failed
 	encoding    chan struct{}                    // has one element per chunk that is being encoded
 	uploads     chan struct{}                    // has one element per running upload
 	background  sync.WaitGroup                   // Run waits for it

@@ -48,14 +48,15 @@ type cache struct {
 	spilled chan struct{}
 	repeats repeats
 
-	mu      sync.Mutex // guards the fields below; release it with unlock
-	entries map[string]*entry
-	pages   map[string][]*entry // by directory
-	order   list.List           // the least recently used entry is first
-	size    int64               // of all entries' memory
-	needed  int64               // the part of size that is not finished
-	loading int64               // the part of needed that is for running loads
-	evicted []*spill.File       // for unlock
+	mu           sync.Mutex // guards the fields below; release it with unlock
+	entries      map[string]*entry
+	pages        map[string][]*entry // by directory
+	order        list.List           // the least recently used entry is first
+	size         int64               // of all entries' memory
+	needed       int64               // the part of size that is not finished
+	loading      int64               // the part of needed that is for running loads
+	neededOnDisk int64               // the size of the files that are not finished
+	evicted      []*spill.File       // for unlock
 }
 
 func newCache(limit int64, disk *spill.Folder) *cache {
@@ -147,7 +148,7 @@ func (c *cache) prefetch(l load, ahead int) {
 		share = farAheadShare
 	}
 	c.mu.Lock()
-	wanted := c.needed+l.size <= c.share(share)-c.forResponses()
+	wanted := c.needed+l.size <= c.share(share)-c.forResponsesLocked()
 	c.unlock()
 	if wanted {
 		select {
@@ -219,7 +220,7 @@ func (c *cache) fill(e *entry, l load) {
 	size, err := l.fill(ctx, e)
 	c.mu.Lock()
 	defer c.unlock()
-	if len(e.batches) > 0 && c.needed-c.loading+size > c.share(residentShare)-c.forResponses() {
+	if len(e.batches) > 0 && c.needed-c.loading+size > c.share(residentShare)-c.forResponsesLocked() {
 		c.unlock()
 		c.freeDisk(size, isAbandoned)
 		e.file = c.disk.Write(e.batches)
@@ -227,6 +228,7 @@ func (c *cache) fill(e *entry, l load) {
 	}
 	if e.file != nil {
 		e.batches, size = nil, size/indexRatio
+		c.neededOnDisk += e.file.Size()
 		wait.Wake(c.spilled)
 	}
 	c.loading -= l.size
@@ -239,11 +241,17 @@ func (c *cache) fill(e *entry, l load) {
 
 // setLocked changes an entry's size and state, and the cache's sums.
 func (c *cache) setLocked(e *entry, size int64, finished bool) {
+	var fileSize int64
+	if e.isOnDisk() {
+		fileSize = e.file.Size()
+	}
 	if !e.finished {
 		c.needed -= e.size
+		c.neededOnDisk -= fileSize
 	}
 	if !finished {
 		c.needed += size
+		c.neededOnDisk += fileSize
 	}
 	c.size += size - e.size
 	e.size, e.finished = size, finished

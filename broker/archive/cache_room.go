@@ -18,16 +18,16 @@ const (
 
 func isAbandoned(e *entry) bool { return e.finished || time.Since(e.usedAt) >= abandonedAfter }
 
-// forResponses returns the memory that the cache leaves unused, because the readers of its files need about that much for
+// forResponsesLocked returns the memory that the cache leaves unused, because the readers of its files need about that much for
 // their responses. So a wider replay takes no more memory.
-func (c *cache) forResponses() int64 {
+func (c *cache) forResponsesLocked() int64 {
 	const fileBytesPerByte = 8
-	return min(c.disk.Bytes()/fileBytesPerByte, c.share(residentShare))
+	return min(c.disk.Bytes()/fileBytesPerByte, c.neededOnDisk, c.share(residentShare))
 }
 
 // admitsLocked reports whether a load of a size may start. Beyond their share, loads may not evict what readers need.
 func (c *cache) admitsLocked(size int64) bool {
-	if size == 0 || c.needed+size <= c.share(residentShare+loadShare)-c.forResponses() {
+	if size == 0 || c.needed+size <= c.share(residentShare+loadShare)-c.forResponsesLocked() {
 		return true
 	}
 	if c.loading >= c.share(loadShare) {
@@ -52,7 +52,7 @@ func (c *cache) evictLocked(e *entry) {
 
 // freeMemoryLocked evicts entries until the cache is within its limit. Only finished chunks make room for responses.
 func (c *cache) freeMemoryLocked() {
-	for c.size > c.limit-c.forResponses() {
+	for c.size > c.limit-c.forResponsesLocked() {
 		victim := c.victimLocked()
 		if victim == nil || c.size <= c.limit && (!victim.finished || victim.isOnDisk()) {
 			return

@@ -25,21 +25,21 @@ const (
 	maxDamaged = 1000
 )
 
-// damagedKeys has the keys of the chunks that failed their checksums at their last load.
-type damagedKeys struct {
+// keySet has the newest maxDamaged keys of chunks with a problem.
+type keySet struct {
 	mu   sync.Mutex
 	keys []string
 }
 
-func (d *damagedKeys) set(key string, damaged bool) {
+func (d *keySet) set(key string, member bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key }); damaged {
+	if d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key }); member {
 		d.keys = append(d.keys[max(0, len(d.keys)+1-maxDamaged):], key)
 	}
 }
 
-func (d *damagedKeys) has(key string) bool {
+func (d *keySet) has(key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Contains(d.keys, key)

@@ -341,7 +341,7 @@ func (a *Archive) fetch(ctx context.Context, id stream.ShardID, l load) (*entry,
 		return e, err
 	}
 	a.waits.refused(l.key, id)
-	if time.Since(time.UnixMilli(a.progressMs.Load())) < recentProgress && !a.damaged.has(l.key) {
+	if time.Since(time.UnixMilli(a.progressMs.Load())) < recentProgress && !a.damaged.has(l.key) && !a.failed.has(l.key) {
 		err = stream.WithReason(err, stream.ArchiveLoading)
 	}
 	return nil, err
@@ -359,6 +359,7 @@ func (a *Archive) loadOf(c object) load {
 	return load{key: c.key, size: int64(a.cfg.ChunkBytes), fill: func(ctx context.Context, e *entry) (int64, error) {
 		progress := func() { a.progressMs.Store(time.Now().UnixMilli()) }
 		content, err := a.cfg.Bucket.Get(bucket.OnProgress(ctx, progress), c.key)
+		a.failed.set(c.key, err != nil)
 		if err != nil {
 			a.cache.forgetPages(c.dir) // the chunk may have vanished since the listing
 			return 0, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -121,6 +122,43 @@ func TestBadCacheFilesAreDownloadedAgain_T3(t *testing.T) {
 		testkit.Must(t, os.Rename(files[1], files[2])) // intact batches of another shard
 		if first, second := r.poll(1), r.poll(1); first != 3 || second != 0 {
 			t.Errorf("%d reads have failed, and %d retries", first, second)
+		}
+	})
+}
+
+func TestFinishedFilesLeaveTheMemoryToChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplay(t, 60, 1<<30)
+		last := r.chunks[59]
+		r.chunks = r.chunks[:59]
+		r.poll(0)
+		for _, c := range r.chunks {
+			r.cache.release(r.cache.peek(c.key))
+		}
+		if e, err := r.load(t.Context(), stream.ShardID{}, last); err != nil || e.file != nil {
+			t.Errorf("the only reader's chunk is not in memory: %v", err)
+		}
+	})
+}
+
+type breakingBucket struct{ bucket.Bucket }
+
+func (breakingBucket) Get(context.Context, string) ([]byte, error) {
+	time.Sleep(5 * time.Second)
+	return nil, io.ErrUnexpectedEOF
+}
+
+// A backup waits without a limit while it gets ArchiveLoading.
+func TestOnlyAPromisingDownloadIsWorthAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReplay(t, 1, 0)
+		r.cfg.Bucket = breakingBucket{}
+		for attempt, want := range []stream.Reason{stream.ArchiveLoading, 0} {
+			r.progressMs.Store(time.Now().UnixMilli())
+			if _, err := r.load(t.Context(), stream.ShardID{}, r.chunks[0]); stream.ReasonOf(err) != want {
+				t.Errorf("download %d has the reason %d: %v", attempt, stream.ReasonOf(err), err)
+			}
+			time.Sleep(time.Minute)
 		}
 	})
 }

@@ -15,8 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	"shardstream/internal/wait"
 	"shardstream/test/harness/testkit"
 )
@@ -31,12 +29,14 @@ type fakeLink struct {
 func newFakeLink(t *testing.T, serve func(n int64, w http.ResponseWriter, r *http.Request)) *fakeLink {
 	b, err := S3Config{Endpoint: "http://s3.test", AccessKey: "a", SecretKey: "s"}.Open(t.Context(), "s3://lake")
 	testkit.Must(t, err)
-	l, listener := &fakeLink{Bucket: b}, bufconn.Listen(16<<10)
+	l, listener := &fakeLink{Bucket: b}, pipeListener{make(chan net.Conn, 100), make(chan struct{})}
 	transport := b.(*s3Bucket).client.Options().HTTPClient.(*transfers).client.Transport.(*http.Transport)
 	transport.Proxy = nil
-	transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+	transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 		l.connections.Add(1)
-		return listener.DialContext(ctx)
+		near, far := net.Pipe()
+		listener.conns <- far
+		return near, nil
 	}
 	server := &http.Server{
 		Handler:     http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(l.requests.Add(1), w, r) }),
@@ -49,6 +49,28 @@ func newFakeLink(t *testing.T, serve func(n int64, w http.ResponseWriter, r *htt
 	})
 	return l
 }
+
+// pipeListener accepts pipes. With gRPC's bufconn, a deadline can fire after net/http has cleared it.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeListener) Close() error {
+	close(l.closed)
+	return nil
+}
+
+func (pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
 
 var object = func() []byte {
 	b := make([]byte, 1<<20)

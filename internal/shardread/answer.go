@@ -31,7 +31,7 @@ const (
 	BatchCopies = 3
 )
 
-// A LargeBatch reserves memory from a share. The reader must call Release when it has finished with the answer.
+// A LargeBatch reserves memory from a share. The reader must call Release when it has finished with the response.
 type LargeBatch struct {
 	membudget.Hold
 	From membudget.Share

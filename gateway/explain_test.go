@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
@@ -40,12 +40,12 @@ func (f *freezable) Propose(ctx context.Context, in *pb.ProposeRequest, _ ...grp
 // newExplainEnv returns a frozen denyEnv with a mapping. The functions f and g have roles of the same names.
 func newExplainEnv(t *testing.T) *denyEnv {
 	const role = "\n  - {arn: '" + roleARNs + "%[1]s', functions: [{name: %[1]s, url: 'http://127.0.0.1:1'}]}"
-	roles, err := destination.Parse(t.Context(), []byte("roles:"+fmt.Sprintf(role, "f")+fmt.Sprintf(role, "g")), "")
+	roles, err := deliveryroles.Parse(t.Context(), []byte("roles:"+fmt.Sprintf(role, "f")+fmt.Sprintf(role, "g")), "")
 	must(t, err)
 	cluster := new(freezable)
 	d := newDenyEnv(t, func(c *Config, f *fakeBroker) {
 		cluster.fakeBroker, c.Cluster, c.Logger = f, cluster, slog.New(slog.DiscardHandler)
-		f.sessionKeys, f.destinations = [][]byte{[]byte("key")}, func() *destination.Set { return roles }
+		f.sessionKeys, f.destinations = [][]byte{[]byte("key")}, func() *deliveryroles.Set { return roles }
 	})
 	d.addMapping()
 	d.broker.editStream(d.id, func(s *pb.Stream) {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/leasestore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -28,7 +28,7 @@ const testAccount = "123456789012"
 type fakeBroker struct {
 	sessionKeys [][]byte
 
-	destinations func() *destination.Set // for the gateway; nil if there are none
+	destinations func() *deliveryroles.Set // for the gateway; nil if there are none
 
 	pb.ClusterClient // nil, because gateways never call the other methods
 	pb.DataClient    // nil; fakeData has the methods that these tests need

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/channels"
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/consumers"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/queues"
@@ -31,7 +31,7 @@ type Config = operation.Config
 
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
-func families(destinations func() *destination.Set) []operation.Table {
+func families(destinations func() *deliveryroles.Set) []operation.Table {
 	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(destinations), records.Operations(), consumers.Operations()}
 }
 
@@ -46,7 +46,7 @@ type Gateway struct {
 	*core
 	cfg Config
 
-	destinations func() *destination.Set
+	destinations func() *deliveryroles.Set
 	metrics      *metrics.Metrics
 	memory       *membudget.Budget // limits the memory of all request and answer bodies
 	stopping     atomic.Bool
@@ -57,9 +57,9 @@ type Gateway struct {
 // New returns a gateway and starts its metadata watch. The caller must call
 // Shutdown. destinations returns the current destinations of channels (D9); if it
 // is nil, there are none.
-func New(cfg Config, destinations func() *destination.Set) (*Gateway, error) {
+func New(cfg Config, destinations func() *deliveryroles.Set) (*Gateway, error) {
 	if destinations == nil {
-		destinations = func() *destination.Set { return &destination.Set{} }
+		destinations = func() *deliveryroles.Set { return &deliveryroles.Set{} }
 	}
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {

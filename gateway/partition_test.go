@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -70,18 +70,18 @@ keys:
 	for _, arn := range []string{global + "both", china + "both", global + "one"} {
 		text += "\n  - {arn: '" + arn + "', endpoint: 'file:///none', buckets: [other]}"
 	}
-	file, err := destination.Parse(t.Context(), []byte(text), "")
+	file, err := deliveryroles.Parse(t.Context(), []byte(text), "")
 	must(t, err)
 	type use struct{ key, role string }
-	for set, uses := range map[*destination.Set]map[use]bool{
+	for set, uses := range map[*deliveryroles.Set]map[use]bool{
 		file: {
 			{"GLOBAL", global + "both"}: true, {"GLOBAL", china + "both"}: false, {"GLOBAL", china + "one"}: true,
 			{"CHINA", global + "both"}: false, {"CHINA", china + "both"}: true, {"CHINA", china + "one"}: false,
 		},
-		destination.Directory(t.TempDir()): {{"GLOBAL", china + "one"}: true, {"CHINA", china + "one"}: true, {"GLOBAL", china + "two"}: false},
+		deliveryroles.Directory(t.TempDir()): {{"GLOBAL", china + "one"}: true, {"CHINA", china + "one"}: true, {"GLOBAL", china + "two"}: false},
 	} {
 		e := newEnv(t, func(c *Config, f *fakeBroker) {
-			c.Credentials, f.destinations = func() *credentials.Set { return keys }, func() *destination.Set { return set }
+			c.Credentials, f.destinations = func() *credentials.Set { return keys }, func() *deliveryroles.Set { return set }
 		})
 		e.sign = e.signAs("ADMIN")
 		e.create("orders", 1)

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -16,7 +16,7 @@ import (
 	"shardstream/stream"
 )
 
-func Operations(destinations func() *destination.Set) operation.Table {
+func Operations(destinations func() *deliveryroles.Set) operation.Table {
 	return operation.Table{
 		kinesis.CreateChannel: operation.Typed(func(c *operation.Call, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
 			return createChannel(c, destinations(), in)

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"shardstream/gateway/channels/delivery"
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/channels/iceberg/columns"
 	"shardstream/gateway/channels/keys"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
@@ -35,7 +35,7 @@ import (
 
 const defaultFreshnessS = 300
 
-func createChannel(c *operation.Call, set *destination.Set, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
+func createChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.CreateChannelInput) (*kinesis.CreateChannelOutput, *kinesis.Error) {
 	made, failure := newChannel(c, in)
 	if failure != nil {
 		return nil, failure
@@ -206,7 +206,7 @@ func checkSource(c *operation.Call, ch operation.Channel) *kinesis.Error {
 
 // chooseRole checks the caller's right to the role that the channel will use. Tools give a role the partition
 // of their region. So the role of the partition aws takes its place, unless the operator has named it as it is.
-func chooseRole(c *operation.Call, set *destination.Set, s *pb.ChannelSettings, account string) *kinesis.Error {
+func chooseRole(c *operation.Call, set *deliveryroles.Set, s *pb.ChannelSettings, account string) *kinesis.Error {
 	plain := stream.PlainARN(s.RoleArn)
 	if !set.Lists(s.RoleArn) && (set.Lists(plain) || c.PassRole(s.RoleArn, account) != nil) {
 		s.RoleArn = plain
@@ -216,8 +216,8 @@ func chooseRole(c *operation.Call, set *destination.Set, s *pb.ChannelSettings, 
 
 // resolveDestination checks the channel against the operator's configuration (D9), and copies a table's
 // schema into the channel. If there is no such schema, it sets the reason with which the channel fails.
-func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel) *kinesis.Error {
-	if _, err := set.Role(ch.Settings); errors.Is(err, destination.ErrRole) {
+func resolveDestination(c *operation.Call, set *deliveryroles.Set, ch *pb.Channel) *kinesis.Error {
+	if _, err := set.Role(ch.Settings); errors.Is(err, deliveryroles.ErrRole) {
 		c.Log.Info("refused a channel", "role", ch.Settings.RoleArn, "error", err)
 		return kinesis.UnusableRole()
 	} else if err != nil {
@@ -228,7 +228,7 @@ func resolveDestination(c *operation.Call, set *destination.Set, ch *pb.Channel)
 		return nil
 	}
 	schema, err := set.Schema(t.SchemaArn)
-	if errors.Is(err, destination.ErrSchemaSize) {
+	if errors.Is(err, deliveryroles.ErrSchemaSize) {
 		return kinesis.Validation("Unable to use the schema: " + err.Error() + ".")
 	} else if err != nil {
 		ch.Reason = err.Error()

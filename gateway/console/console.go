@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"strings"
 
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/console/search"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/console/traffic"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
@@ -33,7 +33,7 @@ type Console struct {
 	// Reset is nil, the console refuses resets.
 	Reset func() (*operation.Service, error)
 	// Roles returns the operator's roles, which name the sources of mirrors.
-	Roles func() *destination.Set
+	Roles func() *deliveryroles.Set
 
 	service *operation.Service
 	survey  *overview.Survey

@@ -26,8 +26,8 @@ var (
 	subject = operation.Subject{Name: metadata.LeaseLedger}
 )
 
-// Checkpoints returns the store of event source mappings and mirrors.
-func Checkpoints(s *operation.Service) mappingstate.Store {
+// OwnStore returns the part of the lease store in which gateways keep the state of event source mappings and mirrors.
+func OwnStore(s *operation.Service) mappingstate.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		c := s.OwnCall(ctx, "lambda:Checkpoint")
 		defer c.StopWaiting()
@@ -51,7 +51,7 @@ func executeForClient(c *operation.Call, request *pb.LeaseRequest, changed strin
 		if m, failure := c.Linearizable(); failure != nil || m.CopierOf(t.Mirror, t.Name) != nil {
 			return response, failure
 		}
-		if err := Checkpoints(c.Service).Copy(t.Mirror, t.Name).Unlock(c.Context()); err != nil {
+		if err := OwnStore(c.Service).Copy(t.Mirror, t.Name).Unlock(c.Context()); err != nil {
 			return nil, c.Fail(err, subject)
 		}
 	}

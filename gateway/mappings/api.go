@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
@@ -19,7 +19,7 @@ import (
 // call is a call of Lambda's API.
 type call struct {
 	*operation.Call
-	functions *destination.Set
+	functions *deliveryroles.Set
 	target    string // what the path names: a mapping's id or an ARN
 }
 
@@ -59,7 +59,7 @@ func routeOf(r *transport.Request) route {
 }
 
 // API returns the service. functions returns the current functions of the operator.
-func API(functions func() *destination.Set) *operation.API {
+func API(functions func() *deliveryroles.Set) *operation.API {
 	classes := make(map[string]operation.Class)
 	for _, r := range routes {
 		classes[r.name] = r.class

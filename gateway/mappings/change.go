@@ -73,7 +73,7 @@ func create(c call) (any, *kinesis.Error) {
 	if made.Starts, failure = locateStarts(c, made); failure != nil {
 		return nil, failure
 	}
-	store, reserved := leases.Checkpoints(c.Service), ""
+	store, reserved := leases.OwnStore(c.Service), ""
 	err := store.Create(c.Context())
 	if err == nil && s.Unpacks { // a gateway of 1.0.0 would filter out the aggregates, or pass them on whole
 		reserved, err = store.Reserve(c.Context(), made.Id)

@@ -99,7 +99,7 @@ func (c call) withResults(all ...*description) []*description {
 		m, some = d.of.view, append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
 	}
 	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(m, node) }}
-	for i, result := range cluster.LastResults(ctx, leases.Checkpoints(c.Service), some) {
+	for i, result := range cluster.LastResults(ctx, leases.OwnStore(c.Service), some) {
 		all[i].LastProcessingResult = result
 	}
 	return all

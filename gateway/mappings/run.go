@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/mappings/pump"
@@ -12,9 +12,9 @@ import (
 )
 
 // Run delivers the records of mappings with a gateway's service, until ctx ends.
-func Run(ctx context.Context, s *operation.Service, functions func() *destination.Set) {
+func Run(ctx context.Context, s *operation.Service, functions func() *deliveryroles.Set) {
 	pump.Run(ctx, pump.Config{
-		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.Checkpoints(s),
+		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.OwnStore(s),
 		Function:   func(name string) *function.Function { return functions().Function(name) },
 		ChargeRead: s.ChargeMapping,
 		PutRecord:  s.PutFailureRecord,

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/leases"
@@ -80,7 +80,7 @@ func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kine
 
 // Create creates a mirror. It first makes each kind of call that the copy needs, so that a mistake fails here.
 // The caller has checked the right to create the stream.
-func Create(c *operation.Call, roles *destination.Set, name string, in Request) (*lag.Mirror, *kinesis.Error) {
+func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*lag.Mirror, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
@@ -193,7 +193,7 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
 func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) (failure *kinesis.Error) {
-	store, id := leases.Checkpoints(c.Service), command.NewMirror.Mirror.Id
+	store, id := leases.OwnStore(c.Service), command.NewMirror.Mirror.Id
 	inDoubt := false
 	defer func() {
 		for _, t := range tables {

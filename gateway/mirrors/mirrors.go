@@ -72,7 +72,7 @@ func Status(c *operation.Call, name string) (*lag.Mirror, *kinesis.Error) {
 func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirror, saved map[string]mappingstate.SavedMirror) {
 	var err error
 	if shown = []*lag.Mirror{}; len(streams) > 0 {
-		saved, err = leases.Checkpoints(c.Service).Mirrors(c.Context())
+		saved, err = leases.OwnStore(c.Service).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {
 		err = errors.New("the lease store does not answer")

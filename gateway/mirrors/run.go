@@ -5,7 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
@@ -19,9 +19,9 @@ import (
 const ownAction = "shardstream:Mirror"
 
 // Run copies mirrors with a gateway's service, until ctx ends.
-func Run(ctx context.Context, s *operation.Service, roles func() *destination.Set) {
+func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.Set) {
 	copier.Run(ctx, copier.Config{
-		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.Checkpoints(s),
+		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Store: leases.OwnStore(s),
 		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
 			return follow(s.OwnCall(ctx, ownAction), c)
 		},

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/reload"
 )
 
@@ -18,7 +18,7 @@ type functionFlag struct {
 }
 
 func (f functionFlag) checkFunctions() error {
-	if _, err := new(destination.Set).WithFunctions(f.Function, f.FunctionTimeout); err != nil {
+	if _, err := new(deliveryroles.Set).WithFunctions(f.Function, f.FunctionTimeout); err != nil {
 		return cli.Usagef("--function: %w", err)
 	}
 	return nil
@@ -42,7 +42,7 @@ type deliveryFlags struct {
 
 // destinations returns a function for the current destinations. If no flag names one, the buckets
 // are subdirectories of ownBuckets. If that is empty too, there are no destinations.
-func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *destination.Set, error) {
+func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *deliveryroles.Set, error) {
 	switch {
 	case f.DeliverJobs < 1:
 		return nil, cli.Usagef("--deliver-jobs %d: want at least 1, or give --no-deliver", f.DeliverJobs)
@@ -60,18 +60,18 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 	if info, err := os.Stat(f.Schemas); f.Schemas != "" && (err != nil || !info.IsDir()) {
 		return nil, cli.Usagef("--schemas %s: there is no such directory", f.Schemas)
 	}
-	set, err := &destination.Set{}, f.checkFunctions()
+	set, err := &deliveryroles.Set{}, f.checkFunctions()
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case f.DeliveryRoles != "":
-		var file *reload.Files[destination.Set]
-		file, err := reload.Open(func(c [][]byte) (*destination.Set, error) {
+		var file *reload.Files[deliveryroles.Set]
+		file, err := reload.Open(func(c [][]byte) (*deliveryroles.Set, error) {
 			if file != nil {
 				return file.Current().Next(e.Ctx, c[0])
 			}
-			first, err := destination.Parse(e.Ctx, c[0], f.Schemas)
+			first, err := deliveryroles.Parse(e.Ctx, c[0], f.Schemas)
 			if err != nil {
 				return nil, err
 			}
@@ -81,7 +81,7 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 			return nil, cli.Usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}
 		e.Background(func(ctx context.Context) {
-			file.Watch(ctx, e.Log, func(s *destination.Set) {
+			file.Watch(ctx, e.Log, func(s *deliveryroles.Set) {
 				logMissing(e, f.DeliveryRoles, s.Missing)
 				for role, gains := range s.Gains {
 					logGains(e, f.DeliveryRoles, role, gains)
@@ -90,15 +90,15 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *des
 		})
 		return file.Current, nil
 	case f.DeliveryEndpoint != "":
-		catalog := destination.Catalog{
+		catalog := deliveryroles.Catalog{
 			URL: f.IcebergCatalog, Warehouse: f.IcebergWarehouse, DefaultWarehouse: f.IcebergDefaultWarehouse, SigningName: f.IcebergSigV4,
 		}
-		if set, err = destination.ForAllRoles(e.Ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
+		if set, err = deliveryroles.ForAllRoles(e.Ctx, f.DeliveryEndpoint, f.DeliveryVirtualHosts, catalog, f.Schemas); err != nil {
 			return nil, cli.Usagef("--delivery-endpoint or --iceberg-catalog: %w", err)
 		}
 	case ownBuckets != "":
-		set = destination.Directory(ownBuckets)
+		set = deliveryroles.Directory(ownBuckets)
 	}
 	set, err = set.WithFunctions(f.Function, f.FunctionTimeout)
-	return func() *destination.Set { return set }, err
+	return func() *deliveryroles.Set { return set }, err
 }

@@ -21,8 +21,8 @@ import (
 	"shardstream/gateway"
 	"shardstream/gateway/access/audit"
 	"shardstream/gateway/brokers"
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/console"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/faults"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
@@ -109,7 +109,7 @@ type kinesisPort struct {
 	served chan error    // gets the reason if the port stops serving
 
 	config       gateway.Config
-	destinations func() *destination.Set
+	destinations func() *deliveryroles.Set
 	listener     net.Listener
 	pool         *brokers.Pool
 	gateway      *gateway.Gateway // nil before start

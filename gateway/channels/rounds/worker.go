@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -36,7 +36,7 @@ type worker struct {
 	NowMs        func() int64
 	Broker       func(m *metadata.View, node string) (pb.DataClient, error)
 	Decrypt      func(context.Context, *metadata.View, *metadata.Stream, stream.Batch) (stream.Batch, error)
-	Destinations func() *destination.Set
+	Destinations func() *deliveryroles.Set
 
 	slots    slots
 	scout    scout
@@ -44,7 +44,7 @@ type worker struct {
 }
 
 // Run delivers until ctx ends, and then releases its assignments.
-func Run(ctx context.Context, s *operation.Service, destinations func() *destination.Set) {
+func Run(ctx context.Context, s *operation.Service, destinations func() *deliveryroles.Set) {
 	w := &worker{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
 		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Broker,

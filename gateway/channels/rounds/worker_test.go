@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"shardstream/gateway/channels/destination"
+	"shardstream/gateway/deliveryroles"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -172,7 +172,7 @@ func TestOnlyDefiniteRefusalFailsNewChannel(t *testing.T) {
 func TestGatewayWithoutRoleIsLastResort(t *testing.T) {
 	scenario(t, 1, func(w *world, good *process) {
 		w.Do(func() {
-			w.start(func(w *worker) { w.Destinations = func() *destination.Set { return &destination.Set{} } })
+			w.start(func(w *worker) { w.Destinations = func() *deliveryroles.Set { return &deliveryroles.Set{} } })
 		})
 		for range 100 {
 			w.after(time.Second, func() { w.put(w.openShard(), true) })

@@ -14,8 +14,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"shardstream/gateway/channels/destination"
 	"shardstream/gateway/channels/keys"
+	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/bucket"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -110,10 +110,10 @@ type process struct {
 // start starts a gateway. change may change its worker.
 func (w *world) start(change ...func(*worker)) *process {
 	p := &process{w: w, Process: w.NewProcess(10, 20)}
-	set := destination.OfServer(p)
+	set := deliveryroles.OfServer(p)
 	worker := &worker{
 		Name: fmt.Sprint(w.Rand.Uint64()), Timeout: 10 * time.Second, Log: slog.New(slog.DiscardHandler), Metadata: p, slots: newSlots(4),
-		NowMs: func() int64 { return time.Now().UnixMilli() }, Destinations: func() *destination.Set { return set },
+		NowMs: func() int64 { return time.Now().UnixMilli() }, Destinations: func() *deliveryroles.Set { return set },
 		Broker: func(*metadata.View, string) (pb.DataClient, error) { return p, nil },
 	}
 	for _, f := range change {

@@ -1,6 +1,6 @@
-// Package destination holds the servers and credentials that the operator allows channels, mappings and mirrors to use.
+// Package deliveryroles holds the servers and credentials that the operator allows channels, mappings and mirrors to use.
 // A request only chooses among them, and never names an address (D9).
-package destination
+package deliveryroles
 
 import (
 	"cmp"

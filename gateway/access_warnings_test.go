@@ -9,13 +9,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/access/permission"
 )
 
 // policyWarnings returns the causes that the console shows.
 func (e *env) policyWarnings() string {
 	e.t.Helper()
-	var list struct{ Warnings []operation.PolicyWarning }
+	var list struct{ Warnings []permission.PolicyWarning }
 	must(e.t, json.Unmarshal(e.expectStatus(200, "GET policy-warnings", "").raw, &list))
 	var causes []string
 	for _, w := range list.Warnings {

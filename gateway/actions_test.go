@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 )
 
 // leaseBodies has a valid body for each operation of DynamoDB that needs more than a TableName.
@@ -36,13 +36,13 @@ func TestEveryOperationNamesItsActionAndResource(t *testing.T) {
 	r := newRoleEnv(t)
 	key := signing{access: "FLINK", secret: "s"}
 	for _, op := range r.g.service.Served() {
-		if operation.ScopeOf(op) == 0 {
-			t.Errorf("%s names no resource: add it to scopes in operation/actions.go", op)
+		if permission.ScopeOf(op) == 0 {
+			t.Errorf("%s names no resource: add it to scopes in access/permission/actions.go", op)
 		}
 		var got string
 		want := "uthorized to perform: " + string(op) + " "
 		switch service, name, _ := strings.Cut(string(op), ":"); {
-		case op == operation.Identify:
+		case op == permission.Identify:
 			got, want = r.sts(key, name).raw, "user/FLINK"
 		case name == "AssumeRoleWithWebIdentity":
 			got, want = r.exchange(r.issuer.Token("stranger", r.fresh())).raw, "Not authorized to perform "+string(op)

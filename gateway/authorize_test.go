@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
-	"shardstream/gateway/transport"
+	"shardstream/gateway/token"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -37,7 +36,7 @@ func newAuthorizingEnv(t testing.TB, change ...func(*Config, *fakeBroker)) *env 
 func TestEveryOperationIsAuthorized(t *testing.T) {
 	e := newAuthorizingEnv(t)
 	iterator := e.iterator("orders", shard0, "TRIM_HORIZON", nil)
-	token, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealToken(e.g.service.Metacache.Load(), operation.TokenShards, m{"Stream": e.broker.streamID("orders"), "Name": "orders"})
+	nextPage, failure := e.g.service.Tokens.SealPage(e.g.service.Metacache.Load(), token.ListShards, m{"Stream": e.broker.streamID("orders"), "Name": "orders"})
 	if failure != nil {
 		t.Fatal(failure)
 	}
@@ -52,7 +51,7 @@ func TestEveryOperationIsAuthorized(t *testing.T) {
 		kinesis.DisableEnhancedMonitoring: {name, arn}, kinesis.EnableEnhancedMonitoring: {name, arn},
 		kinesis.GetRecords: {{"ShardIterator": iterator}, {"ShardIterator": iterator, "StreamARN": ordersARN}}, kinesis.GetResourcePolicy: {resource},
 		kinesis.GetShardIterator: {name, arn}, kinesis.IncreaseStreamRetentionPeriod: {name, arn},
-		kinesis.ListShards: {name, arn, {"NextToken": token}}, kinesis.ListStreamConsumers: {arn}, kinesis.ListStreams: {{}},
+		kinesis.ListShards: {name, arn, {"NextToken": nextPage}}, kinesis.ListStreamConsumers: {arn}, kinesis.ListStreams: {{}},
 		kinesis.ListTagsForResource: {resource, {"ResourceARN": consumerOne}}, kinesis.ListTagsForStream: {name, arn}, kinesis.MergeShards: {name, arn},
 		kinesis.PutRecord: {name, arn, {"StreamName": "orders", "PartitionKey": "k", "Data": ""}}, kinesis.PutRecords: {name, arn, {"StreamARN": ordersARN, "Records": []m{{"PartitionKey": "k", "Data": ""}}}},
 		kinesis.PutResourcePolicy: {resource}, kinesis.RegisterStreamConsumer: {arn, {"StreamARN": ordersARN, "ConsumerName": "new"}},

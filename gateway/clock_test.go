@@ -144,7 +144,7 @@ func TestOnlyTheClustersTime(t *testing.T) {
 						t.Errorf("%s: %s of a time: use Clock.NowMs or Clock.LatestMs", set.Position(n.Pos()), s.Sel.Name)
 					}
 				}
-				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "operation/service.go" && name != "metacache/metacache.go" {
+				if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "Now" && name != "operation/service.go" && name != "limits/quotas.go" && name != "metacache/metacache.go" {
 					if x, ok := s.X.(*ast.SelectorExpr); ok && (x.Sel.Name == "cfg" || x.Sel.Name == "Config") {
 						t.Errorf("%s: Config.Now is for durations: use Clock.Now", set.Position(n.Pos()))
 					}

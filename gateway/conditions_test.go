@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -184,7 +184,7 @@ func TestUnknownConditionIsReported(t *testing.T) {
 	}
 
 	shown := func(user string) (resources []string) {
-		var list struct{ Warnings []operation.PolicyWarning }
+		var list struct{ Warnings []permission.PolicyWarning }
 		must(t, json.Unmarshal(d.as(user).expectStatus(200, "GET policy-warnings", "").raw, &list))
 		for _, w := range list.Warnings {
 			if w.Stream != "orders" || len(w.Causes) != 1 || !strings.Contains(w.Causes[0], "aws:SourceVpc") {

@@ -14,8 +14,8 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/gateway/access/audit"
+	"shardstream/gateway/access/authn"
 	"shardstream/gateway/access/credentials"
-	"shardstream/gateway/operation"
 )
 
 // visit sends a request such as "GET session" to the console's API, or to an absolute path.
@@ -108,7 +108,7 @@ func TestConsoleSession(t *testing.T) {
 		forged := &http.Cookie{Name: cookie.Name, Value: strings.Replace(cookie.Value, "WRITER:", start, 1)}
 		e.withSession(forged, "proof").expectStatus(401, "GET session", "")
 	}
-	e.clock.advance(operation.SessionLife)
+	e.clock.advance(authn.SessionLife)
 	browser.expectStatus(401, "GET session", "")
 }
 

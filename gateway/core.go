@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/gateway/access/audit"
+	"shardstream/gateway/auditstream"
 	"shardstream/gateway/channels/rounds"
 	"shardstream/gateway/cloudwatch"
 	"shardstream/gateway/console"
@@ -40,6 +42,7 @@ func (g *Gateway) startCore() *core {
 	}
 	draining, end := context.WithCancel(g.draining)
 	c := &core{service: operation.New(cfg, g.metrics, draining, served, mappings.API(g.destinations), leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
+	c.service.Audit = startAudit(c.service)
 	if !cfg.NoConsole {
 		c.console = console.New(c.service)
 		c.console.Roles = g.destinations
@@ -48,9 +51,9 @@ func (g *Gateway) startCore() *core {
 		}
 		c.tasks.Go(func() { c.console.SampleTraffic(draining) })
 	}
-	c.tasks.Go(func() { c.service.FollowTenants(draining) })
-	c.tasks.Go(func() { c.service.FollowPolicies(draining) })
-	c.tasks.Go(func() { c.service.Tidy(draining) })
+	c.tasks.Go(func() { c.service.Quotas.Follow(draining) })
+	c.tasks.Go(func() { followPolicies(draining, c.service) })
+	c.tasks.Go(func() { tidy(draining, c.service) })
 	if c.service.Issuers != nil {
 		if cfg.Registerer != nil {
 			cfg.Registerer.MustRegister(c.service.Issuers)
@@ -66,6 +69,18 @@ func (g *Gateway) startCore() *core {
 		c.tasks.Go(func() { cfg.Faults.Run(draining) })
 	}
 	return c
+}
+
+// startAudit returns the audit log, or nil if the gateway has none.
+func startAudit(s *operation.Service) *audit.Log {
+	sink := s.Config.Audit
+	if s.Config.AuditStream != "" {
+		sink = auditstream.Sink(s)
+	}
+	if sink == nil {
+		return nil
+	}
+	return audit.Start(audit.Config{Sink: sink, Gateway: s.Config.Name, Now: s.Clock.Now, Logger: s.Log, Dropped: s.Metrics.AuditDropped})
 }
 
 // close writes the rest of the audit log, and waits for the core's goroutines. Its tasks must have been ended.

@@ -156,7 +156,7 @@ func (q *queueEnv) settled(want string) {
 	if strings.Join(got, ", ") != want {
 		q.t.Fatalf("settled %q, want %q", got, want)
 	}
-	if n := q.g.service.Receives.InUse(); n != 0 {
+	if n := q.g.service.ReadMemory.Receives.InUse(); n != 0 {
 		q.t.Fatalf("receives still hold %d bytes", n)
 	}
 }
@@ -348,7 +348,7 @@ func TestClientThatLeavesTakesNoRecords(t *testing.T) {
 		leave()
 		<-asked.ctx.Done()
 		q.grant("0/0")
-		eventually(t, "the record is returned", func() bool { return len(q.settlements) > 0 && q.g.service.Receives.InUse() == 0 })
+		eventually(t, "the record is returned", func() bool { return len(q.settlements) > 0 && q.g.service.ReadMemory.Receives.InUse() == 0 })
 		q.settled("RETURN 0/0")
 	}
 }

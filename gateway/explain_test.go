@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
-	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 	"shardstream/test/harness/form"
@@ -64,7 +64,7 @@ func (d *denyEnv) useFile(text string) {
 	d.keys.Store(set)
 }
 
-func (e *env) explain(who, stream string) (x operation.Explanation) {
+func (e *env) explain(who, stream string) (x permission.Explanation) {
 	e.t.Helper()
 	if a := e.visit("GET streams/"+stream+"/access?who="+who, ""); a.status != 200 || json.Unmarshal(a.raw, &x) != nil {
 		e.t.Fatalf("%d %s", a.status, a.raw)
@@ -74,7 +74,7 @@ func (e *env) explain(who, stream string) (x operation.Explanation) {
 
 // passes makes the real call of a right, and reports whether the caller's rights let it pass. function names the
 // function or the role for operations that take one. An update of a mapping to f is a pause instead.
-func (d *denyEnv) passes(key signing, r operation.Right, function string) bool {
+func (d *denyEnv) passes(key signing, r permission.Right, function string) bool {
 	arn := arnPrefix + r.Resource
 	if strings.Contains(arn, "/consumer/") {
 		arn = consumerOne
@@ -174,16 +174,16 @@ func TestExplainAgreesWithCalls(t *testing.T) {
 		}
 		all := d.explain(who, "orders").Rights
 		// The second call is one of those that need several rights.
-		compound := slices.DeleteFunc(slices.Clone(all), func(r operation.Right) bool { return !several.MatchString(r.Action) })
-		rights := [2]operation.Right{all[i%len(all)], compound[i%len(compound)]}
+		compound := slices.DeleteFunc(slices.Clone(all), func(r permission.Right) bool { return !several.MatchString(r.Action) })
+		rights := [2]permission.Right{all[i%len(all)], compound[i%len(compound)]}
 		var got [2]string
 		for range 2 {
 			for j, r := range rights {
 				for _, key := range keys {
 					for _, function := range []string{"f", "g"} {
-						result := map[bool]string{true: operation.Allowed, false: operation.Denied}[d.passes(key, r, function)]
+						result := map[bool]string{true: permission.Allowed, false: permission.Denied}[d.passes(key, r, function)]
 						if got[j] != "" && got[j] != result {
-							result = operation.Depends
+							result = permission.Depends
 						}
 						if got[j] = result; !strings.Contains(r.Action, "Mapping") && !strings.Contains(r.Action, "Channel") {
 							break
@@ -199,7 +199,7 @@ func TestExplainAgreesWithCalls(t *testing.T) {
 			}
 		}
 	}
-	if t.Log(seen); min(seen[operation.Allowed], seen[operation.Denied], seen[operation.Depends]) < form.Size(5, 20) {
+	if t.Log(seen); min(seen[permission.Allowed], seen[permission.Denied], seen[permission.Depends]) < form.Size(5, 20) {
 		t.Error("the cases are one-sided")
 	}
 }
@@ -242,7 +242,7 @@ func TestExplainNamesWhatDecides(t *testing.T) {
 		t.Errorf("a key learns what it may not describe: %v, %v", own, none)
 	}
 	for _, r := range newEnv(t).explain("ANY", "s").Rights {
-		if r.Answer != operation.Allowed {
+		if r.Answer != permission.Allowed {
 			t.Errorf("without authentication: %+v", r)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/gateway/channels"
+	"shardstream/gateway/config"
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/metrics"
@@ -27,7 +28,8 @@ import (
 	"shardstream/stream"
 )
 
-type Config = operation.Config
+// Config has the settings of a gateway.
+type Config = config.Config
 
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.

@@ -290,7 +290,7 @@ func TestReadsShareMemory(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all consumers wait", func() bool { return e.g.memory.Waiting()+e.g.service.Reads.Waiting() == clients })
+	eventually(t, "all consumers wait", func() bool { return e.g.memory.Waiting()+e.g.service.ReadMemory.Reads.Waiting() == clients })
 	read := int64(0)
 	e.broker.mu.Lock()
 	for _, r := range e.broker.reads {
@@ -299,8 +299,8 @@ func TestReadsShareMemory(t *testing.T) {
 	e.broker.mu.Unlock()
 	e.g.memory.Release(e.g.memory.Size)
 	consumers.Wait()
-	if read > e.g.service.Reads.Size {
-		t.Errorf("consumers that wait may have read %d bytes, want at most %d", read, e.g.service.Reads.Size)
+	if read > e.g.service.ReadMemory.Reads.Size {
+		t.Errorf("consumers that wait may have read %d bytes, want at most %d", read, e.g.service.ReadMemory.Reads.Size)
 	}
 }
 
@@ -323,7 +323,7 @@ func TestReadsThatHangDelayNoPuts(t *testing.T) {
 		consumers.Go(func() { e.callCBOR("GetRecords", m{"ShardIterator": from}) })
 	}
 	eventually(t, "all consumers wait", func() bool {
-		return int(hanging.Load())+e.g.memory.Waiting()+e.g.service.Reads.Waiting() == clients
+		return int(hanging.Load())+e.g.memory.Waiting()+e.g.service.ReadMemory.Reads.Waiting() == clients
 	})
 	if a := e.callCBOR("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": make([]byte, 500<<10)}); a.status != 200 {
 		t.Errorf("%d %.200s", a.status, a.raw)

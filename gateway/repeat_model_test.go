@@ -753,7 +753,7 @@ func (w *modelWorld) check(g *Gateway, clients []*modelClient) {
 			if b.Encrypted() {
 				m := g.service.Metacache.Load()
 				var err error
-				if b, err = g.service.Decrypt(w.t.Context(), m, m.Stream(w.stream), b); err != nil {
+				if b, err = g.service.Keys.Decrypt(w.t.Context(), m, m.Stream(w.stream), b); err != nil {
 					w.t.Fatal(err)
 				}
 				encrypted++

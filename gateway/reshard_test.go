@@ -11,8 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/gateway/operation"
-	"shardstream/gateway/transport"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -261,8 +260,8 @@ func TestIteratorOfUnknownShard(t *testing.T) {
 	e.broker.reshardLocked(&pb.Reshard{StreamId: id, Kind: pb.ReshardKind_RESHARD_KIND_SPLIT, SplitAtLo: 2})
 	e.broker.publishLocked(&pb.MetadataEvent{Streams: []*pb.Stream{e.broker.streams[id]}, Shards: e.broker.shards[id]})
 	e.broker.mu.Unlock()
-	i := operation.Iterator{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: 2}, Name: "s"}
-	text, failure := (&operation.Call{Request: &transport.Request{}, Service: e.g.service}).SealIterator(e.g.service.Metacache.Load(), i)
+	i := token.Iterator{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: 2}, Name: "s"}
+	text, failure := e.g.service.Tokens.SealIterator(e.g.service.Metacache.Load(), i)
 	if failure != nil {
 		t.Fatal(failure)
 	}

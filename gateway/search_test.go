@@ -290,7 +290,7 @@ func TestSearchBoundsItsAnswers(t *testing.T) {
 		}
 	}
 	e.allReleased()
-	if held := e.g.service.Reads.InUse(); held != 0 {
+	if held := e.g.service.ReadMemory.Reads.InUse(); held != 0 {
 		t.Errorf("reads still hold %d bytes", held)
 	}
 }

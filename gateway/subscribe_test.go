@@ -553,7 +553,7 @@ func TestSlowSubscriberIsCutOff(t *testing.T) {
 		e.broker.fill(t, id, 20)
 		s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 		e.awaitTails(0)
-		if err := e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size); err != nil { // succeeds once the subscription has released its memory
+		if err := e.g.service.ReadMemory.LargeEvents.Acquire(t.Context(), e.g.service.ReadMemory.LargeEvents.Size); err != nil { // succeeds once the subscription has released its memory
 			t.Fatal(err)
 		}
 		s.stop()
@@ -606,7 +606,7 @@ func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
 func TestSubscribersWaitForRoom(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
-	must(t, e.g.service.SmallEvents.Acquire(t.Context(), e.g.service.SmallEvents.Size))
+	must(t, e.g.service.ReadMemory.SmallEvents.Acquire(t.Context(), e.g.service.ReadMemory.SmallEvents.Size))
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": bytes.Repeat([]byte("x"), 100<<10)})
 	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 	for range 3 {
@@ -614,7 +614,7 @@ func TestSubscribersWaitForRoom(t *testing.T) {
 			t.Fatal(event)
 		}
 	}
-	e.g.service.SmallEvents.Release(e.g.service.SmallEvents.Size)
+	e.g.service.ReadMemory.SmallEvents.Release(e.g.service.ReadMemory.SmallEvents.Size)
 	if got, _ := s.records(1); len(got) != 100<<10 {
 		t.Fatalf("%d bytes", len(got))
 	}
@@ -624,7 +624,7 @@ func TestSubscribersWaitForRoom(t *testing.T) {
 func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 	e := newEnv(t, quickly)
 	id := e.create("s", 1)
-	must(t, e.g.service.LargeEvents.Acquire(t.Context(), e.g.service.LargeEvents.Size))
+	must(t, e.g.service.ReadMemory.LargeEvents.Acquire(t.Context(), e.g.service.ReadMemory.LargeEvents.Size))
 	e.ok("PutRecord", m{"StreamName": "s", "PartitionKey": "k", "Data": bytes.Repeat([]byte("x"), 256<<10)})
 	s := e.subscribe(e.consumer("c", id), shard0, "TRIM_HORIZON", nil)
 	if got, _ := s.records(1); len(got) != 256<<10 {
@@ -640,7 +640,7 @@ func TestLargeEventsTakeNoRoomFromOthers(t *testing.T) {
 			behind++
 		}
 	}
-	e.g.service.LargeEvents.Release(e.g.service.LargeEvents.Size)
+	e.g.service.ReadMemory.LargeEvents.Release(e.g.service.ReadMemory.LargeEvents.Size)
 	if got, _ := s.records(1); len(got) != 900<<10 {
 		t.Fatalf("%d bytes", len(got))
 	}

@@ -8,9 +8,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -90,7 +93,7 @@ func summarize(c *operation.Call, ch operation.Channel) kinesis.ChannelSummary {
 		reason = lag.OnlyForReaders
 	}
 	return kinesis.ChannelSummary{
-		ChannelName: ch.Name, ChannelARN: operation.ChannelARN(region, account, ch.Id), ChannelId: ch.Id,
+		ChannelName: ch.Name, ChannelARN: address.ChannelARN(region, account, ch.Id), ChannelId: ch.Id,
 		ChannelStatus: operation.ChannelStatusName(ch.Status), ChannelStatusReason: optional(reason),
 		ChannelCreationTimestamp: kinesis.Timestamp(ch.CreatedMs), ChannelDestinationType: destinationType(ch.Settings),
 		Streams: []kinesis.ChannelStreamIdentifier{{StreamARN: ch.Source.ARN(region, account), StreamCreationTimestamp: kinesis.Timestamp(ch.Source.CreatedMs)}},
@@ -213,7 +216,7 @@ func listChannels(c *operation.Call, in *kinesis.ListChannelsInput) (*kinesis.Li
 	}
 	var after string // the last name on the previous page
 	if in.NextToken != nil {
-		failure := c.OpenToken(m, operation.TokenChannels, *in.NextToken, &after)
+		failure := c.Tokens.OpenPage(m, token.ListChannels, *in.NextToken, &after)
 		if failure != nil && failure.Code == kinesis.CodeInvalidArgument {
 			failure = kinesis.Validation(failure.Message) // AWS uses another class here than in other lists
 		}
@@ -223,25 +226,30 @@ func listChannels(c *operation.Call, in *kinesis.ListChannelsInput) (*kinesis.Li
 	}
 	wanted := make(map[*metadata.Stream]bool)
 	for _, f := range in.StreamFilter {
-		wanted[operation.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
+		wanted[address.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
 	}
 	var all []operation.Channel
 	for v, found := range m.Channels {
-		if ch := (operation.Channel{Channel: found, Metadata: m, Source: v}); ch.Name > after && (len(wanted) == 0 || wanted[v]) && c.MayListChannel(ch) {
+		if ch := (operation.Channel{Channel: found, Metadata: m, Source: v}); ch.Name > after && (len(wanted) == 0 || wanted[v]) && mayList(c, ch) {
 			all = append(all, ch)
 		}
 	}
 	slices.SortFunc(all, func(a, b operation.Channel) int { return cmp.Compare(a.Name, b.Name) })
 	out := &kinesis.ListChannelsOutput{ChannelSummaries: []kinesis.ChannelSummary{}}
 	if limit := int(min(maxListed, cmp.Or(operation.Deref(in.MaxResults), maxListed))); len(all) > limit {
-		token, failure := c.SealToken(m, operation.TokenChannels, all[limit-1].Name)
+		next, failure := c.Tokens.SealPage(m, token.ListChannels, all[limit-1].Name)
 		if failure != nil {
 			return nil, failure
 		}
-		all, out.NextToken = all[:limit], &token
+		all, out.NextToken = all[:limit], &next
 	}
 	for _, ch := range all {
 		out.ChannelSummaries = append(out.ChannelSummaries, summarize(c, ch))
 	}
 	return out, nil
+}
+
+// mayList reports whether the caller's list of streams covers a channel.
+func mayList(c *operation.Call, ch operation.Channel) bool {
+	return c.Allows(c.Op, permission.ResourceRef{Stream: address.Stream{Name: ch.Source.Name}, Channel: ch.Id, InList: true}, ch.Metadata)
 }

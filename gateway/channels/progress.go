@@ -21,7 +21,9 @@ func wantsProgress(c *operation.Call) bool {
 }
 
 func answerWithProgress(c *operation.Call, ch operation.Channel, out *kinesis.DescribeChannelOutput) *kinesis.Error {
-	cluster := lag.Cluster{Meta: ch.Metadata, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(ch.Metadata, node) }}
+	cluster := lag.Cluster{Meta: ch.Metadata, Data: func(_ context.Context, node string) (pb.DataClient, error) {
+		return c.Leaders.Broker(ch.Metadata, node)
+	}}
 	p := cluster.MeasureChannel(c.Context(), ch.Source, ch.Channel, c.Clock.NowMs())
 	if note, ok := delivery.ParseLetterNote(ch.Error.GetText()); ok {
 		p.DeadLetterReason, p.DeadLetterMs, p.OnlyDeadLetters = note.Reason, p.ErrorMs, note.Round >= ch.Rounds && note.DeadLetters == note.Records

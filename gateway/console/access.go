@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 
+	"shardstream/gateway/access/authn"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
@@ -49,7 +50,7 @@ func signIn(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	*r.fields = append(*r.fields, sessionCookie(c, value, int(operation.SessionLife.Seconds())))
+	*r.fields = append(*r.fields, sessionCookie(c, value, int(authn.SessionLife.Seconds())))
 	return nil, nil
 }
 
@@ -60,7 +61,7 @@ func signOut(c *operation.Call, r Request) (any, *kinesis.Error) {
 
 func sessionCookie(c *operation.Call, value string, maxAge int) transport.Field {
 	cookie := http.Cookie{
-		Name: operation.SessionCookie(c.Request), Value: value, Path: apiPath, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: authn.CookieName(c.Host()), Value: value, Path: apiPath, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		// The origin has the browser's scheme, even if a proxy ends TLS.
 		Secure: !strings.HasPrefix(c.Header.Get("Origin"), "http://"),
 	}

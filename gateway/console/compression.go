@@ -1,6 +1,7 @@
 package console
 
 import (
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -35,7 +36,7 @@ func setCompression(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -21,7 +23,7 @@ import (
 )
 
 // The actions that a key needs on a stream to see its mappings, and to rewind them.
-const seeMapping, rewindMapping = operation.GetMapping, operation.UpdateMapping
+const seeMapping, rewindMapping = permission.GetMapping, permission.UpdateMapping
 
 // shownConsumer is a consumer as one caller may see it.
 type shownConsumer struct {
@@ -142,12 +144,13 @@ func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Er
 	denied := refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
 		"To rewind an application, your key needs dynamodb:Scan and dynamodb:UpdateItem on its table, and ListShards on its stream. "+
 			"To rewind a mapping, it needs %s and %s on its stream.", seeMapping, rewindMapping)
-	allowed := c.MayOnApplication(operation.WriteLeases, resource) && maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream})
+	allowed := c.MayOnApplication(permission.WriteLeases, resource) && maySeeConsumer(c, &lag.Consumer{Name: in.Name, Stream: in.Stream})
 	source, mapping := m.Mapping(in.Name)
 	if mapping != nil && (in.Stream == "" || in.Stream == source.Name) {
 		kind = "event-source-mapping"
-		allowed = c.MayOnMapping(seeMapping, m, source, mapping) && c.MayOnMapping(rewindMapping, m, source, mapping)
-		if allowed && !c.MayReadThrough(source, mapping) {
+		ref := permission.MappingOf(source, mapping)
+		allowed = c.Allows(seeMapping, ref, m) && c.Allows(rewindMapping, ref, m)
+		if allowed && !mayReadThrough(c, source, mapping) {
 			allowed, denied = false, refuse(http.StatusForbidden, kinesis.CodeAccessDenied,
 				"To rewind a mapping, your key needs GetRecords on its stream, or SubscribeToShard if its source is a consumer.")
 		}
@@ -208,14 +211,15 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 		m := c.Metacache.Load()
 		source := m.StreamByName(n.Stream)
 		return source != nil && slices.ContainsFunc(source.Mappings, func(mapping *pb.Mapping) bool {
-			return mapping.Id == n.Name && c.MayOnMapping(seeMapping, m, source, mapping)
+			return mapping.Id == n.Name && c.Allows(seeMapping, permission.MappingOf(source, mapping), m)
 		})
 	case lag.Queue:
 		arn := queueARNOf(c, n)
-		return arn != "" && c.MayARN(kinesis.DescribeQueue, arn)
+		m := c.Metacache.Load()
+		return arn != "" && c.Allows(kinesis.DescribeQueue, permission.FromARN(m, arn), m)
 	}
 	table, _, _ := strings.Cut(n.Name, "/")
-	return c.MayOnApplication(operation.ReadLeases, table) && (n.Stream == "" || c.May(kinesis.ListShards, n.Stream))
+	return c.MayOnApplication(permission.ReadLeases, table) && (n.Stream == "" || c.May(kinesis.ListShards, n.Stream))
 }
 
 // revealTo adds the texts of a mapping's function, if the caller may read the records that they can quote (I31).
@@ -223,7 +227,7 @@ func revealTo(c *operation.Call, n *lag.Consumer) *lag.Consumer {
 	if n.Mapping == nil || n.Mapping.Progress == nil || n.Mapping.Progress.Error == "" {
 		return n
 	}
-	if source, m := c.Metacache.Load().Mapping(n.Name); m != nil && (c.May(kinesis.GetRecords, source.Name) || c.MayReadThrough(source, m)) {
+	if source, m := c.Metacache.Load().Mapping(n.Name); m != nil && (c.May(kinesis.GetRecords, source.Name) || mayReadThrough(c, source, m)) {
 		return n.Reveal()
 	}
 	return n
@@ -252,8 +256,14 @@ func queueARNOf(c *operation.Call, n *lag.Consumer) string {
 	}
 	for _, id := range source.Ledgers {
 		if ledger := m.Stream(id); ledger != nil && ledger.Queue.GetName() == n.Name {
-			return operation.QueueAddress{ID: metadata.QueueID(ledger.Stream), Account: m.Cluster.GetAccountId()}.ARN(c.Region())
+			return address.Queue{ID: metadata.QueueID(ledger.Stream), Account: m.Cluster.GetAccountId()}.ARN(c.Region())
 		}
 	}
 	return ""
+}
+
+// mayReadThrough reports whether the caller may read what a mapping reads.
+func mayReadThrough(c *operation.Call, v *metadata.Stream, mapping *pb.Mapping) bool {
+	read, source := permission.MappingOf(v, mapping).Reading()
+	return c.Allows(read, source, c.Metacache.Load())
 }

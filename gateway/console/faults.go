@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -24,7 +25,7 @@ func injectFault(c *operation.Call, r Request) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	if spec.Stream != "" {
-		if v, account := (operation.Address{Name: spec.Stream}).Find(c.Metacache.Load()); v == nil {
+		if v, account := (address.Stream{Name: spec.Stream}).Find(c.Metacache.Load()); v == nil {
 			return nil, kinesis.StreamNotFound(spec.Stream, account)
 		}
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"net/http"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 )
@@ -25,8 +26,8 @@ const (
 func needs(on resource, actions ...kinesis.Op) need { return need{on, actions} }
 
 var (
-	anyKey   = needs(theCaller, operation.Identify)
-	operator = needs(theCluster, operation.Operate)
+	anyKey   = needs(theCaller, permission.Identify)
+	operator = needs(theCluster, permission.Operate)
 
 	toRead       = needs(theStream, kinesis.GetShardIterator, kinesis.GetRecords)
 	toSeeShards  = needs(theStream, kinesis.DescribeStreamSummary, kinesis.ListShards)
@@ -41,8 +42,8 @@ var (
 	toSeeStreams   = needs(eachItem, kinesis.DescribeStreamSummary)
 	toSeePolicies  = needs(eachItem, kinesis.GetResourcePolicy, kinesis.DeleteResourcePolicy)
 	toSeeConsumers = needs(eachItem, kinesis.ListStreamConsumers, kinesis.DescribeQueue, kinesis.ListShards,
-		operation.ReadLeases, seeMapping)
-	toRewind = needs(eachItem, operation.ReadLeases, operation.WriteLeases, kinesis.ListShards,
+		permission.ReadLeases, seeMapping)
+	toRewind = needs(eachItem, permission.ReadLeases, permission.WriteLeases, kinesis.ListShards,
 		seeMapping, rewindMapping, kinesis.GetRecords)
 )
 
@@ -52,7 +53,7 @@ func (n need) check(c *operation.Call, stream string) *kinesis.Error {
 	case eachItem:
 		return nil
 	case theCaller, theCluster:
-		if c.Has(n.actions[0]) {
+		if c.Allows(n.actions[0], permission.ResourceRef{}, c.Metacache.Load()) {
 			return nil
 		}
 	case theStream:

@@ -4,20 +4,20 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/access/permission"
 )
 
 func TestEveryRouteNamesItsActionsAndResource(t *testing.T) {
-	scopes := map[resource]operation.Scope{
-		theCaller: operation.OnCaller, theCluster: operation.OnCluster, theStream: operation.OnStream,
-		eachItem: ^(operation.OnCaller | operation.OnCluster),
+	scopes := map[resource]permission.Scope{
+		theCaller: permission.OnCaller, theCluster: permission.OnCluster, theStream: permission.OnStream,
+		eachItem: ^(permission.OnCaller | permission.OnCluster),
 	}
 	for _, r := range new(Console).routes() {
 		if len(r.needs.actions) == 0 {
 			t.Errorf("%s names no action: set its needs", r.pattern)
 		}
 		for _, op := range r.needs.actions {
-			if operation.ScopeOf(op)&scopes[r.needs.on] == 0 {
+			if permission.ScopeOf(op)&scopes[r.needs.on] == 0 {
 				t.Errorf("%s: %s is no action on its resource", r.pattern, op)
 			}
 		}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 )
@@ -10,5 +11,10 @@ func listPolicyWarnings(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	return map[string]any{"warnings": c.PolicyWarnings(m), "credentials": c.CredentialsWarnings()}, nil
+	ofPolicies := c.ReviewPolicies().VisibleTo(c.PermissionQuery(c.Op, permission.ResourceRef{}, m))
+	ofCredentials := []string{}
+	if c.Config.Credentials != nil && c.IsUnrestricted() {
+		ofCredentials = append(ofCredentials, c.Config.Credentials().Warnings...)
+	}
+	return map[string]any{"warnings": ofPolicies, "credentials": ofCredentials}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/address"
 	"shardstream/gateway/console/overview"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -89,7 +90,7 @@ func getStreamMap(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}
@@ -113,7 +114,7 @@ func (s *Console) listStreamSizes(c *operation.Call, r Request) (any, *kinesis.E
 		if failure := c.Require(kinesis.DescribeStreamSummary, only); failure != nil {
 			return nil, failure
 		}
-		if v, account := (operation.Address{Name: only}).Find(m); v == nil {
+		if v, account := (address.Stream{Name: only}).Find(m); v == nil {
 			return nil, kinesis.StreamNotFound(only, account)
 		}
 		names = []string{only}
@@ -151,7 +152,7 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}

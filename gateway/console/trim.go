@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -55,7 +56,7 @@ func giveUpRecords(c *operation.Call, name string, id uint64, detail string, com
 	if failure != nil {
 		return failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil || id != 0 && v.Id != id {
 		return kinesis.StreamNotFound(name, account)
 	}

@@ -9,6 +9,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/resources"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -104,7 +105,7 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 	account := m.Cluster.AccountId
 	place := consumersToken{Stream: v.Id}
 	if in.NextToken != nil {
-		if failure := c.OpenToken(m, operation.TokenConsumers, *in.NextToken, &place); failure != nil {
+		if failure := c.Tokens.OpenPage(m, token.ListConsumers, *in.NextToken, &place); failure != nil {
 			return nil, failure
 		}
 		if place.Stream != v.Id {
@@ -128,11 +129,11 @@ func listStreamConsumers(c *operation.Call, in *kinesis.ListStreamConsumersInput
 			continue
 		}
 		if len(out.Consumers) == limit {
-			token, failure := c.SealToken(m, operation.TokenConsumers, place)
+			next, failure := c.Tokens.SealPage(m, token.ListConsumers, place)
 			if failure != nil {
 				return nil, failure
 			}
-			out.NextToken = &token
+			out.NextToken = &next
 			break
 		}
 		out.Consumers = append(out.Consumers, consumerShape(arn, consumer))

@@ -37,11 +37,14 @@ func (s *subscription) share(b *membudget.Budget) membudget.Share {
 	return b.ForReader(s.c.Owner, s.atTip)
 }
 
-func (s *subscription) hasAmpleMemory() bool { return s.share(s.c.Feeds).Has(s.c.Feeds.Size / 2) }
+func (s *subscription) hasAmpleMemory() bool {
+	feeds := s.c.ReadMemory.Feeds
+	return s.share(feeds).Has(feeds.Size / 2)
+}
 
 // renewFeed replaces the feed, and closes the Tail of the old one. It returns false if it gets no memory in time.
 func (s *subscription) renewFeed(until time.Time) bool {
-	f, share, copies := &s.feed, s.share(s.c.Feeds), int64(1)
+	f, share, copies := &s.feed, s.share(s.c.ReadMemory.Feeds), int64(1)
 	if len(s.t.Stream.DataKeys) > 0 {
 		copies = 2
 	}

@@ -6,9 +6,13 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/readmemory"
 	"shardstream/gateway/records"
 	"shardstream/gateway/transport"
 	"shardstream/internal/membudget"
@@ -52,7 +56,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	c.DryRun = operation.Deref(in.DryRun)
-	a, ref, ok := operation.ParseConsumerARN(*in.ConsumerARN)
+	a, ref, ok := address.ParseConsumer(*in.ConsumerARN)
 	if !ok {
 		return kinesis.ForeignARN(*in.ConsumerARN)
 	}
@@ -67,7 +71,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	if !c.Subscriptions.For(c.Owner).Has(1) { // a refusal must cost no call to a broker
+	if !c.ReadMemory.Subscriptions.For(c.Owner).Has(1) { // a refusal must cost no call to a broker
 		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
 	}
 	at := in.StartingPosition
@@ -84,7 +88,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 			return failure
 		}
 	}
-	if !c.Subscriptions.For(c.Owner).TryAcquire(1) {
+	if !c.ReadMemory.Subscriptions.For(c.Owner).TryAcquire(1) {
 		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
 	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
@@ -99,7 +103,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 
 // activeConsumer refuses a consumer that is not ACTIVE. It checks up-to-date
 // metadata before it refuses, because the consumer may have just become ACTIVE.
-func activeConsumer(c *operation.Call, arn string, a operation.Address, ref *pb.ConsumerRef) *kinesis.Error {
+func activeConsumer(c *operation.Call, arn string, a address.Stream, ref *pb.ConsumerRef) *kinesis.Error {
 	m, failure := c.Cached()
 	if failure != nil {
 		return failure
@@ -141,9 +145,9 @@ type subscription struct {
 	cancel   context.CancelFunc
 	unhook   func() bool
 
-	t     operation.Target // the shard; look keeps it up to date
-	began time.Time        // when the leader accepted the subscription; zero until then
-	tail  *tailCall        // nil while disconnected from the leader
+	t     leaders.Target // the shard; look keeps it up to date
+	began time.Time      // when the leader accepted the subscription; zero until then
+	tail  *tailCall      // nil while disconnected from the leader
 	next  stream.Offset
 
 	pending *pb.TailEvent // the leader's message, until the client has all its records
@@ -161,7 +165,7 @@ type subscription struct {
 	given  bool   // the client has received at least one event
 }
 
-func newSubscription(c *operation.Call, t operation.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
+func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
 	s := &subscription{c: c, t: t, consumer: ref, arn: arn, next: from}
 	s.metrics = c.Metrics.OfConsumer(t.Stream.Name, ref.Name)
 	s.ctx, s.cancel = context.WithTimeout(c.Client, c.Config.SubscriptionLife)
@@ -173,7 +177,7 @@ func newSubscription(c *operation.Call, t operation.Target, ref *pb.ConsumerRef,
 func (s *subscription) close() {
 	s.hangUp(nil)
 	s.feed.hold.Release()
-	s.c.Subscriptions.For(s.c.Owner).Release(1)
+	s.c.ReadMemory.Subscriptions.For(s.c.Owner).Release(1)
 	s.c.StopWaiting()
 	s.unhook()
 	s.cancel()
@@ -189,7 +193,7 @@ func (s *subscription) start() *kinesis.Error {
 	}
 	c := s.c
 	s.renewFeed(c.Deadline) // the first feed needs no wait
-	patience := operation.Patience{Call: c, Stream: s.t.Stream.Id}
+	patience := c.Leaders.Patience(s.t.Stream.Id)
 	for {
 		m := c.Metacache.Load()
 		e, err := s.receive(c.Deadline)
@@ -199,7 +203,8 @@ func (s *subscription) start() *kinesis.Error {
 			return nil
 		}
 		if operation.KindOf(err) == stream.NotFound {
-			err = c.ConfirmMissing(s.t, err)
+			err = c.Leaders.ConfirmMissing(c.Context(), s.t, err)
+			c.NoteIfDeleted(s.t, err)
 		}
 		switch kind := operation.KindOf(err); kind {
 		case stream.AlreadyExists, stream.WrongState:
@@ -209,8 +214,8 @@ func (s *subscription) start() *kinesis.Error {
 			s.metrics.RateExceeded.Inc()
 			return kinesis.SubscribeRateExceeded(s.consumer.Name, stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 		default:
-			if !operation.MayRetry(kind) || !patience.Wait(m, kind) {
-				return c.Fail(err, s.t.Subject())
+			if !leaders.MayRetry(kind) || !patience.Wait(c.Context(), m, kind) {
+				return c.Fail(err, operation.SubjectOf(s.t))
 			}
 		}
 	}
@@ -231,13 +236,14 @@ func (s *subscription) run(w *transport.EventWriter) {
 	if !w.Write(transport.InitialFrame()) {
 		return
 	}
-	var outage *operation.Patience
+	var outage *leaders.Patience
 	for failure == nil && s.ctx.Err() == nil && !w.Failed {
 		var m *metadata.View
 		if m, failure = s.look(); failure != nil {
 			break
 		}
-		if s.c.ReauthorizeConsumer(s.t, s.consumer) != nil {
+		consumer := permission.ResourceRef{Stream: address.Stream{Name: s.t.Stream.Name, Account: s.t.Account}, Consumer: s.consumer}
+		if s.c.Reauthorize(consumer, s.t.Metadata) != nil {
 			return
 		}
 		if s.pending != nil {
@@ -263,17 +269,17 @@ func (s *subscription) run(w *transport.EventWriter) {
 				return
 			case kind == stream.WrongState, kind == stream.AlreadyExists:
 				failure = s.another()
-			case operation.MayRetry(kind), kind == stream.NotFound:
+			case leaders.MayRetry(kind), kind == stream.NotFound:
 				// Retry NotFound too, because the broker's or the gateway's metadata
 				// may lag. If the shard is really gone, look ends the subscription.
 				if outage == nil {
 					outage = s.newOutage()
 				}
-				if !outage.Wait(m, kind) && s.ctx.Err() == nil {
-					failure = s.c.Fail(err, s.t.Subject())
+				if !outage.Wait(s.c.Context(), m, kind) && s.ctx.Err() == nil {
+					failure = s.c.Fail(err, operation.SubjectOf(s.t))
 				}
 			default:
-				failure = s.c.Fail(err, s.t.Subject())
+				failure = s.c.Fail(err, operation.SubjectOf(s.t))
 			}
 		}
 		if failure == nil && time.Since(w.Spoke) >= s.c.Config.SubscriptionBeat {
@@ -336,10 +342,10 @@ func (s *subscription) heard(e *pb.TailEvent) {
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
 // leader.
-func (s *subscription) newOutage() *operation.Patience {
+func (s *subscription) newOutage() *leaders.Patience {
 	c := s.c
 	c.WaitAgain(s.ctx)
-	return &operation.Patience{Call: c, Stream: s.t.Stream.Id}
+	return new(c.Leaders.Patience(s.t.Stream.Id))
 }
 
 const (
@@ -362,14 +368,16 @@ const (
 func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	var loan rpc.Loan
 	defer loan.Return()
-	stored, limits := shardread.OfEvent(s.pending, &loan), shardread.Limits{Records: maxEventRecords, Bytes: s.c.ReadLimit(maxEventBytes)}
-	decrypt := func(b stream.Batch) (stream.Batch, error) { return s.c.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b) }
+	stored, limits := shardread.OfEvent(s.pending, &loan), shardread.Limits{Records: maxEventRecords, Bytes: s.c.Payer().ReadLimit(maxEventBytes)}
+	decrypt := func(b stream.Batch) (stream.Batch, error) {
+		return s.c.Keys.Decrypt(s.ctx, s.t.Metadata, s.t.Stream, b)
+	}
 	run, err := stored.Measure(uint64(s.next), limits, decrypt)
 	if err != nil {
-		return s.c.Fail(err, s.t.Subject())
+		return s.c.Fail(err, operation.SubjectOf(s.t))
 	}
 	if run.Records > 0 || run.End >= run.HighWatermark {
-		s.atTip = records.MillisBehind(s.c, run) < operation.TipLag.Milliseconds()
+		s.atTip = records.MillisBehind(s.c, run) < readmemory.TipLag.Milliseconds()
 	}
 	if run.Records == 0 {
 		s.pending, s.next = nil, stream.Offset(run.End)
@@ -379,16 +387,16 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 			return nil
 		}
 	}
-	if !s.c.ChargeEvent(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat), run.Bytes) {
+	if !s.c.Payer().ChargeEvent(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat), run.Bytes) {
 		s.speak(w)
 		return nil
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
 	if max(size, run.Unpacked) > smallEvent {
 		raw := stored.Size() + run.Unpacked
-		budget := s.c.SmallEvents
+		budget := s.c.ReadMemory.SmallEvents
 		if size+raw > largeEvent {
-			budget = s.c.LargeEvents
+			budget = s.c.ReadMemory.LargeEvents
 		}
 		var hold membudget.Hold
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
@@ -402,7 +410,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	}
 	if run.Unpacked > 0 {
 		if run, err = stored.Open(run.From, limits, decrypt); err != nil {
-			return s.c.Fail(err, s.t.Subject())
+			return s.c.Fail(err, operation.SubjectOf(s.t))
 		}
 	}
 	next, behind := stream.Offset(run.End), records.MillisBehind(s.c, run)
@@ -498,7 +506,7 @@ func (s *subscription) continuation(next stream.Offset) string {
 // tailCall is a running Tail at the shard's leader.
 type tailCall struct {
 	events grpc.ServerStreamingClient[pb.TailEvent]
-	note   *operation.NodeCall
+	note   *leaders.NodeCall
 	silent *time.Timer // cancels the call if the leader is silent for too long
 
 	hasSpoken bool
@@ -529,21 +537,21 @@ func (s *subscription) receive(until time.Time) (*pb.TailEvent, error) {
 func (s *subscription) connect(until time.Time) error {
 	g := s.c
 	m := g.Metacache.Load()
-	v, shard, node, err := operation.LeaderOf(m, s.t.ID())
+	v, shard, node, err := leaders.LeaderOf(m, s.t.ID())
 	if err != nil {
 		return err
 	}
-	data, err := g.Broker(m, node)
+	data, err := g.Leaders.Broker(m, node)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(s.ctx)
-	note := &operation.NodeCall{
+	note := &leaders.NodeCall{
 		Node: node, Stream: v, Shards: []uint32{shard.Number}, Stays: s.stays,
-		Cancel: func() { cancel(operation.ErrMoved) },
+		Cancel: func() { cancel(leaders.ErrMoved) },
 	}
 	s.tail = &tailCall{note: note, silent: time.AfterFunc(time.Until(until), func() { cancel(errSilent) })}
-	g.Inflight.Begin(g.Metacache.Load, m, note)
+	g.Leaders.Begin(m, note)
 	in := &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: v.Id, Shard: shard.Number}, Offset: uint64(s.next),
 		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()), KnownFlags: stream.KnownFlags,
@@ -576,11 +584,11 @@ func (s *subscription) hangUp(err error) error {
 	}
 	s.tail = nil
 	silent := !t.silent.Stop()
-	moved := s.c.Inflight.End(t.note)
+	moved := s.c.Leaders.Inflight.End(t.note)
 	switch {
 	case err == nil:
 	case moved:
-		return operation.ErrMoved
+		return leaders.ErrMoved
 	case silent && operation.KindOf(err) == stream.Timeout:
 		return errSilent
 	}

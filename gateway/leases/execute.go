@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
 	"shardstream/internal/mappingstate"
@@ -81,7 +82,7 @@ func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.L
 		}
 	}
 	ledger := m.StreamByName(metadata.LeaseLedger)
-	return atLeader(c, operation.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, request, changed)
+	return atLeader(c, leaders.Target{Metadata: m, Stream: ledger, Shard: ledger.Shards[0]}, request, changed)
 }
 
 // createLedger returns metadata that has the ledger.
@@ -119,7 +120,7 @@ func requireLevel(m *metadata.View, level uint32, what string) *kinesis.Error {
 // atLeader sends a request to the store's leader. It never repeats a change that may have taken
 // effect (L1). It sends a read instead until the store serves again, because an SDK would otherwise
 // use up its retries during one failover.
-func atLeader(c *operation.Call, ledger operation.Target, asked *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
+func atLeader(c *operation.Call, ledger leaders.Target, asked *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
 	request := asked
 	var response *pb.LeaseResponse
 	err := c.AtLeader(ledger, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
@@ -136,7 +137,7 @@ func atLeader(c *operation.Call, ledger operation.Target, asked *pb.LeaseRequest
 	case operation.KindOf(err) == stream.Throttled:
 		return nil, throttled
 	case operation.KindOf(err) == stream.NotFound:
-		return nil, c.Fail(operation.ErrMoved, subject) // clients would take NotFound for a missing table
+		return nil, c.Fail(leaders.ErrMoved, subject) // clients would take NotFound for a missing table
 	case err != nil:
 		return nil, c.Fail(err, subject)
 	}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -78,7 +79,7 @@ func serve(c call) *kinesis.Error {
 		return &kinesis.Error{Status: http.StatusNotFound, Code: "UnknownOperationException", Message: "Shardstream stores no functions. " +
 			"Of Lambda's operations, it serves those for event source mappings and their tags. An operator names the functions that mappings call."}
 	}
-	if denied := c.AuthorizeAction(); denied != nil {
+	if denied := c.Authorize(c.Op, permission.ResourceRef{Anywhere: true}, c.Metacache.Load()); denied != nil {
 		return denied
 	}
 	c.target, _ = url.PathUnescape(r.path.FindStringSubmatch(c.Path)[1]) // a wrong escape names nothing

@@ -9,6 +9,8 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/pump"
@@ -50,15 +52,15 @@ func create(c call) (any, *kinesis.Error) {
 		return nil, failure
 	}
 	account, source := m.Cluster.AccountId, sourceARN().FindStringSubmatch(in.EventSourceArn)
-	address := operation.Address{Name: source[3], Account: source[2]}
-	if failure := cmp.Or(c.AuthorizeSource(m, address, s.Consumer, ""), in.apply(s, account), c.checkTargets(m, address.Name, s)); failure != nil {
+	addr := address.Stream{Name: source[3], Account: source[2]}
+	if failure := cmp.Or(c.authorizeSource(m, addr, s.Consumer, permission.AnyID), in.apply(s, account), c.checkTargets(m, addr.Name, s)); failure != nil {
 		return nil, failure
 	}
-	v, _ := address.Find(m)
-	if _, consumer, _ := operation.ParseConsumerARN(in.EventSourceArn); v == nil || metadata.IsDeleted(v.Stream) || consumer != nil && v.Consumer(consumer) == nil {
+	v, _ := addr.Find(m)
+	if _, consumer, _ := address.ParseConsumer(in.EventSourceArn); v == nil || metadata.IsDeleted(v.Stream) || consumer != nil && v.Consumer(consumer) == nil {
 		return nil, invalid("Stream not found: %s", in.EventSourceArn)
 	}
-	if failure := cmp.Or(checkRoom(m, v), c.CheckMappingQuota(m, v.Name)); failure != nil {
+	if failure := cmp.Or(checkRoom(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {
 		return nil, failure
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
@@ -140,11 +142,11 @@ func (c call) checkTargets(m *metadata.View, source string, s *pb.MappingSetting
 	case failures == source:
 		return invalid("The failure records of a mapping can't go to its own stream.")
 	default:
-		address := operation.Address{Name: failures}
-		if denied := c.AuthorizePuts(m, address); denied != nil {
+		addr := address.Stream{Name: failures}
+		if denied := c.Authorize(kinesis.PutRecord, permission.ResourceRef{Stream: addr}, m); denied != nil {
 			return denied
 		}
-		if v, _ := address.Find(m); v == nil {
+		if v, _ := addr.Find(m); v == nil {
 			return invalid("Shardstream puts the failure records for %s into the stream %s. Create that stream first.", s.OnFailure, failures)
 		}
 	}
@@ -211,7 +213,7 @@ func update(c call) (any, *kinesis.Error) {
 		}
 	}
 	if f.Enabled || !proto.Equal(f.Settings, old.Settings) {
-		denied := c.AuthorizeSource(f.view, operation.Address{Name: f.source.Name}, f.Settings.Consumer, f.Id)
+		denied := c.authorizeSource(f.view, address.Stream{Name: f.source.Name}, f.Settings.Consumer, f.Id)
 		if failure := cmp.Or(denied, c.checkTargets(f.view, f.source.Name, f.Settings)); failure != nil {
 			return nil, failure
 		}
@@ -271,4 +273,12 @@ func (c call) put(f found) *kinesis.Error {
 		return invalid("The stream %s has too many bytes of mappings, settings and tags.", f.source.Name)
 	}
 	return c.Refused(r, subject)
+}
+
+// authorizeSource refuses the call unless the caller may create or change a mapping of a stream, and may read
+// what that reads. consumer is NAME:SECONDS, or empty.
+func (c call) authorizeSource(m *metadata.View, source address.Stream, consumer, id string) *kinesis.Error {
+	c.AuditStream(source.Name)
+	query := c.PermissionQuery(c.Op, permission.Mapping(source.Name, consumer, id), m)
+	return c.Permissions.CheckMappingAndSource(query, source)
 }

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/pump"
-	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -35,7 +36,8 @@ func (c call) find(id string) (found, *kinesis.Error) {
 		return found{}, errNoMapping
 	}
 	c.AuditResources("event-source-mapping", []string{id})
-	if denied := c.AuthorizeMapping(m, v, mapping, errNoMapping); denied != nil {
+	query := c.PermissionQuery(c.Op, permission.MappingOf(v, mapping), m)
+	if denied := c.Permissions.CheckMapping(query, errNoMapping); denied != nil {
 		return found{}, denied
 	}
 	return found{m, v, mapping}, nil
@@ -68,7 +70,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 		state = "Enabled"
 	}
 	d := &description{
-		UUID: f.Id, EventSourceMappingArn: operation.MappingARN(s.Region, account, f.Id),
+		UUID: f.Id, EventSourceMappingArn: address.MappingARN(s.Region, account, f.Id),
 		EventSourceArn: pump.SourceARN(f.source, s, account), FunctionArn: pump.FunctionARN(s, account),
 		State: cmp.Or(transitionNames[t], state), StateTransitionReason: "User action", LastModified: float64(f.ModifiedMs) / 1000,
 		StartingPosition: s.StartingPosition, changes: changesOf(s), of: f,
@@ -98,7 +100,7 @@ func (c call) withResults(all ...*description) []*description {
 	for _, d := range all {
 		m, some = d.of.view, append(some, lag.StreamMapping{Stream: d.of.source, Mapping: d.of.Mapping})
 	}
-	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Broker(m, node) }}
+	cluster := lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(m, node) }}
 	for i, result := range cluster.LastResults(ctx, leases.OwnStore(c.Service), some) {
 		all[i].LastProcessingResult = result
 	}
@@ -140,7 +142,7 @@ func list(c call) (any, *kinesis.Error) {
 		s := mapping.Settings
 		ofSource := query.Get("EventSourceArn") == "" || source != nil && source[2] == m.Cluster.AccountId && source[3] == v.Name && source[4] == s.Consumer
 		ofFunction := query.Get("FunctionName") == "" || function != nil && function[2] == s.Function && (function[3] == "" || function[3] == s.Qualifier)
-		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.MayOnMapping(c.Op, m, v, mapping) {
+		if ofSource && ofFunction && mapping.Id > query.Get("Marker") && c.Allows(c.Op, permission.MappingOf(v, mapping), m) {
 			all = append(all, found{m, v, mapping})
 		}
 	}

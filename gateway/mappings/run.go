@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 
 	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/mappings/pump"
@@ -16,8 +17,10 @@ func Run(ctx context.Context, s *operation.Service, functions func() *deliveryro
 	pump.Run(ctx, pump.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.OwnStore(s),
 		Function:   func(name string) *function.Function { return functions().Function(name) },
-		ChargeRead: s.ChargeMapping,
-		PutRecord:  s.PutFailureRecord,
+		ChargeRead: s.Quotas.ChargeMapping,
+		PutRecord: func(ctx context.Context, stream, key string, data []byte) error {
+			return putFailureRecord(ctx, s, stream, key, data)
+		},
 		PutObject: func(ctx context.Context, function, name, key string, data []byte) error {
 			bucket, err := functions().FunctionBucket(function, name)
 			if err != nil {
@@ -26,4 +29,16 @@ func Run(ctx context.Context, s *operation.Service, functions func() *deliveryro
 			return bucket.Put(ctx, key, data)
 		},
 	})
+}
+
+// putFailureRecord puts a mapping's failure record, within the quotas of the stream's tenant.
+func putFailureRecord(ctx context.Context, s *operation.Service, stream, key string, data []byte) error {
+	if failure := s.Quotas.ChargeFailureRecord(stream, len(key)+len(data)); failure != nil {
+		return failure
+	}
+	input := map[string]any{"StreamName": stream, "PartitionKey": key, "Data": data}
+	if _, failure := s.RunOwn(ctx, kinesis.PutRecord, input, nil); failure != nil {
+		return failure
+	}
+	return nil
 }

@@ -112,7 +112,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
-	if failure := c.CheckRetentionQuota(name, int32(command.RetentionHours)); failure != nil {
+	if failure := c.Quotas.CheckRetention(c.Op, name, int32(command.RetentionHours)); failure != nil {
 		return nil, failure
 	}
 	if command.Name = name; in.KMSKey != "" {

@@ -9,7 +9,9 @@ import (
 	"strings"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
@@ -27,16 +29,16 @@ func notAMirror(name string) *kinesis.Error {
 }
 
 // locate finds a stream in up-to-date metadata.
-func locate(c *operation.Call, name string) (operation.Target, *kinesis.Error) {
+func locate(c *operation.Call, name string) (leaders.Target, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
-		return operation.Target{}, failure
+		return leaders.Target{}, failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil || metadata.IsDeleted(v.Stream) {
-		return operation.Target{}, kinesis.StreamNotFound(name, account)
+		return leaders.Target{}, kinesis.StreamNotFound(name, account)
 	}
-	return operation.Target{Metadata: m, Stream: v, Account: account}, nil
+	return leaders.Target{Metadata: m, Stream: v, Account: account}, nil
 }
 
 // List returns the mirrors that the caller may describe, by name. It works without a majority of the brokers.

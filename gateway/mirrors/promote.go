@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
@@ -67,7 +69,7 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	if mirror == nil {
 		return nil, notAMirror(name)
 	}
-	if failure := mayUse(c, mirror, t.Account, operation.WriteLeases, in.Table); failure != nil {
+	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, in.Table); failure != nil {
 		return nil, failure
 	}
 	if !slices.Contains(mirror.Released, in.Table) {
@@ -99,11 +101,11 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	return step, nil
 }
 
-func subjectOf(t operation.Target) operation.Subject {
+func subjectOf(t leaders.Target) operation.Subject {
 	return operation.Subject{Name: t.Stream.Name, Account: t.Account}
 }
 
-func unlock(c *operation.Call, t operation.Target, table string) *kinesis.Error {
+func unlock(c *operation.Call, t leaders.Target, table string) *kinesis.Error {
 	if err := leases.OwnStore(c.Service).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
 		return c.Fail(err, subjectOf(t))
 	}
@@ -153,7 +155,7 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	if mirror == nil {
 		return step, finish(c, t, step)
 	}
-	if failure := mayUse(c, mirror, t.Account, operation.WriteLeases, mirror.Tables...); failure != nil {
+	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, mirror.Tables...); failure != nil {
 		return nil, failure
 	}
 	if mirror.Promoting || t.Stream.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE {
@@ -202,7 +204,7 @@ func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceM
 }
 
 // finish sets the last numbers of the shards that the promotion has closed (M6).
-func finish(c *operation.Call, t operation.Target, step *Step) *kinesis.Error {
+func finish(c *operation.Call, t leaders.Target, step *Step) *kinesis.Error {
 	for _, t.Shard = range t.Stream.Shards {
 		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
 			continue

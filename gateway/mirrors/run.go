@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 
 	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
@@ -27,14 +28,14 @@ func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.
 		},
 		Source: func(m *pb.Mirror) (copier.Source, error) { return roles().Source(m.RoleArn, m.Source) },
 		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
-			err = onShard(ctx, s, id, func(c *operation.Call, t operation.Target) (err error) {
+			err = onShard(ctx, s, id, func(c *operation.Call, t leaders.Target) (err error) {
 				end, last, err = readLast(c, t)
 				return err
 			})
 			return end, last, err
 		},
 		Append: func(ctx context.Context, b stream.Batch) error {
-			return onShard(ctx, s, b.Shard(), func(c *operation.Call, t operation.Target) error { return store(c, t, b) })
+			return onShard(ctx, s, b.Shard(), func(c *operation.Call, t leaders.Target) error { return store(c, t, b) })
 		},
 	})
 }
@@ -44,14 +45,14 @@ func follow(c *operation.Call, command *pb.Command) (*pb.CommandResult, error) {
 	defer c.StopWaiting()
 	f := command.GetFollowSource()
 	if v := c.Metacache.Load().Stream(f.GetStreamId()); v != nil && f.GetRetentionHours() > v.RetentionHours {
-		if failure := c.CheckRetentionQuota(v.Name, int32(f.RetentionHours)); failure != nil {
+		if failure := c.Quotas.CheckRetention(c.Op, v.Name, int32(f.RetentionHours)); failure != nil {
 			return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_LIMIT_EXCEEDED, Detail: failure.Message}, nil
 		}
 	}
 	return c.Metacache.Propose(c.Context(), command)
 }
 
-func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, operation.Target) error) error {
+func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f func(*operation.Call, leaders.Target) error) error {
 	m := s.Metacache.Load()
 	v := m.Stream(uint64(id.Stream))
 	if v == nil || v.Shard(id.Number) == nil {
@@ -59,13 +60,13 @@ func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f fun
 	}
 	c := s.OwnCall(ctx, ownAction)
 	defer c.StopWaiting()
-	return f(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shard(id.Number)})
+	return f(c, leaders.Target{Metadata: m, Stream: v, Shard: v.Shard(id.Number)})
 }
 
 // readLast is copier.Config.Last.
-func readLast(c *operation.Call, t operation.Target) (end stream.Offset, last stream.Batch, _ error) {
+func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stream.Batch, _ error) {
 	var answer shardread.Answer
-	large := c.LargeBatch(false)
+	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		r, err := data.Locate(ctx, &pb.LocateRequest{Shard: &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}, Position: pb.Position_POSITION_LATEST})
@@ -82,7 +83,7 @@ func readLast(c *operation.Call, t operation.Target) (end stream.Offset, last st
 		return 0, nil, err
 	}
 	page, err := answer.Open(uint64(end-1), shardread.Limits{Records: 1}, func(b stream.Batch) (stream.Batch, error) {
-		return c.Decrypt(c.Context(), t.Metadata, t.Stream, b)
+		return c.Keys.Decrypt(c.Context(), t.Metadata, t.Stream, b)
 	})
 	if len(page.Batches) > 0 {
 		last = page.Batches[0]
@@ -92,7 +93,7 @@ func readLast(c *operation.Call, t operation.Target) (end stream.Offset, last st
 }
 
 // store is copier.Config.Append. It compresses and encrypts as a put does.
-func store(c *operation.Call, t operation.Target, b stream.Batch) error {
+func store(c *operation.Call, t leaders.Target, b stream.Batch) error {
 	v := t.Stream
 	if codec := metadata.CodecOf(v.Stream, t.Metadata.Brokers, c.Config.Compression, v.DataKey != 0); codec != stream.NoCodec {
 		space := transport.GetBuffer(b.CompressSpace())
@@ -102,7 +103,7 @@ func store(c *operation.Call, t operation.Target, b stream.Batch) error {
 		transport.PutBuffer(space)
 	}
 	if v.DataKey != 0 {
-		key, err := c.OpenKey(c.Context, t.Metadata, v, v.FindDataKey(v.DataKey))
+		key, err := c.Keys.Open(c.Context, t.Metadata, v, v.FindDataKey(v.DataKey))
 		if err != nil {
 			return err
 		}

@@ -121,40 +121,10 @@ func (c *Call) Caller(clusterAccount string) (accessKey, arn, account string) {
 	return c.who.AccessKey, arn, account
 }
 
-// AuthorizeLeases refuses the call unless the caller may use its operation on all these applications.
-// An application's name is that of its lease table and of its metrics' namespace. kind is the type of
-// the resources in ARNs, such as "table".
-func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
-	c.resourceKind, c.resources = kind, names
-	m, failure := c.Cached()
-	if failure != nil || c.who == nil {
-		return failure
-	}
-	account := m.Cluster.AccountId
-	deny := func(name string) *kinesis.Error {
-		user, _ := c.who.Principal(account)
-		return kinesis.AccessDenied(user, c.Op, c.ARN(kind, name))
-	}
-	for _, name := range names {
-		if !c.MayOnApplication(c.Op, name) {
-			return deny(name)
-		}
-	}
-	if len(names) == 0 && !c.decide(c.Op, m, mention{anywhere: true}).allows() {
-		return deny("*")
-	}
-	return nil
-}
-
 // ARN returns the ARN of a resource of the call's API, such as a table.
 func (c *Call) ARN(kind, name string) string {
 	region := c.Region()
 	return "arn:" + stream.Partition(region) + ":" + c.api.Prefix + region + ":" + c.Metacache.Load().Cluster.GetAccountId() + ":" + kind + "/" + name
-}
-
-// MayOnApplication reports whether the caller may use an action on an application's lease table or metrics.
-func (c *Call) MayOnApplication(op kinesis.Op, name string) bool {
-	return c.decide(op, c.Metacache.Load(), mention{other: name}).allows()
 }
 
 // Served returns the actions of all operations of Kinesis and of the other APIs.

@@ -5,15 +5,26 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"sync/atomic"
-	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/access/audit"
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
 )
+
+// audited has what the steps of a call have learned for its line in the audit log.
+type audited struct {
+	input                 any // most puts have no decoded input
+	streamName, streamARN string
+	newQueueID            string
+	resourceKind          string
+	resources             []string // of another API
+	isReplay              bool
+	subject               string                  // of a token with a valid signature
+	issued                *credentials.Credential // the session that the call has started
+}
 
 // auditCall notes the use of the call's access key, and adds a line to the audit log unless the
 // call is a successful put or read. outcome is "ok" or an error code.
@@ -22,7 +33,8 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 	key := ""
 	if c.who != nil {
 		key = c.who.Owner
-		if c.noteUse(key) && c.Audit != nil {
+		due := c.keyUses.Note(key, c.Clock.NowMs())
+		if due && c.Audit != nil {
 			c.Audit.Add(audit.KeyUsed, key, line)
 		}
 	}
@@ -34,7 +46,7 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 		if status != http.StatusOK {
 			c.Audit.Add(audit.Refused, key, line)
 		}
-	case c.issued != nil: // a caller without any right can repeat this, so it must not push out changes
+	case c.audited.issued != nil: // a caller without any permission can repeat this, so it must not push out changes
 		c.Audit.Add(audit.Control, key, line)
 	case c.class == Change && status/100 != 4: // after a 5xx, the command may still be applied
 		c.Audit.Add(audit.Change, key, line)
@@ -49,12 +61,20 @@ func (c *Call) AuditSearch() {
 }
 
 // AuditResources names the call's resources in the audit log, each as KIND/NAME.
-func (c *Call) AuditResources(kind string, names []string) { c.resourceKind, c.resources = kind, names }
+func (c *Call) AuditResources(kind string, names []string) {
+	c.audited.resourceKind, c.audited.resources = kind, names
+}
+
+// AuditStream names the call's stream in the audit log and in the call's span.
+func (c *Call) AuditStream(name string) { c.audited.streamName = name }
+
+// AuditSubject names the subject of a token with a valid signature in the audit log.
+func (c *Call) AuditSubject(subject string) { c.audited.subject = subject }
 
 // auditLine omits the error's message, which can quote the request's header or body.
 func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	line := audit.Line{Request: c.RequestID(), Proven: new(c.who != nil), Operation: string(op), Outcome: outcome}
-	if c.isReplay {
+	if c.audited.isReplay {
 		line.Outcome = "Replayed"
 	}
 	if c.From.IsValid() {
@@ -67,39 +87,50 @@ func (c *Call) auditLine(op kinesis.Op, outcome string) audit.Line {
 	} else {
 		line.Key = c.unverifiedKey()
 	}
-	if line.Subject = c.subject; c.RoleSession() != nil {
-		line.Subject = c.RoleSession().Subject
+	line.Subject = c.audited.subject
+	if c.who != nil && c.who.Session != nil {
+		line.Subject = c.who.Session.Subject
 	}
-	if c.issued != nil {
-		line.Issued = c.issued.AccessKey
+	if c.audited.issued != nil {
+		line.Issued = c.audited.issued.AccessKey
 	}
-	all := appendStreams(nil, c.streamName, c.streamARN)
-	if c.input != nil && m.Cluster != nil {
-		all = c.mentions(m, c.input)
-	}
-	var names []string
-	for _, n := range all {
-		name := "stream/" + cmp.Or(n.Name, "?")
-		if n.queue == anyQueue && c.Op == kinesis.CreateQueue {
-			name = "queue/" + cmp.Or(c.newQueueID, n.queue)
-		} else if n.queue != "" {
-			name = "queue/" + n.queue
-		} else if n.channel != "" {
-			name = "channel/" + n.channel
-		} else if n.consumer != nil {
-			name += "/consumer/" + n.consumer.Name
-		} else if in, ok := c.input.(*kinesis.RegisterStreamConsumerInput); ok {
-			name += "/consumer/" + Deref(in.ConsumerName)
-		}
-		if n.association != kinesis.AssociateStreamsWithChannel { // the previous mention has this stream
-			names = append(names, name)
-		}
-	}
-	for _, name := range c.resources {
-		names = append(names, c.resourceKind+"/"+name)
-	}
-	line.Resource = strings.Join(names, " ")
+	line.Resource = strings.Join(c.auditedResources(m), " ")
 	return line
+}
+
+// auditedResources returns the names of the call's resources.
+func (c *Call) auditedResources(m *metadata.View) (names []string) {
+	all := permission.AppendStreams(nil, c.audited.streamName, c.audited.streamARN)
+	if c.audited.input != nil && m.Cluster != nil {
+		all = permission.InInput(c.Op, c.audited.input, m, c.Tokens)
+	}
+	for _, r := range all {
+		if r.Association != kinesis.AssociateStreamsWithChannel { // the previous reference has this stream
+			names = append(names, c.auditedName(r))
+		}
+	}
+	for _, name := range c.audited.resources {
+		names = append(names, c.audited.resourceKind+"/"+name)
+	}
+	return names
+}
+
+func (c *Call) auditedName(r permission.ResourceRef) string {
+	stream := "stream/" + cmp.Or(r.Stream.Name, "?")
+	registration, registers := c.audited.input.(*kinesis.RegisterStreamConsumerInput)
+	switch {
+	case r.Queue == permission.AnyID && c.Op == kinesis.CreateQueue:
+		return "queue/" + cmp.Or(c.audited.newQueueID, r.Queue)
+	case r.Queue != "":
+		return "queue/" + r.Queue
+	case r.Channel != "":
+		return "channel/" + r.Channel
+	case r.Consumer != nil:
+		return stream + "/consumer/" + r.Consumer.Name
+	case registers:
+		return stream + "/consumer/" + Deref(registration.ConsumerName)
+	}
+	return stream
 }
 
 // unverifiedKey returns the access key that the request names. If the key is unknown, it returns only
@@ -110,36 +141,4 @@ func (c *Call) unverifiedKey() string {
 		return key
 	}
 	return "..." + key[len(key)-min(4, len(key)/2):]
-}
-
-// keyUsedEvery is the least time between two audit lines about the use of one access key.
-const keyUsedEvery = 10 * time.Minute
-
-type keyUse struct {
-	last    prometheus.Gauge
-	audited atomic.Int64 // Unix ms
-}
-
-// noteUse sets the metric of the last use of an access key or a role, and reports whether an audit line is due.
-func (s *Service) noteUse(key string) bool {
-	known, ok := s.keyUses.Load(key)
-	if !ok {
-		s.forgetRemovedKeys()
-		known, _ = s.keyUses.LoadOrStore(key, &keyUse{last: s.Metrics.KeyLastUsed.WithLabelValues(key)})
-	}
-	use, now := known.(*keyUse), s.Clock.NowMs()
-	use.last.Set(float64(now / 1000))
-	audited := use.audited.Load()
-	// The cluster's time can go back.
-	return max(now-audited, audited-now) >= keyUsedEvery.Milliseconds() && use.audited.CompareAndSwap(audited, now)
-}
-
-func (s *Service) forgetRemovedKeys() {
-	set := s.Config.Credentials()
-	for key := range s.keyUses.Range {
-		if key := key.(string); !set.HasOwner(key) {
-			s.Metrics.KeyLastUsed.DeleteLabelValues(key)
-			s.keyUses.Delete(key)
-		}
-	}
 }

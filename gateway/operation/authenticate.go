@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/gateway/access/authn"
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
@@ -27,7 +28,8 @@ func (c *Call) authenticate() *kinesis.Error {
 	scope := sigv4.Scope{Service: c.api.signingService(), Region: c.Config.SigningRegion}
 	r := sigv4.Request{Method: c.Method, Path: c.Path, Query: c.Query, Fields: c.Header, Body: c.Body, BodyHash: c.DroppedHash}
 	refusal := scope.Verify(&r, func(accessKey, token []byte) *sigv4.Secret {
-		if c.who = c.find(accessKey, token); c.who == nil {
+		c.who = c.find(accessKey, token)
+		if c.who == nil {
 			tooEarly = credentials.MayBeSession(accessKey, token) && c.Config.Credentials().HasRoles() && c.Metacache.SessionKeys() == nil
 			return nil
 		}
@@ -38,7 +40,7 @@ func (c *Call) authenticate() *kinesis.Error {
 		return nil
 	}
 	if tooEarly {
-		return noSessionKeys
+		return NoSessionKeys
 	}
 	if refusal.Reason == sigv4.Missing && c.ForSite {
 		return c.resumeSession()
@@ -48,20 +50,58 @@ func (c *Call) authenticate() *kinesis.Error {
 			"canonical", sessionToken.ReplaceAllString(refusal.Canonical, "$1(not shown)"), "to_sign", refusal.ToSign)
 	}
 	c.who = nil
-	return refusals[refusal.Reason](refusal, now)
+	return authn.ErrorOf(refusal, now)
+}
+
+// NoSessionKeys is the error for temporary credentials before a broker has sent their keys. SDKs retry it.
+var NoSessionKeys = unavailable("Temporary credentials need a broker of version 1.0.0 or later, and the gateway has not reached one yet.")
+
+// find returns the credential of an access key of the file or of a role's session, or nil.
+func (s *Service) find(accessKey, token []byte) *credentials.Credential {
+	set := s.Config.Credentials()
+	if who := set.Find(accessKey); who != nil {
+		return who
+	}
+	return set.FindSession(accessKey, token, s.Metacache.SessionKeys())
+}
+
+// Credential returns the caller's access key or session. It returns nil if the call is not authenticated.
+func (c *Call) Credential() *credentials.Credential { return c.who }
+
+// longestPoll is the largest WaitTimeSeconds. A call may outlast its session by this time, because an SDK
+// renews credentials only between calls.
+const longestPoll = 20 * time.Second
+
+// currentCredential returns the caller's entry in the current credentials file, or an error if it is not valid any more.
+func (c *Call) currentCredential() (*credentials.Credential, *kinesis.Error) {
+	who := c.find([]byte(c.who.AccessKey), []byte(c.who.Secret.Token))
+	if who == nil || who.Secret.Key != c.who.Secret.Key {
+		return nil, kinesis.UnrecognizedClient()
+	}
+	now := c.Clock.Now()
+	admitted := now
+	if who.Session != nil {
+		admitted = now.Add(-longestPoll)
+	}
+	if refusal := who.Secret.Admit([]byte(c.who.Secret.Token), admitted); refusal != nil {
+		return nil, authn.ErrorOf(refusal, now)
+	}
+	return who, nil
 }
 
 // Screen implements transport.Config.Screen. It needs Config.Credentials.
 func (s *Service) Screen(c *transport.Request) string {
 	var who *credentials.Credential
 	if c.ForSite {
-		if who = s.sessionOf(c); who != nil {
+		who = s.sessionOf(c)
+		if who != nil {
 			return who.Owner
 		}
 	}
 	scope := sigv4.Scope{Service: s.apiOf(c).signingService(), Region: s.Config.SigningRegion}
 	if !scope.Plausible(&sigv4.Request{Query: c.Query, Fields: c.Header}, func(accessKey, token []byte) *sigv4.Secret {
-		if who = s.find(accessKey, token); who == nil {
+		who = s.find(accessKey, token)
+		if who == nil {
 			return nil
 		}
 		return &who.Secret
@@ -69,47 +109,6 @@ func (s *Service) Screen(c *transport.Request) string {
 		return ""
 	}
 	return who.Owner
-}
-
-// refusals maps each reason for refusing a signature to AWS's error.
-var refusals = map[sigv4.Reason]func(*sigv4.Refusal, time.Time) *kinesis.Error{
-	sigv4.Missing:    func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.MissingAuthenticationToken() },
-	sigv4.Double:     func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.DoubleAuthentication() },
-	sigv4.Incomplete: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return incomplete(r) },
-	sigv4.BadDate:    func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return kinesis.BadSignatureDate(r.Value) },
-	sigv4.BadExpires: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.BadExpires() },
-	sigv4.Expired: func(r *sigv4.Refusal, now time.Time) *kinesis.Error {
-		return kinesis.SignatureExpired(r.Time, now, r.Life)
-	},
-	sigv4.NotYetCurrent: func(r *sigv4.Refusal, now time.Time) *kinesis.Error {
-		return kinesis.SignatureNotYetCurrent(r.Time, now)
-	},
-	sigv4.HostNotSigned:   func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.HostNotSigned() },
-	sigv4.TargetNotSigned: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.TargetNotSigned() },
-	sigv4.UnknownAlgorithm: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error {
-		return kinesis.UnsupportedAlgorithm(r.Value)
-	},
-	sigv4.BadCredential: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error { return kinesis.MalformedCredential(r.Value) },
-	sigv4.WrongScope: func(r *sigv4.Refusal, _ time.Time) *kinesis.Error {
-		return kinesis.WrongScope(kinesis.ScopeFaults(r.Scope), r.Service, r.Time.Format("20060102T150405Z"))
-	},
-	sigv4.UnknownKey: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.UnrecognizedClient() },
-	sigv4.Mismatch:   func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.SignatureMismatch() },
-	sigv4.BadToken:   func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.UnrecognizedClient() },
-	sigv4.KeyExpired: func(*sigv4.Refusal, time.Time) *kinesis.Error { return kinesis.ExpiredToken() },
-}
-
-func incomplete(r *sigv4.Refusal) *kinesis.Error {
-	if r.Header != "" {
-		return kinesis.IncompleteHeader(kinesis.HeaderParts{
-			Credential: !r.Lacks.Credential, Signature: !r.Lacks.Signature, SignedHeaders: !r.Lacks.SignedHeaders, Date: !r.Lacks.Date,
-		}, r.Header)
-	}
-	lacks := map[string]bool{
-		"X-Amz-Algorithm": r.Lacks.Algorithm, "X-Amz-Credential": r.Lacks.Credential, "X-Amz-Signature": r.Lacks.Signature,
-		"X-Amz-SignedHeaders": r.Lacks.SignedHeaders, "X-Amz-Date": r.Lacks.Date,
-	}
-	return kinesis.IncompleteQuery(func(name string) bool { return !lacks[name] })
 }
 
 // asXML formats an error for a request with an unknown content type.

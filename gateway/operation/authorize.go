@@ -1,23 +1,49 @@
 package operation
 
 import (
-	"maps"
 	"slices"
-	"sync"
 
-	"shardstream/gateway/access/policy"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 )
 
-// The gateway checks every resource that a request names, even if the operation
-// ignores it: by name, by ARN, in an iterator or in a page token. A request
-// that omits a required resource needs rights to all resources.
+// This file turns a call into queries for package permission, which makes all decisions.
 
-// AuthorizeStream refuses the call unless the caller has rights to the named
-// stream.
-func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
-	c.streamName, c.streamARN = name, arn
+// PermissionQuery returns the query whether the caller of this request may use an action on a resource.
+func (c *Call) PermissionQuery(action kinesis.Op, r permission.ResourceRef, m *metadata.View) permission.Query {
+	return permission.Query{
+		Caller:     c.who,
+		Action:     action,
+		Resource:   r,
+		Conditions: permission.Conditions{Region: c.Region(), TLS: c.IsTLS(), Source: c.From.Addr(), Now: c.Clock.Now()},
+		Metadata:   m,
+	}
+}
+
+// Allows reports whether the caller may use an action on a resource.
+func (c *Call) Allows(action kinesis.Op, r permission.ResourceRef, m *metadata.View) bool {
+	return c.Permissions.Decide(c.PermissionQuery(action, r, m)).Allows()
+}
+
+// Authorize is like Allows, but returns AWS's error.
+func (c *Call) Authorize(action kinesis.Op, r permission.ResourceRef, m *metadata.View) *kinesis.Error {
+	return c.Permissions.Check(c.PermissionQuery(action, r, m))
+}
+
+// Require refuses the call unless the caller may use op on a stream, by its lists and the stream's
+// policy. The stream need not exist. For an operation on the account, streamName is "".
+func (c *Call) Require(op kinesis.Op, streamName string) *kinesis.Error {
+	c.AuditStream(streamName)
+	return c.authorizeCached(op, streamName)
+}
+
+// May reports whether Require would pass. Use it to filter lists.
+func (c *Call) May(op kinesis.Op, streamName string) bool {
+	return c.authorizeCached(op, streamName) == nil
+}
+
+func (c *Call) authorizeCached(op kinesis.Op, streamName string) *kinesis.Error {
 	if c.who == nil {
 		return nil
 	}
@@ -25,13 +51,45 @@ func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	var all [2]mention
-	return c.authorizeAll(m, appendStreams(all[:0], name, arn))
+	return c.Authorize(op, permission.Stream(streamName), m)
 }
 
-// permit authorizes a call by its decoded input. failure is the decoder's
+// IsUnrestricted reports whether the caller may operate the cluster. Without authentication, every caller may.
+func (c *Call) IsUnrestricted() bool {
+	return c.Allows(permission.Operate, permission.ResourceRef{}, c.Metacache.Load())
+}
+
+// MayOnApplication reports whether the caller may use an action on an application's lease table or metrics.
+func (c *Call) MayOnApplication(op kinesis.Op, name string) bool {
+	return c.Allows(op, permission.ResourceRef{Application: name}, c.Metacache.Load())
+}
+
+// PassRole refuses the call unless the caller may give a delivery role to a channel, a mapping or a mirror.
+func (c *Call) PassRole(role, account string) *kinesis.Error {
+	if c.Allows(permission.PassRole, permission.ResourceRef{DeliveryRole: role}, c.Metacache.Load()) {
+		return nil
+	}
+	user, _ := c.who.Principal(account)
+	return kinesis.PassRoleDenied(user, role)
+}
+
+// AuthorizeStream refuses a put unless the caller has permission for the named stream.
+func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
+	c.audited.streamName, c.audited.streamARN = name, arn
+	if c.who == nil {
+		return nil
+	}
+	m, failure := c.Cached()
+	if failure != nil {
+		return failure
+	}
+	var space [2]permission.ResourceRef
+	return c.authorizeAll(permission.AppendStreams(space[:0], name, arn), m)
+}
+
+// authorizeInput authorizes a call by its decoded input. failure is the decoder's
 // error, if any. A denial takes precedence over a type error in the input.
-func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
+func (c *Call) authorizeInput(in any, failure *kinesis.Error) *kinesis.Error {
 	if c.who == nil || failure != nil && !failure.CapitalM {
 		return failure // a malformed body takes precedence over a denial
 	}
@@ -39,103 +97,86 @@ func (c *Call) permit(in any, failure *kinesis.Error) *kinesis.Error {
 	if unready != nil {
 		return unready
 	}
-	all := c.mentions(m, in)
-	if slices.ContainsFunc(all, mention.isUnknown) {
+	all := c.resourcesOf(in, m)
+	if slices.ContainsFunc(all, permission.ResourceRef.IsUnknown) {
 		// The resource may be newer than the cached metadata, and the operation would then find it.
-		if m, unready = c.Linearizable(); unready != nil {
+		m, unready = c.Linearizable()
+		if unready != nil {
 			return unready
 		}
-		all = c.mentions(m, in)
+		all = c.resourcesOf(in, m)
 	}
-	if denied := c.authorizeAll(m, all); denied != nil {
+	if denied := c.authorizeAll(all, m); denied != nil {
 		return denied
 	}
 	return failure
 }
 
-// authorizeAll authorizes the call for all mentions. It checks again with up-to-date metadata if m
-// is not enough.
-func (c *Call) authorizeAll(m *metadata.View, all []mention) *kinesis.Error {
-	if len(all) == 0 {
-		all = []mention{{}}
+func (c *Call) authorizeAll(all []permission.ResourceRef, m *metadata.View) *kinesis.Error {
+	return c.Permissions.CheckAll(c.PermissionQuery(c.Op, permission.ResourceRef{}, m), all, c.Linearizable)
+}
+
+// namingOps are operations whose inputs together have all fields that name a resource.
+var namingOps = []kinesis.Op{
+	kinesis.DescribeStreamSummary, kinesis.DescribeStreamConsumer, kinesis.GetResourcePolicy, kinesis.DescribeQueue, kinesis.DescribeChannel,
+}
+
+// resourcesOf returns the resources that a decoded input names. in is nil if a field has the wrong type;
+// resourcesOf then decodes only the fields that name resources.
+func (c *Call) resourcesOf(in any, m *metadata.View) (all []permission.ResourceRef) {
+	if in != nil {
+		return permission.InInput(c.Op, in, m, c.Tokens)
 	}
-	_, deletes := creators[c.Op]
-	again := deletes || c.Op == kinesis.PutResourcePolicy || c.Op == kinesis.DeleteResourcePolicy // these can end a new Deny for good
-	for _, n := range all {
-		if denied := c.authorize(m, n); denied != nil {
-			return denied
+	for _, op := range namingOps {
+		if part, failure := kinesis.Decode(op, c.Format, c.Body); failure == nil {
+			all = append(all, permission.InInput(c.Op, part, m, c.Tokens)...)
 		}
-		// The operation would find a stream that is newer than m. An undeleted stream has a policy at once.
-		again = again || n.Name != "" && c.Op != kinesis.CreateStream && n.stream(m) == nil
 	}
-	if !again {
+	return all
+}
+
+// AuthorizeLeases refuses the call unless the caller may use its operation on all these applications.
+// An application's name is that of its lease table and of its metrics' namespace. kind is the type of
+// the resources in ARNs, such as "table".
+func (c *Call) AuthorizeLeases(kind string, names ...string) *kinesis.Error {
+	c.AuditResources(kind, names)
+	m, failure := c.Cached()
+	if failure != nil || c.who == nil {
+		return failure
+	}
+	account := m.Cluster.AccountId
+	deny := func(name string) *kinesis.Error {
+		user, _ := c.who.Principal(account)
+		return kinesis.AccessDenied(user, c.Op, c.ARN(kind, name))
+	}
+	for _, name := range names {
+		if !c.MayOnApplication(c.Op, name) {
+			return deny(name)
+		}
+	}
+	if len(names) == 0 && !c.Allows(c.Op, permission.ResourceRef{Anywhere: true}, m) {
+		return deny("*")
+	}
+	return nil
+}
+
+// Reauthorize refuses a long poll or a subscription whose caller has lost its access key, or its permission for
+// the resource, since the call began.
+func (c *Call) Reauthorize(r permission.ResourceRef, m *metadata.View) *kinesis.Error {
+	if c.who == nil {
 		return nil
 	}
-	m, failure := c.Linearizable()
-	for _, n := range all {
-		if failure == nil {
-			failure = c.authorize(m, n)
-		}
-		if failure == nil && deletes {
-			failure = c.keepDenies(m, n)
-		}
+	who, failure := c.currentCredential()
+	if failure != nil {
+		return failure
 	}
-	return failure
-}
-
-func (c *Call) authorize(m *metadata.View, n mention) *kinesis.Error {
-	return c.authorizeOp(c.Op, m, n)
-}
-
-// MayList reports whether the caller's list of streams covers a queue.
-func (c *Call) MayList(q Queue) bool {
-	return c.decide(c.Op, q.Metadata, mention{Address: Address{Name: q.Source.Name}, queue: q.ID, inList: true}).allows()
-}
-
-// policyCache caches parsed policies by their text. It empties itself at maxPolicies entries.
-type policyCache struct {
-	damaged func(text string, err error)
-
-	mu   sync.Mutex // protects docs
-	docs map[string]*policy.Document
-}
-
-const maxPolicies = 10_000
-
-// locked replaces a policy that does not parse. That policy may contain a Deny,
-// so locked denies everything except the calls that repair a policy.
-var locked = func() *policy.Document {
-	d, err := policy.Parse(`{"Statement":{"Effect":"Deny","Principal":"*","Resource":"*",
-		"NotAction":["kinesis:GetResourcePolicy","kinesis:PutResourcePolicy","kinesis:DeleteResourcePolicy"]}}`)
-	if err != nil {
-		panic(err)
+	if who == c.who && m == c.reauthorized {
+		return nil
 	}
-	return d
-}()
-
-// keepThoseOf drops the policies that no resource has any more.
-func (p *policyCache) keepThoseOf(m *metadata.View) {
-	used := make(map[string]bool)
-	eachPolicy(m, func(_ mention, _ *metadata.Stream, text string) { used[text] = true })
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	maps.DeleteFunc(p.docs, func(text string, _ *policy.Document) bool { return !used[text] })
-}
-
-func (p *policyCache) of(text string) *policy.Document {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	d := p.docs[text]
-	if d == nil {
-		var err error
-		if d, err = policy.Parse(text); err != nil {
-			d = locked
-			p.damaged(text, err)
-		}
-		if len(p.docs) >= maxPolicies || p.docs == nil {
-			p.docs = make(map[string]*policy.Document)
-		}
-		p.docs[text] = d
+	c.who, c.reauthorized = who, nil
+	denied := c.Authorize(c.Op, r, m)
+	if denied == nil && !c.Permissions.HasConditions(r, m) { // a condition on the time can change its result
+		c.reauthorized = m
 	}
-	return d
+	return denied
 }

@@ -3,10 +3,10 @@ package operation
 import (
 	"strings"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
 )
 
 // Channel is a channel as one view of the metadata shows it.
@@ -14,10 +14,6 @@ type Channel struct {
 	*pb.Channel
 	Metadata *metadata.View
 	Source   *metadata.Stream // the stream whose records the channel delivers
-}
-
-func ChannelARN(region, account, id string) string {
-	return stream.ARN("kinesis", region, account, "channel/"+id)
 }
 
 // ChannelStatusName returns the API's name of a channel's status.
@@ -35,7 +31,7 @@ func (s *Service) ChannelLimit() uint32 {
 
 // LocateChannel returns the channel that a control operation names, from up-to-date metadata.
 func (c *Call) LocateChannel(arn string) (Channel, *kinesis.Error) {
-	id, account, ok := CutARN(arn, "channel/")
+	id, account, ok := address.Cut(arn, "channel/")
 	if !ok {
 		return Channel{}, kinesis.ForeignARN(arn)
 	}
@@ -61,18 +57,4 @@ func (c *Call) ChannelRefused(ch Channel, r *pb.CommandResult) *kinesis.Error {
 	default:
 		return c.Refused(r, Subject{Name: ch.Source.Name, Account: account})
 	}
-}
-
-// MayListChannel reports whether the caller's list of streams covers a channel.
-func (c *Call) MayListChannel(ch Channel) bool {
-	return c.decide(c.Op, ch.Metadata, mention{Address: Address{Name: ch.Source.Name}, channel: ch.Id, inList: true}).allows()
-}
-
-// PassRole refuses the call unless the caller may give a role to a channel.
-func (c *Call) PassRole(role, account string) *kinesis.Error {
-	if c.decide(passRole, c.Metacache.Load(), mention{other: role}).allows() {
-		return nil
-	}
-	user, _ := c.who.Principal(account)
-	return kinesis.PassRoleDenied(user, role)
 }

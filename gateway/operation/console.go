@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/transport"
 )
@@ -39,7 +41,7 @@ func (s *Service) UpdateMappingForConsole(r *transport.Request, id string) *kine
 	}
 	lambda := *s.apis[i]
 	lambda.Service = consoleAPI.Service
-	c := &Call{Request: r, Service: s, api: &lambda, Op: UpdateMapping, class: Change}
+	c := &Call{Request: r, Service: s, api: &lambda, Op: permission.UpdateMapping, class: Change}
 	return c.runForConsole(func(c *Call) *kinesis.Error {
 		// The signature covers the console's path, so the path changes only after authentication.
 		defer func(sent string) { c.Path = sent }(c.Path)
@@ -60,7 +62,8 @@ func (c *Call) runForConsole(serve Handler) *kinesis.Error {
 	c.Metrics.Observe(string(op), code, c.Started)
 	if c.class == Control || c.class == Data && c.api != nil {
 		// The page repeats its reads every few seconds, so the audit log gets only their denials.
-		if c.class = Data; code != kinesis.CodeAccessDenied {
+		c.class = Data
+		if code != kinesis.CodeAccessDenied {
 			status = http.StatusOK
 		}
 	}
@@ -69,41 +72,6 @@ func (c *Call) runForConsole(serve Handler) *kinesis.Error {
 }
 
 // ConsoleRegion returns the region that the page signs in with, and that its ARNs name.
-func (s *Service) ConsoleRegion() string { return cmp.Or(s.Config.SigningRegion, defaultRegion) }
-
-// Require refuses the call unless the caller may use op on a stream, by its lists and the stream's
-// policy. The stream need not exist. For an operation on the account, streamName is "".
-func (c *Call) Require(op kinesis.Op, streamName string) *kinesis.Error {
-	c.streamName = streamName
-	return c.denial(op, mention{Address: Address{Name: streamName}})
+func (s *Service) ConsoleRegion() string {
+	return cmp.Or(s.Config.SigningRegion, address.DefaultRegion)
 }
-
-// May reports whether Require would pass. Use it to filter lists.
-func (c *Call) May(op kinesis.Op, streamName string) bool {
-	return c.denial(op, mention{Address: Address{Name: streamName}}) == nil
-}
-
-// MayARN is like May for the ARN of a consumer or a queue.
-func (c *Call) MayARN(op kinesis.Op, arn string) bool {
-	return c.denial(op, resourceMention(c.Metacache.Load(), arn)) == nil
-}
-
-func (c *Call) denial(op kinesis.Op, n mention) *kinesis.Error {
-	if c.who == nil {
-		return nil
-	}
-	m, failure := c.Cached()
-	if failure != nil {
-		return failure
-	}
-	return c.authorizeOp(op, m, n)
-}
-
-// IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists
-// and no tenant. Without authentication, every caller is unrestricted.
-func (c *Call) IsUnrestricted() bool {
-	return c.Has(Operate)
-}
-
-// Has reports whether the caller may use an action on itself or on the cluster.
-func (c *Call) Has(op kinesis.Op) bool { return c.decide(op, c.Metacache.Load(), mention{}).allows() }

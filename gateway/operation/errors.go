@@ -5,6 +5,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/transport"
 	"shardstream/internal/foreign"
 	"shardstream/internal/rpc"
@@ -18,6 +19,11 @@ type Subject struct {
 	Shard         string // the shard id, or "" if the error is not about a shard
 	state         string // the stream's status, for WrongState
 	read          bool   // reads report a missing stream as a missing shard
+}
+
+// SubjectOf returns the subject of a read of a shard.
+func SubjectOf(t leaders.Target) Subject {
+	return Subject{Name: t.Stream.Name, Account: t.Account, Shard: stream.ShardName(t.Shard.Number), read: true}
 }
 
 // answers maps each error kind to AWS's error. Kinds without an equivalent on
@@ -82,7 +88,7 @@ func (c *Call) Fail(err error, s Subject) *kinesis.Error {
 		c.Log.Debug("request refused", attrs...)
 	}
 	answer := AnswerKind(kind, s)
-	if message := causeOf(err); message != "" {
+	if message := leaders.CauseOf(err); message != "" {
 		answer.Message = message
 	}
 	return answer
@@ -111,11 +117,7 @@ func (c *Call) Refused(r *pb.CommandResult, s Subject) *kinesis.Error {
 		return kinesis.StreamIsMirror(s.Name)
 	}
 	s.state = StatusName(r.Status)
-	return c.Fail(resultError(r.Error, r.Detail), s)
-}
-
-func resultError(kind pb.ErrorKind, detail string) error {
-	return stream.Errorf(stream.Kind(kind), "broker", "%s", detail)
+	return c.Fail(leaders.ResultError(r.Error, r.Detail), s)
 }
 
 // KindOf returns the kind of an error from the gateway, from a broker, or from

@@ -11,7 +11,7 @@ import (
 	"shardstream/gateway/transport"
 )
 
-// OwnCall returns a call that the gateway makes itself. It has no caller, so it needs no rights and is
+// OwnCall returns a call that the gateway makes itself. It has no caller, so it needs no permissions and is
 // not audited. Its user must call StopWaiting.
 func (s *Service) OwnCall(ctx context.Context, op kinesis.Op) *Call {
 	return &Call{
@@ -20,11 +20,11 @@ func (s *Service) OwnCall(ctx context.Context, op kinesis.Op) *Call {
 	}
 }
 
-// runOwn runs an operation as an OwnCall, and returns its answer.
-func (s *Service) runOwn(ctx context.Context, op kinesis.Op, in map[string]any, header ownHeader) ([]byte, *kinesis.Error) {
+// RunOwn runs an operation as an OwnCall, and returns its response.
+func (s *Service) RunOwn(ctx context.Context, op kinesis.Op, in map[string]any, header map[string]string) ([]byte, *kinesis.Error) {
 	c := s.OwnCall(ctx, op)
 	defer c.StopWaiting()
-	c.Header = header
+	c.Header = ownHeader(header)
 	c.Body, _ = json.Marshal(in) // can't fail for the callers' types
 	failure := s.served[op](c)
 	return c.Out, failure

@@ -4,44 +4,26 @@ import (
 	"crypto/rand"
 	"strings"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// QueueAddress identifies the queue that a request names by its ARN.
-type QueueAddress struct{ ID, Account string }
-
-// ParseQueueARN parses arn:PARTITION:kinesis:REGION:ACCOUNT:queue/ID. It ignores the partition and
-// the region.
-func ParseQueueARN(arn string) (a QueueAddress, ok bool) {
-	a.ID, a.Account, ok = CutARN(arn, "queue/")
-	return a, ok
-}
-
-func (a QueueAddress) ARN(region string) string {
-	return stream.ARN("kinesis", region, a.Account, "queue/"+a.ID)
-}
-
-func (a QueueAddress) NotFound() *kinesis.Error { return kinesis.QueueNotFound(a.ID, a.Account) }
-
 // Queue is a queue as one view of the metadata shows it.
 type Queue struct {
-	QueueAddress
+	address.Queue
 	Metadata *metadata.View
 	Ledger   *metadata.Stream // has the queue's status, and its settings in Ledger.Queue
 	Source   *metadata.Stream // the stream whose records the queue delivers
 }
 
-// Find returns the queue, in any state, and whether it exists.
-func (a QueueAddress) Find(m *metadata.View) (Queue, bool) {
-	ledger := m.StreamByName(metadata.LedgerName(a.ID))
-	if ledger == nil || a.Account != m.Cluster.GetAccountId() {
-		return Queue{}, false
-	}
-	source := m.Stream(ledger.Queue.GetStreamId())
-	return Queue{QueueAddress: a, Metadata: m, Ledger: ledger, Source: source}, source != nil
+// FindQueue returns the queue, in any state, and whether it exists.
+func FindQueue(m *metadata.View, a address.Queue) (Queue, bool) {
+	ledger, source, exists := a.Find(m)
+	return Queue{Queue: a, Metadata: m, Ledger: ledger, Source: source}, exists
 }
 
 // Serves reports whether the queue's status allows record operations.
@@ -50,13 +32,13 @@ func (q Queue) Serves() bool {
 }
 
 // Target returns the only shard of the ledger. Its leader is the queue leader.
-func (q Queue) Target() Target {
-	return Target{Metadata: q.Metadata, Stream: q.Ledger, Shard: q.Ledger.Shard(0), Account: q.Account}
+func (q Queue) Target() leaders.Target {
+	return leaders.Target{Metadata: q.Metadata, Stream: q.Ledger, Shard: q.Ledger.Shard(0), Account: q.Account}
 }
 
 // LocateQueue returns the queue that a control operation names, from up-to-date metadata.
 func (c *Call) LocateQueue(arn string) (Queue, *kinesis.Error) {
-	a, ok := ParseQueueARN(arn)
+	a, ok := address.ParseQueue(arn)
 	if !ok {
 		return Queue{}, kinesis.ForeignARN(arn)
 	}
@@ -64,7 +46,7 @@ func (c *Call) LocateQueue(arn string) (Queue, *kinesis.Error) {
 	if failure != nil {
 		return Queue{}, failure
 	}
-	q, ok := a.Find(m)
+	q, ok := FindQueue(m, a)
 	if !ok {
 		return Queue{}, a.NotFound()
 	}
@@ -74,8 +56,8 @@ func (c *Call) LocateQueue(arn string) (Queue, *kinesis.Error) {
 // ServingQueue returns the queue that a record operation names. It uses the cached metadata, but
 // refuses a call only if up-to-date metadata shows that the queue does not serve.
 func (c *Call) ServingQueue(arn string) (Queue, *kinesis.Error) {
-	if a, ok := ParseQueueARN(arn); ok {
-		if q, ok := a.Find(c.Metacache.Load()); ok && q.Serves() {
+	if a, ok := address.ParseQueue(arn); ok {
+		if q, ok := FindQueue(c.Metacache.Load(), a); ok && q.Serves() {
 			return q, nil
 		}
 	}
@@ -88,8 +70,8 @@ func (c *Call) ServingQueue(arn string) (Queue, *kinesis.Error) {
 
 // NewQueueID returns an id with 85 random bits, and notes it for the audit log.
 func (c *Call) NewQueueID() string {
-	c.newQueueID = strings.ToLower(rand.Text()[:17])
-	return c.newQueueID
+	c.audited.newQueueID = strings.ToLower(rand.Text()[:17])
+	return c.audited.newQueueID
 }
 
 // QueueRefused returns AWS's error for a refused command about a queue's ledger, or nil if the

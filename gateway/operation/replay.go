@@ -2,15 +2,12 @@ package operation
 
 import (
 	"crypto/sha256"
+	"encoding/hex"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"shardstream/gateway/access/sigv4"
 	"shardstream/gateway/kinesis"
-	"shardstream/internal/throttle"
 	"shardstream/stream"
 )
 
@@ -61,54 +58,22 @@ func (c *Call) refuseReplay() *kinesis.Error {
 		return nil
 	}
 	now := time.Duration(c.Clock.NowMs()) * time.Millisecond
-	first, seen := c.signatures.note(signer{c.who.Owner, c.Op}, xxhash.Sum64(signed.Signature[:]), now)
+	first, seen := c.replays.Note(c.who.Owner, c.Op, signed.Signature[:], now)
 	if seen && (c.isUnique(signed) || now-first > twinDelay) {
-		c.who, c.isReplay = nil, true // a replay does not prove who sent it
+		c.who, c.audited.isReplay = nil, true // a replay does not prove who sent it
 		return replayed
 	}
 	return nil
 }
 
-// KeepSignatures makes s refuse replays of the calls that previous has seen. s must not serve yet.
-func (s *Service) KeepSignatures(previous *Service) { s.signatures = previous.signatures }
-
-// signatures remembers when signatures first arrived. Each access key or role has its own memory
-// for each operation, so that other calls can't push a signature out.
-type signatures struct {
-	mu       sync.Mutex
-	bySigner throttle.Table[signer, arrivals, *arrivals]
-}
-
-type signer struct {
-	owner string
-	op    kinesis.Op
-}
-
-// maxArrivals is the size at which arrivals.newer replaces arrivals.older.
-const maxArrivals = 4096
-
-type arrivals struct {
-	newer, older map[uint64]time.Duration // by the hash of a signature
-	last         time.Duration
-}
-
-// Idle reports whether all the signatures have expired.
-func (a *arrivals) Idle(now time.Duration) bool { return now-a.last > stream.ReplayWindow }
-
-// note returns when a signature first arrived, and whether that was in an earlier call.
-func (s *signatures) note(by signer, hash uint64, now time.Duration) (first time.Duration, seen bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	a := s.bySigner.At(by, now)
-	if first, seen = a.newer[hash]; seen {
-		return first, true
+// ParseID parses a UUID in the form 8-4-4-4-12, in upper or lower case.
+func ParseID(s string) (id [16]byte, ok bool) {
+	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
+		return id, false
 	}
-	if first, seen = a.older[hash]; seen {
-		return first, true
+	digits := s[:8] + s[9:13] + s[14:18] + s[19:23] + s[24:]
+	if _, err := hex.Decode(id[:], []byte(digits)); err != nil {
+		return [16]byte{}, false
 	}
-	if a.newer == nil || len(a.newer) == maxArrivals {
-		a.newer, a.older = make(map[uint64]time.Duration), a.newer
-	}
-	a.newer[hash], a.last = now, now
-	return now, false
+	return id, true
 }

@@ -1,282 +1,126 @@
 package operation
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
-	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"shardstream/admin/support"
 	"shardstream/gateway/access/audit"
-	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/authn"
 	"shardstream/gateway/access/issuer"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/access/policy"
-	"shardstream/gateway/access/quota"
-	"shardstream/gateway/faults"
+	"shardstream/gateway/config"
 	"shardstream/gateway/kms"
+	"shardstream/gateway/leaders"
+	"shardstream/gateway/limits"
 	"shardstream/gateway/metacache"
 	"shardstream/gateway/metrics"
-	"shardstream/internal/membudget"
-	"shardstream/internal/openfiles"
-	"shardstream/internal/tracing"
-	pb "shardstream/proto/shardstream/v1"
-	"shardstream/stream"
+	"shardstream/gateway/readmemory"
+	"shardstream/gateway/token"
 )
-
-// Config has the settings of a gateway. Cluster and Data are required; every other
-// field has a default.
-type Config struct {
-	// Cluster provides the metadata and accepts commands.
-	Cluster pb.ClusterClient
-	// Data returns the client for a node id and its gRPC address. The gateway
-	// calls Data for every put and get, so it must be fast.
-	Data func(nodeID, address string) (pb.DataClient, error)
-	// Node is like Data for the console's questions about one broker. The default returns Cluster,
-	// which suits a single node.
-	Node func(nodeID, address string) (pb.ClusterClient, error)
-
-	// KeyProvider wraps the data keys of encrypted streams. Without it, the
-	// gateway can neither encrypt nor decrypt records.
-	KeyProvider kms.Provider
-	// Compression applies to streams that have no setting of their own and are not encrypted. Default: fast.
-	Compression pb.Compression
-
-	Logger     *slog.Logger          // if nil, the gateway discards its logs
-	Registerer prometheus.Registerer // if nil, the gateway does not export its metrics
-	// StreamMetrics has patterns for the streams that get their own series. Without patterns, all do.
-	StreamMetrics []string
-	// Now is the local clock. The gateway uses it only for durations, and takes
-	// the time of day from the cluster. Default: time.Now.
-	Now func() time.Time
-
-	// RequestTimeout limits the time from a request's last byte to its answer,
-	// including any wait for a failover. Default 10 s, at most
-	// stream.RepeatWindow.
-	RequestTimeout time.Duration
-	// OfflineWait is how long a request waits for an offline shard. It is short
-	// because such a shard has lost all its in-sync replicas, and waiting
-	// requests hold memory that other streams need. Default 3 s.
-	OfflineWait time.Duration
-	// MaxBody limits a request's body, in bytes. Default 16 MiB, because a
-	// PutRecords of 10 MiB is 14 MiB of base64.
-	MaxBody int
-	// MemoryLimit is the bytes that the gateway may use. A low limit lowers the defaults of MaxEventBytes and MaxConnections.
-	MemoryLimit int64
-	// MaxInFlight limits the total bytes of request and answer bodies in memory.
-	// Bodies above 1.5 MiB can use at most three quarters of it. Default 256 MiB.
-	MaxInFlight int64
-	// BodyGrace and BodyRate bound a slow client: reading or writing n bytes
-	// may take BodyGrace + n/BodyRate (bytes per second). Default 20 s, 64 KiB/s.
-	BodyGrace time.Duration
-	BodyRate  int
-	// SubscriptionLife is how long a SubscribeToShard lasts. SubscriptionBeat is
-	// the interval of events on an idle shard; clients disconnect after at most
-	// 10 s of silence. Default 5 min and 4 s.
-	SubscriptionLife, SubscriptionBeat time.Duration
-	// MaxEventBytes limits the total memory of subscription events above 16 KiB,
-	// counting both records and JSON. Default 128 MiB.
-	MaxEventBytes int64
-	// HeaderTimeout limits the time to read a request's header. IdleTimeout
-	// limits the time between requests on a connection. Default 10 s and 3 min.
-	HeaderTimeout time.Duration
-	IdleTimeout   time.Duration
-	// MaxConnections limits the open connections. Further clients wait in the
-	// accept queue, or with Credentials replace connections that have carried no
-	// valid signature. Default 20,000, or less if the open file limit is low.
-	MaxConnections int
-	// TransitionDelay is the minimum time that streams and consumers stay
-	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these
-	// states, as on AWS. Default 0.
-	TransitionDelay time.Duration
-	// AwaitTransitions delays the answer to a creation, reshard or deletion until
-	// it has taken effect, at most for RequestTimeout. Default: off.
-	AwaitTransitions bool
-	// AccountLimits enforces AWS's account quotas: call rates, concurrent
-	// creations, consumers per stream, and changes per day. Default: off.
-	AccountLimits bool
-	// QueuesOnProvisioned allows queues on provisioned streams, which AWS refuses.
-	QueuesOnProvisioned bool
-	// DeliverJobs is how many objects or files the gateway writes for channels at a time. With 0, it
-	// delivers nothing.
-	DeliverJobs int
-	// Credentials returns the current access keys. Every request must be signed
-	// with one of them. If Credentials is nil, requests are not authenticated.
-	Credentials func() *credentials.Set
-	// SigningRegion is the region that signatures must name. If it is empty, any
-	// region is valid.
-	SigningRegion string
-	// Audit receives the audit log. AuditStream names a stream that receives the log instead; the
-	// gateway creates that stream if necessary. Default: no audit log.
-	Audit       audit.Sink
-	AuditStream string
-	Name        string // identifies the gateway in the audit log
-	// CORSOrigins lists the origins whose web pages may call the API. "*" allows
-	// all origins, as AWS does. Default: none.
-	CORSOrigins []string
-	// NoConsole turns off the web console and its API.
-	NoConsole bool
-	Version   string // of the program; the console shows it
-	// ConsoleHosts lists the domain names at which the console answers without Credentials.
-	ConsoleHosts []string
-	// Faults holds the faults that users inject. If it is nil, the gateway allows none.
-	Faults *faults.Set
-	// Reset replaces the cluster with an empty one, and changes the fields that belong to a cluster:
-	// Cluster, Data, Node and Faults. If Reset is nil, the gateway allows no reset.
-	Reset func(*Config) error
-	// Support describes this process for support bundles. It may be nil.
-	Support *support.Source
-	Tracer  *tracing.Tracer // nil if traces are off
-	// WatchSilence is how long the metadata watch may be silent before the
-	// gateway reopens it. The limit doubles if reopening does not help. Default
-	// 300 ms.
-	WatchSilence time.Duration
-	// QuotaInterval is the shortest pause between two measurements of what tenants use. Default 2 s.
-	QuotaInterval time.Duration
-}
-
-func (c Config) WithDefaults() Config {
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.RequestTimeout = cmp.Or(c.RequestTimeout, 10*time.Second)
-	c.RequestTimeout = min(c.RequestTimeout, stream.RepeatWindow) // leaders recognise repeats only within this window (I22)
-	c.OfflineWait = cmp.Or(c.OfflineWait, 3*time.Second)
-	c.MaxBody = cmp.Or(c.MaxBody, 16<<20)
-	c.MemoryLimit = cmp.Or(c.MemoryLimit, membudget.Unlimited)
-	c.MaxInFlight = cmp.Or(c.MaxInFlight, 256<<20)
-	c.BodyGrace = cmp.Or(c.BodyGrace, 20*time.Second)
-	c.BodyRate = cmp.Or(c.BodyRate, 64<<10)
-	c.SubscriptionLife = cmp.Or(c.SubscriptionLife, 5*time.Minute)
-	c.SubscriptionBeat = cmp.Or(c.SubscriptionBeat, 4*time.Second)
-	c.MaxEventBytes = cmp.Or(c.MaxEventBytes, min(128<<20, c.MemoryLimit/8))
-	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
-	files := openfiles.Limit()
-	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, int(c.MemoryLimit/limitPerConnection), files-min(files/2, brokerFiles)))
-	c.WatchSilence = cmp.Or(c.WatchSilence, 300*time.Millisecond)
-	c.QuotaInterval = cmp.Or(c.QuotaInterval, 2*time.Second)
-	if c.Node == nil {
-		c.Node = func(string, string) (pb.ClusterClient, error) { return c.Cluster, nil }
-	}
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	if c.KeyProvider == nil {
-		c.KeyProvider = kms.None{}
-	}
-	return c
-}
-
-// brokerFiles is how many open files the connections leave to a broker in the same process. Its record
-// log keeps at most 1,024 segments open.
-const brokerFiles = 4096
-
-// Validate returns all mistakes in the configuration as one error of Kind
-// Invalid.
-func (c Config) Validate() error {
-	var errs []error
-	if c.Cluster == nil {
-		errs = append(errs, errors.New("no Cluster client"))
-	}
-	if c.Data == nil {
-		errs = append(errs, errors.New("no Data clients"))
-	}
-	for name, d := range map[string]time.Duration{
-		"RequestTimeout": c.RequestTimeout, "OfflineWait": c.OfflineWait, "BodyGrace": c.BodyGrace, "SubscriptionLife": c.SubscriptionLife, "SubscriptionBeat": c.SubscriptionBeat,
-		"HeaderTimeout": c.HeaderTimeout, "IdleTimeout": c.IdleTimeout,
-		"TransitionDelay": c.TransitionDelay, "WatchSilence": c.WatchSilence, "QuotaInterval": c.QuotaInterval,
-	} {
-		if d < 0 {
-			errs = append(errs, fmt.Errorf("%s is negative", name))
-		}
-	}
-	if c.MaxEventBytes < 0 || c.MaxBody < 0 || c.BodyRate < 0 || c.MaxConnections < 0 {
-		errs = append(errs, errors.New("MaxEventBytes, MaxBody, BodyRate and MaxConnections must not be negative"))
-	}
-	if c.MaxInFlight < int64(c.MaxBody) {
-		errs = append(errs, fmt.Errorf("MaxInFlight of %d bytes cannot hold a body of %d", c.MaxInFlight, c.MaxBody))
-	}
-	if len(errs) > 0 {
-		return &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: errors.Join(errs...)}
-	}
-	return nil
-}
 
 // Service holds the state that all calls of a gateway share.
 type Service struct {
-	Config    Config
+	Config    config.Config
 	Log       *slog.Logger
+	Metrics   *metrics.Metrics
 	Metacache *metacache.Cache
 	Clock     *metacache.Clock // the cluster's time
-	Metrics   *metrics.Metrics
-	Keys      *kms.Keys
-	Issuers   *issuer.Verifier // nil without Config.Credentials
-	// Draining is canceled when the gateway starts to shut down or to reset. That ends all
-	// subscriptions.
+	// Draining is canceled when the gateway starts to shut down or to reset. That ends all subscriptions.
 	Draining context.Context
 
-	ReadMemory
+	Leaders    *leaders.Client
+	Tokens     *token.Sealer
+	Keys       kms.StreamKeys
+	ReadMemory readmemory.Budgets
 
-	served   Table
-	apis     []*API
-	calls    *calls // nil without Config.AccountLimits
-	sealer   sealer
-	policies policyCache
-	reviews  reviews
-	Inflight inflight
+	Permissions *permission.Authorizer
+	Quotas      *limits.Quotas
+	Issuers     *issuer.Verifier // nil without Config.Credentials
+	Audit       *audit.Log       // nil without an audit log; the gateway sets it before the first call
 
-	signatures *signatures
-	Audit      *audit.Log // nil without an audit log
-	keyUses    sync.Map   // *keyUse by Credential.Owner
-
-	meters  quota.Meters
-	elapsed func() time.Duration // the meters' clock
+	served    Table
+	apis      []*API
+	callRates *limits.CallRates // nil without Config.AccountLimits
+	replays   *authn.Replays
+	keyUses   *audit.KeyUses
 }
 
-// New returns a service for the given operations. The caller must close its
-// Audit, Metacache and Keys.
-func New(cfg Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
-	cfg = cfg.withTracedClients()
-	s := &Service{
-		Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis,
-		ReadMemory: newReadMemory(cfg),
-		Inflight:   inflight{calls: make(map[*NodeCall]struct{})}, signatures: new(signatures),
-	}
-	s.policies.damaged = func(text string, err error) {
-		s.Log.Error("cannot parse a resource policy; denying access until the policy is replaced", "policy", text, "error", err)
-	}
-	s.elapsed = stopwatch(cfg.Now)
+// New returns a service for the given operations. The caller must close its Metacache and Keys.
+func New(cfg config.Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
+	cfg = cfg.WithTracedClients()
+	s := &Service{Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis}
 	if len(cfg.StreamMetrics) > 0 {
 		m.NameOnly(func(name string) bool {
 			return slices.ContainsFunc(cfg.StreamMetrics, func(pattern string) bool { return policy.Match(pattern, name) })
 		})
 	}
-	m.ExportTenants(s.eachTenant)
-	if cfg.AccountLimits {
-		s.calls = newCalls(cfg.Now)
-	}
-	s.Keys = kms.NewKeys(cfg.KeyProvider, cfg.Now, func(call, outcome string) {
-		m.KeyCalls.WithLabelValues(call, outcome).Inc()
-	})
+	s.connect()
+	s.setUpAccess()
+	return s
+}
+
+// connect starts the copy of the metadata, and sets up what operations need to reach records.
+func (s *Service) connect() {
+	cfg, inflight := s.Config, new(leaders.Inflight)
 	s.Metacache = metacache.Start(metacache.Config{
-		Cluster: cfg.Cluster, Log: s.Log, Metrics: m, Now: cfg.Now,
-		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: s.Inflight.moved,
+		Cluster: cfg.Cluster, Log: s.Log, Metrics: s.Metrics, Now: cfg.Now,
+		Silence: cfg.WatchSilence, Timeout: cfg.RequestTimeout, Changed: inflight.CancelMoved,
 	})
 	s.Clock = &s.Metacache.Clock
-	m.ExportAccessWarnings(s.countWarnings)
-	m.ExportSkew(s.Clock.Skew)
+	s.Metrics.ExportSkew(s.Clock.Skew)
+
+	s.Leaders = &leaders.Client{
+		Metacache: s.Metacache, Data: cfg.Data, OfflineWait: cfg.OfflineWait, Retries: s.Metrics.Retries, Inflight: inflight,
+	}
+	s.Tokens = token.NewSealer(s.Clock, s.Log)
+	s.ReadMemory = readmemory.New(cfg)
+	countKeyCall := func(call, outcome string) { s.Metrics.KeyCalls.WithLabelValues(call, outcome).Inc() }
+	s.Keys = kms.StreamKeys{Keys: kms.NewKeys(cfg.KeyProvider, cfg.Now, countKeyCall), UpToDate: s.Metacache.Linearizable}
+}
+
+// setUpAccess sets up authentication, permissions and limits.
+func (s *Service) setUpAccess() {
+	cfg := s.Config
+	s.replays = new(authn.Replays)
+	s.keyUses = audit.NewKeyUses(s.Metrics.KeyLastUsed, func(owner string) bool { return cfg.Credentials().HasOwner(owner) })
 	if cfg.Credentials != nil {
 		s.Issuers = &issuer.Verifier{Trusted: func() []issuer.Config { return cfg.Credentials().Issuers }, Now: s.Clock.Now, Log: s.Log}
 	}
-	if cfg.AuditStream != "" {
-		cfg.Audit = (&auditStream{Service: s}).write
+
+	s.Permissions = permission.New(cfg.Credentials, s.Log)
+	s.Metrics.ExportAccessWarnings(s.countWarnings)
+
+	s.Quotas = limits.NewQuotas(limits.QuotasConfig{
+		Credentials: cfg.Credentials, Leaders: s.Leaders, Metacache: s.Metacache, Log: s.Log, Now: cfg.Now, Interval: cfg.QuotaInterval,
+	})
+	s.Metrics.ExportTenants(s.Quotas.EachTenant)
+	if cfg.AccountLimits {
+		s.callRates = limits.NewCallRates(cfg.Now)
 	}
-	if cfg.Audit != nil {
-		s.Audit = audit.Start(audit.Config{Sink: cfg.Audit, Gateway: cfg.Name, Now: s.Clock.Now, Logger: s.Log, Dropped: m.AuditDropped})
+}
+
+// KeepSignatures makes s refuse replays of the calls that previous has seen. s must not serve yet.
+func (s *Service) KeepSignatures(previous *Service) { s.replays = previous.replays }
+
+// Pages returns the reader for the gateway's own deliveries.
+func (s *Service) Pages() leaders.PageReader {
+	return leaders.PageReader{
+		Timeout: s.Config.RequestTimeout, Broker: s.Leaders.Broker, Decrypt: s.Keys.Decrypt, Large: s.ReadMemory.LargeBatches,
 	}
-	return s
+}
+
+// ReviewPolicies returns the warnings of the current resource policies, and logs those that the log does not have yet.
+func (s *Service) ReviewPolicies() permission.Reviewed {
+	return s.Permissions.Review(s.Metacache.Load, s.ConsoleRegion())
+}
+
+// countWarnings returns the number of warnings by their source.
+func (s *Service) countWarnings() map[string]int {
+	counts := map[string]int{"policies": s.ReviewPolicies().Count()}
+	if s.Config.Credentials != nil {
+		counts["credentials"] = len(s.Config.Credentials().Warnings)
+	}
+	return counts
 }

@@ -5,25 +5,7 @@ import (
 
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/tracing"
-	pb "shardstream/proto/shardstream/v1"
 )
-
-// withTracedClients returns a configuration whose calls to brokers get spans.
-func (c Config) withTracedClients() Config {
-	t, data := c.Tracer, c.Data
-	if t == nil {
-		return c
-	}
-	c.Cluster = t.Cluster(c.Cluster)
-	c.Data = func(node, address string) (pb.DataClient, error) {
-		client, err := data(node, address)
-		if err != nil {
-			return nil, err
-		}
-		return t.Data(client, node), nil
-	}
-	return c
-}
 
 // beginSpan begins the call's span. Call it after authentication, so that callers without a key
 // can't flood the collector.
@@ -34,7 +16,7 @@ func (c *Call) beginSpan() {
 }
 
 func (c *Call) endSpan(failure *kinesis.Error) {
-	o := tracing.Outcome{RequestID: c.RequestID(), Stream: c.streamName}
+	o := tracing.Outcome{RequestID: c.RequestID(), Stream: c.audited.streamName}
 	if failure != nil {
 		o.Code, o.Fault = failure.Code, failure.Status >= http.StatusInternalServerError
 	}

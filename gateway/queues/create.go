@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/consumers"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -54,7 +55,7 @@ func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.Crea
 	if queue.Starts, failure = locateStarts(c, m, v, queue); failure != nil {
 		return nil, failure
 	}
-	a := operation.QueueAddress{ID: c.NewQueueID(), Account: account}
+	a := address.Queue{ID: c.NewQueueID(), Account: account}
 	n := &pb.NewQueue{Queue: queue, Limit: consumers.Limit(c, m), OnProvisioned: c.Config.QueuesOnProvisioned}
 	if c.Config.AccountLimits {
 		n.ChangingLimit = awsChangingQueues

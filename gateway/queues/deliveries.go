@@ -4,7 +4,9 @@ import (
 	"context"
 	"strings"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -15,13 +17,13 @@ type queueCall struct {
 	*operation.Call
 	// address and ledger identify the queue. The call keeps no view of the metadata, because each of
 	// many long polls could keep another view in memory.
-	address operation.QueueAddress
+	address address.Queue
 	ledger  uint64
 	dead    bool // the operation is about dead letters
 }
 
 func newQueueCall(c *operation.Call, q operation.Queue) queueCall {
-	return queueCall{Call: c, address: q.QueueAddress, ledger: q.Ledger.Id, dead: strings.Contains(string(c.Op), "DeadLetter")}
+	return queueCall{Call: c, address: q.Queue, ledger: q.Ledger.Id, dead: strings.Contains(string(c.Op), "DeadLetter")}
 }
 
 var errDeleted = stream.Errorf(stream.NotFound, "gateway.queue", "the queue was deleted")
@@ -29,7 +31,7 @@ var errDeleted = stream.Errorf(stream.NotFound, "gateway.queue", "the queue was 
 // current returns the queue from the metacache, or errDeleted. The metacache has already shown that the
 // queue serves, so lag cannot cause the error.
 func (c queueCall) current() (operation.Queue, error) {
-	q, ok := c.address.Find(c.Metacache.Load())
+	q, ok := operation.FindQueue(c.Metacache.Load(), c.address)
 	if !ok || !q.Serves() {
 		return q, errDeleted
 	}
@@ -38,20 +40,21 @@ func (c queueCall) current() (operation.Queue, error) {
 
 // atQueueLeader works like Call.AtLeader, but returns errDeleted as soon as the queue is DELETING.
 func (c queueCall) atQueueLeader(f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
-	patience := operation.Patience{Call: c.Call, Stream: c.ledger}
+	patience := c.Leaders.Patience(c.ledger)
 	for {
 		q, err := c.current()
 		if err != nil {
 			return err
 		}
-		err = c.OnceAtLeader(q.Metadata, stream.ShardID{Stream: stream.StreamID(c.ledger)}, f)
+		err = c.Leaders.CallOnce(c.Context(), q.Metadata, stream.ShardID{Stream: stream.StreamID(c.ledger)}, f)
 		if operation.KindOf(err) == stream.NotFound {
 			// Either the leader's or the gateway's metadata lags.
 			if _, err = c.Metacache.Linearizable(c.Context()); err == nil {
 				err = stream.Errorf(stream.Stale, "gateway.queue", "the leader does not know queue %s", c.address.ID)
 			}
 		}
-		if kind := operation.KindOf(err); !operation.MayRetry(kind) || c.Client.Err() != nil || !patience.Wait(c.Metacache.Load(), kind) {
+		kind := operation.KindOf(err)
+		if !leaders.MayRetry(kind) || c.Client.Err() != nil || !patience.Wait(c.Context(), c.Metacache.Load(), kind) {
 			return err
 		}
 	}

@@ -10,8 +10,11 @@ import (
 	"cmp"
 	"slices"
 
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -57,14 +60,14 @@ func describeQueue(c *operation.Call, in *kinesis.DescribeQueueInput) (*kinesis.
 	if failure != nil {
 		return nil, failure
 	}
-	out := &kinesis.DescribeQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, q.Ledger.Stream)}
+	out := &kinesis.DescribeQueueOutput{QueueDescription: describe(c, q.Queue, q.Source, q.Ledger.Stream)}
 	if wantsBacklog(c) && q.Serves() {
 		return withBacklog(c, q, out)
 	}
 	return out, nil
 }
 
-func describe(c *operation.Call, a operation.QueueAddress, source *metadata.Stream, ledger *pb.Stream) *kinesis.QueueDescription {
+func describe(c *operation.Call, a address.Queue, source *metadata.Stream, ledger *pb.Stream) *kinesis.QueueDescription {
 	q := ledger.Queue
 	start := &kinesis.QueueStartingPosition{Type: new(q.Position)}
 	switch {
@@ -111,7 +114,7 @@ func updateQueue(c *operation.Call, in *kinesis.UpdateQueueInput) (*kinesis.Upda
 		return nil, failure
 	}
 	ledger := &pb.Stream{Queue: metadata.WithSettings(q.Ledger.Queue, set), CreatedMs: q.Ledger.CreatedMs, Status: pb.StreamStatus_STREAM_STATUS_UPDATING}
-	return &kinesis.UpdateQueueOutput{QueueDescription: describe(c, q.QueueAddress, q.Source, ledger)}, nil
+	return &kinesis.UpdateQueueOutput{QueueDescription: describe(c, q.Queue, q.Source, ledger)}, nil
 }
 
 func settings(a kinesis.QueueAttributes) (*pb.SetQueue, *kinesis.Error) {
@@ -165,29 +168,29 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 	}
 	var after string // the last name on the previous page
 	if in.NextToken != nil {
-		if failure := c.OpenToken(m, operation.TokenQueues, *in.NextToken, &after); failure != nil {
+		if failure := c.Tokens.OpenPage(m, token.ListQueues, *in.NextToken, &after); failure != nil {
 			return nil, failure
 		}
 	}
 	wanted := make(map[*metadata.Stream]bool)
 	for _, f := range in.StreamFilter {
-		wanted[operation.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
+		wanted[address.Filtered(m, *f.StreamARN, f.StreamCreationTimestamp)] = true
 	}
 	var queues []operation.Queue
 	for _, name := range m.LedgerNames() {
-		q, ok := operation.QueueAddress{ID: metadata.QueueID(m.StreamByName(name).Stream), Account: m.Cluster.AccountId}.Find(m)
-		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source]) && c.MayList(q) {
+		q, ok := operation.FindQueue(m, address.Queue{ID: metadata.QueueID(m.StreamByName(name).Stream), Account: m.Cluster.AccountId})
+		if ok && q.Ledger.Queue.Name > after && (len(in.StreamFilter) == 0 || wanted[q.Source]) && mayList(c, q) {
 			queues = append(queues, q)
 		}
 	}
 	slices.SortFunc(queues, func(a, b operation.Queue) int { return cmp.Compare(a.Ledger.Queue.Name, b.Ledger.Queue.Name) })
 	out := &kinesis.ListQueuesOutput{QueueSummaries: []kinesis.QueueSummary{}}
 	if limit := int(min(maxListed, cmp.Or(operation.Deref(in.MaxResults), maxListed))); len(queues) > limit {
-		token, failure := c.SealToken(m, operation.TokenQueues, queues[limit-1].Ledger.Queue.Name)
+		next, failure := c.Tokens.SealPage(m, token.ListQueues, queues[limit-1].Ledger.Queue.Name)
 		if failure != nil {
 			return nil, failure
 		}
-		queues, out.NextToken = queues[:limit], &token
+		queues, out.NextToken = queues[:limit], &next
 	}
 	region := c.Region()
 	for _, q := range queues {
@@ -198,4 +201,9 @@ func listQueues(c *operation.Call, in *kinesis.ListQueuesInput) (*kinesis.ListQu
 		})
 	}
 	return out, nil
+}
+
+// mayList reports whether the caller's list of streams covers a queue.
+func mayList(c *operation.Call, q operation.Queue) bool {
+	return c.Allows(c.Op, permission.ResourceRef{Stream: address.Stream{Name: q.Source.Name}, Queue: q.ID, InList: true}, q.Metadata)
 }

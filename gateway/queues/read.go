@@ -99,12 +99,12 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	if found, ok := r.cached(key, o); ok {
 		return found, 0, nil
 	}
-	memory := r.Receives.For(r.Owner)
+	memory := r.ReadMemory.Receives.For(r.Owner)
 	if !memory.TryAcquire(readCost) {
 		return record{}, 0, errBusy
 	}
 	defer memory.Release(readCost)
-	large := r.LargeBatch(false)
+	large := r.ReadMemory.LargeBatch(r.Owner, false)
 	defer large.Release()
 
 	count := r.limit
@@ -122,7 +122,7 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 		return record{}, stream.Offset(stored.LogStart), nil
 	}
 	page, err := stored.Open(d.Receipt.Offset, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
-		return r.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b)
+		return r.Keys.Decrypt(r.Context(), r.queue.Metadata, r.queue.Source, b)
 	})
 	if page.Records == 0 && err != nil { // the failure of a later batch does not concern this record
 		return record{}, 0, err

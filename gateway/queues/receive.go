@@ -8,6 +8,8 @@ import (
 	"errors"
 	"time"
 
+	"shardstream/gateway/access/permission"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
 	"shardstream/gateway/operation"
@@ -72,7 +74,7 @@ func receive(c *operation.Call, cache *cache, in *kinesis.ReceiveQueueRecordsInp
 		p.visibility = time.Duration(*in.VisibilityTimeoutSeconds) * time.Second
 	}
 	// A call that is going to fail must not take records.
-	if failure := c.ChargeRead(0); failure != nil {
+	if failure := c.Payer().ChargeRead(0); failure != nil {
 		return failure
 	}
 	if err := p.checkKey(q, q.Source.DataKey); err != nil {
@@ -175,7 +177,7 @@ func (p *poll) collect(deliveries []*pb.Delivery) *collected {
 		return &collected{err: err}
 	}
 	a := &collected{records: make([]kinesis.QueueRecord, 0, len(deliveries)), receipts: make([]*pb.Receipt, 0, len(deliveries))}
-	r, signer, limit := reader{poll: p, queue: q}, newSigner(q, p.dead), p.ReadLimit(maxAnswerBytes)
+	r, signer, limit := reader{poll: p, queue: q}, newSigner(q, p.dead), p.Payer().ReadLimit(maxAnswerBytes)
 	full := false
 	for _, d := range deliveries {
 		if full {
@@ -190,7 +192,7 @@ func (p *poll) collect(deliveries []*pb.Delivery) *collected {
 			a.leave(d.Receipt)
 		case goneTo > 0:
 			a.rest = append(a.rest, &pb.Settlement{Action: pb.Settlement_ACTION_GONE, Receipt: d.Receipt, GoneTo: uint64(goneTo)})
-		case len(a.records) > 0 && a.bytes+size > limit, !p.Receives.For(p.Owner).TryAcquire(int64(size)):
+		case len(a.records) > 0 && a.bytes+size > limit, !p.ReadMemory.Receives.For(p.Owner).TryAcquire(int64(size)):
 			full, a.err = true, cmp.Or[error](a.err, errBusy)
 			a.leave(d.Receipt)
 		default:
@@ -211,7 +213,7 @@ func (p *poll) collect(deliveries []*pb.Delivery) *collected {
 // answer writes the records to p.Out, or returns them to the queue. Once they are in p.Out, they may
 // reach the client even if the transport fails.
 func (p *poll) answer(a *collected) *kinesis.Error {
-	defer p.Receives.For(p.Owner).Release(int64(a.bytes))
+	defer p.ReadMemory.Receives.For(p.Owner).Release(int64(a.bytes))
 	p.giveBack(a.rest, returnGrace)
 	p.Within(p.client, p.until.Add(answerGrace))
 	p.Out = transport.GetBuffer(0)
@@ -221,7 +223,7 @@ func (p *poll) answer(a *collected) *kinesis.Error {
 		failure = p.checkRights()
 	}
 	if failure == nil && p.client.Err() == nil {
-		if failure = p.ChargeRead(a.bytes); failure == nil {
+		if failure = p.Payer().ChargeRead(a.bytes); failure == nil {
 			p.Out = kinesis.AppendOutput(p.Out, p.Format, &kinesis.ReceiveQueueRecordsOutput{QueueRecords: a.records})
 			return nil
 		}
@@ -240,7 +242,8 @@ func (p *poll) checkRights() *kinesis.Error {
 	if err != nil {
 		return p.fail(err)
 	}
-	return p.Reauthorize(q)
+	queue := permission.ResourceRef{Stream: address.Stream{Name: q.Source.Name, Account: q.Account}, Queue: q.ID}
+	return p.Reauthorize(queue, q.Metadata)
 }
 
 // giveBack settles deliveries that the client does not get, even if the client has disconnected. If
@@ -261,6 +264,6 @@ func (p *poll) checkKey(q operation.Queue, number uint32) error {
 	if number == 0 {
 		return nil
 	}
-	_, err := p.OpenKey(p.Context, q.Metadata, q.Source, q.Source.FindDataKey(number))
+	_, err := p.Keys.Open(p.Context, q.Metadata, q.Source, q.Source.FindDataKey(number))
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	"shardstream/stream"
@@ -47,7 +48,7 @@ func (p *put) injectFaults(c *operation.Call, v *metadata.Stream, account string
 }
 
 // readFault returns the injected error of a GetRecords, or nil.
-func readFault(c *operation.Call, t operation.Target) *kinesis.Error {
+func readFault(c *operation.Call, t leaders.Target) *kinesis.Error {
 	rates := c.Config.Faults.OfStream(t.Stream.Name)
 	if rates == nil {
 		return nil
@@ -57,7 +58,7 @@ func readFault(c *operation.Call, t operation.Target) *kinesis.Error {
 		now := c.Clock.Now()
 		return kinesis.ExpiredIterator(now.Add(-kinesis.TokenLifetime-time.Second), now)
 	case faults.Throttle:
-		return operation.AnswerKind(stream.Throttled, t.Subject())
+		return operation.AnswerKind(stream.Throttled, operation.SubjectOf(t))
 	case faults.InternalError:
 		return kinesis.InternalFailure()
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/token"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
@@ -52,12 +55,12 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	i, failure := c.OpenIterator(m, *in.ShardIterator)
+	i, failure := c.Tokens.OpenIterator(m, *in.ShardIterator)
 	if failure != nil {
 		return failure
 	}
 	if in.StreamARN != nil {
-		a, failure := operation.AddressOf(i.Name, *in.StreamARN)
+		a, failure := address.OfStream(i.Name, *in.StreamARN)
 		if failure != nil {
 			return failure
 		}
@@ -84,7 +87,7 @@ func getRecords(c *operation.Call) *kinesis.Error {
 
 // iteratorTarget returns an iterator's shard. It looks the stream up by id,
 // because a new stream may have reused the name.
-func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (operation.Target, *kinesis.Error) {
+func iteratorTarget(c *operation.Call, m *metadata.View, i token.Iterator) (leaders.Target, *kinesis.Error) {
 	if t := findTarget(c, m, i); t.Shard != nil {
 		return t, nil
 	}
@@ -92,7 +95,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 	// metadata, because consumers treat "does not exist" as the end of the shard.
 	m, failure := c.Linearizable()
 	if failure != nil {
-		return operation.Target{}, failure
+		return leaders.Target{}, failure
 	}
 	t := findTarget(c, m, i)
 	if namesake := m.StreamByName(i.Name); namesake != t.Stream && readableShard(namesake, i.Shard.Number) != nil {
@@ -106,8 +109,8 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i operation.Iterator) (
 
 // findTarget looks up an iterator's shard in m. Target.Shard is nil if m does
 // not list the shard.
-func findTarget(c *operation.Call, m *metadata.View, i operation.Iterator) operation.Target {
-	t := operation.Target{Metadata: m, Stream: m.Stream(uint64(i.Shard.Stream)), Account: m.Cluster.AccountId}
+func findTarget(c *operation.Call, m *metadata.View, i token.Iterator) leaders.Target {
+	t := leaders.Target{Metadata: m, Stream: m.Stream(uint64(i.Shard.Stream)), Account: m.Cluster.AccountId}
 	if t.Stream == nil {
 		return t
 	}
@@ -121,7 +124,7 @@ func findTarget(c *operation.Call, m *metadata.View, i operation.Iterator) opera
 }
 
 // read answers a GetRecords and updates the metrics.
-func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int) *kinesis.Error {
+func read(c *operation.Call, t leaders.Target, i token.Iterator, limit int) *kinesis.Error {
 	run, behindMs, failure := answerRead(c, t, i, limit)
 	counts := c.Metrics.OfStream(t.Stream.Name)
 	op, shard := counts.Op(metrics.GetRecords), counts.Shard(t.Shard.Number)
@@ -144,7 +147,7 @@ func read(c *operation.Call, t operation.Target, i operation.Iterator, limit int
 // answerRead reads from the shard's leader and writes the answer to c.Out. It
 // returns the answer's records and MillisBehindLatest for the metrics. The caller must not use run.Batches.
 func answerRead(
-	c *operation.Call, t operation.Target, i operation.Iterator, limit int,
+	c *operation.Call, t leaders.Target, i token.Iterator, limit int,
 ) (run shardread.Page, behindMs int64, failure *kinesis.Error) {
 	if failure := readFault(c, t); failure != nil {
 		return run, 0, failure
@@ -155,9 +158,9 @@ func answerRead(
 	defer loan.Return()
 	defer space.Return()
 	var stored shardread.Answer
-	held, about := 0, t.Subject()
-	atTip := c.Tips.Has(t.ID(), i.Offset)
-	reads, large := c.Reads.ForReader(c.Owner, atTip), c.LargeBatch(atTip)
+	held, about := 0, operation.SubjectOf(t)
+	atTip := c.ReadMemory.Tips.Has(t.ID(), i.Offset)
+	reads, large := c.ReadMemory.Reads.ForReader(c.Owner, atTip), c.ReadMemory.LargeBatch(c.Owner, atTip)
 	release := func() {
 		reads.Release(int64(held))
 		large.Release()
@@ -173,7 +176,7 @@ func answerRead(
 				return 0, "", err
 			}
 			request := shardread.Request{
-				Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.ReadLimit(held), Metered: true, Large: large,
+				Shard: t.ID(), From: uint64(i.Offset), Records: limit, Bytes: c.Payer().ReadLimit(held), Metered: true, Large: large,
 			}
 			if stored, err = shardread.Read(ctx, data, request, loan.Option(), &space); err != nil {
 				release() // hold no memory while waiting for a leader
@@ -186,16 +189,16 @@ func answerRead(
 		if err != nil {
 			return run, 0, c.Fail(err, about)
 		}
-		c.Tips.Note(t.ID(), stored.HighWatermark, c.Clock.NowMs())
+		c.ReadMemory.Tips.Note(t.ID(), stored.HighWatermark, c.Clock.NowMs())
 	}
-	limits := shardread.Limits{Records: limit, Bytes: c.ReadLimit(held)}
+	limits := shardread.Limits{Records: limit, Bytes: c.Payer().ReadLimit(held)}
 	run, err := stored.Open(uint64(i.Offset), limits, func(b stream.Batch) (stream.Batch, error) {
-		return c.Decrypt(c.Context(), t.Metadata, t.Stream, b)
+		return c.Keys.Decrypt(c.Context(), t.Metadata, t.Stream, b)
 	})
 	if err != nil {
-		return run, 0, c.Fail(err, t.Subject())
+		return run, 0, c.Fail(err, operation.SubjectOf(t))
 	}
-	if failure := c.ChargeRead(run.Bytes); failure != nil {
+	if failure := c.Payer().ChargeRead(run.Bytes); failure != nil {
 		return run, 0, failure
 	}
 	if hasExpired(t.Shard) { // see trimmedShard
@@ -211,7 +214,7 @@ func answerRead(
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {
-		text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: i.Shard, Offset: next, Name: i.Name, Mirrored: i.Mirrored})
+		text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: i.Shard, Offset: next, Name: i.Name, Mirrored: i.Mirrored})
 		if failure != nil {
 			return run, 0, failure
 		}
@@ -229,7 +232,7 @@ func answerRead(
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
 func holdRead(c *operation.Call, reads membudget.Share, limit int) (records, bytes int, err error) {
-	if c.HasRoom(maxReadBytes) && reads.Has(c.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
+	if c.HasRoom(maxReadBytes) && reads.Has(c.ReadMemory.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
 		return limit, maxReadBytes, nil
 	}
 	if err := reads.Acquire(c.Context(), busyReadBytes); err != nil {

@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -31,7 +34,7 @@ import (
 
 func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*kinesis.GetShardIteratorOutput, *kinesis.Error) {
 	c.DryRun = operation.Deref(in.DryRun)
-	a, failure := operation.AddressOf(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
+	a, failure := address.OfStream(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
 	if failure != nil {
 		return nil, failure
 	}
@@ -55,7 +58,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 			return nil, failure
 		}
 	}
-	text, failure := c.SealIterator(t.Metadata, operation.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name, Mirrored: t.Shard.Mirrored})
+	text, failure := c.Tokens.SealIterator(t.Metadata, token.Iterator{Shard: t.ID(), Offset: offset, Name: t.Stream.Name, Mirrored: t.Shard.Mirrored})
 	if failure != nil {
 		return nil, failure
 	}
@@ -65,7 +68,7 @@ func getShardIterator(c *operation.Call, in *kinesis.GetShardIteratorInput) (*ki
 // countIterator charges a GetShardIterator to an open shard's limit, if the
 // leader enforces limits. Calls with a sequence number would otherwise never
 // reach the leader.
-func countIterator(c *operation.Call, t operation.Target) *kinesis.Error {
+func countIterator(c *operation.Call, t leaders.Target) *kinesis.Error {
 	if t.Shard.State == pb.ShardState_SHARD_STATE_CLOSED || !t.Metadata.Broker(metadata.LeaderNode(t.Shard)).GetShardLimits() {
 		return nil
 	}
@@ -75,27 +78,27 @@ func countIterator(c *operation.Call, t operation.Target) *kinesis.Error {
 
 // ReadShard returns the shard for a read. It checks up-to-date metadata before
 // it reports a missing shard, because the stream or the shard may be new.
-func ReadShard(c *operation.Call, a operation.Address, number uint32) (operation.Target, *kinesis.Error) {
+func ReadShard(c *operation.Call, a address.Stream, number uint32) (leaders.Target, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
-		return operation.Target{}, failure
+		return leaders.Target{}, failure
 	}
-	find := func() (operation.Target, string) {
+	find := func() (leaders.Target, string) {
 		v, account := a.Find(m)
 		shard := readableShard(v, number)
 		if shard == nil && c.Op == kinesis.GetShardIterator {
 			shard = trimmedShard(c, v, number)
 		}
-		return operation.Target{Metadata: m, Stream: v, Shard: shard, Account: account}, account
+		return leaders.Target{Metadata: m, Stream: v, Shard: shard, Account: account}, account
 	}
 	t, _ := find()
 	if t.Shard == nil {
 		if m, failure = c.Linearizable(); failure != nil {
-			return operation.Target{}, failure
+			return leaders.Target{}, failure
 		}
 		var account string
 		if t, account = find(); t.Shard == nil {
-			return operation.Target{}, kinesis.ShardDoesNotExist(stream.ShardName(number), a.Name, account)
+			return leaders.Target{}, kinesis.ShardDoesNotExist(stream.ShardName(number), a.Name, account)
 		}
 	}
 	return t, nil
@@ -114,7 +117,7 @@ func readableShard(v *metadata.Stream, number uint32) *pb.Shard {
 
 // Position returns the starting offset for an iterator or a subscription. kind
 // is the ShardIteratorType. Position may call AwaitTime.
-func Position(c *operation.Call, t operation.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
+func Position(c *operation.Call, t leaders.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
 	if kind == kinesis.ShardIteratorTypeAtTimestamp && at != nil && !c.DryRun {
 		if failure := awaitTimeIn(c, t, int64(*at)); failure != nil {
 			return 0, failure
@@ -124,7 +127,7 @@ func Position(c *operation.Call, t operation.Target, kind string, number *string
 }
 
 // position is like Position, but does not wait for a time that is ahead.
-func position(c *operation.Call, t operation.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
+func position(c *operation.Call, t leaders.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
 	switch kind {
 	case kinesis.ShardIteratorTypeAtSequenceNumber, kinesis.ShardIteratorTypeAfterSequenceNumber:
 		if number == nil {
@@ -155,7 +158,7 @@ func position(c *operation.Call, t operation.Target, kind string, number *string
 
 // offsetOf converts a sequence number of this shard to an offset. The number's
 // counter is the offset plus one; counter 0 means the start of the shard. Only the leader can find a mirrored number.
-func offsetOf(c *operation.Call, t operation.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
+func offsetOf(c *operation.Call, t leaders.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
 	shard := stream.ShardName(t.Shard.Number)
 	n, err := stream.ParseSequence(text)
 	switch {
@@ -184,24 +187,24 @@ func offsetOf(c *operation.Call, t operation.Target, text string, after bool) (s
 
 // locateOffset asks the shard's leader for a position's offset. The metadata
 // answers instead for the end of a closed shard, and for an empty closed shard.
-func locateOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64) (stream.Offset, *kinesis.Error) {
+func locateOffset(c *operation.Call, t leaders.Target, p pb.Position, ms int64) (stream.Offset, *kinesis.Error) {
 	return askOffset(c, t, p, ms, c.Op == kinesis.GetShardIterator && !c.DryRun)
 }
 
 // askOffset is like locateOffset. Only if counts is set does the call count against the shard's limit.
-func askOffset(c *operation.Call, t operation.Target, p pb.Position, ms int64, counts bool) (stream.Offset, *kinesis.Error) {
+func askOffset(c *operation.Call, t leaders.Target, p pb.Position, ms int64, counts bool) (stream.Offset, *kinesis.Error) {
 	r, failure := locate(c, t, &pb.LocateRequest{Position: p, TimeMs: ms, Iterator: counts})
 	return stream.Offset(r.GetOffset()), failure
 }
 
 // NumberBefore returns a sequence number of a mirrored shard that leads to an offset, both as
 // AT_SEQUENCE_NUMBER and as AFTER_SEQUENCE_NUMBER.
-func NumberBefore(c *operation.Call, t operation.Target, o stream.Offset) (string, *kinesis.Error) {
+func NumberBefore(c *operation.Call, t leaders.Target, o stream.Offset) (string, *kinesis.Error) {
 	r, failure := locate(c, t, &pb.LocateRequest{Position: pb.Position_POSITION_AT_OFFSET, Offset: uint64(o)})
 	return cmp.Or(r.GetNumber(), stream.StartSequence(t.Shard.Number, metadata.CreatedSecond(t.Shard)).String()), failure
 }
 
-func locate(c *operation.Call, t operation.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
+func locate(c *operation.Call, t leaders.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
 	if hasExpired(t.Shard) && c.Op == kinesis.GetShardIterator { // see trimmedShard
 		return &pb.LocateResponse{Offset: t.Shard.FinalOffset}, nil
 	}
@@ -214,7 +217,7 @@ func locate(c *operation.Call, t operation.Target, request *pb.LocateRequest) (r
 		return r.GetError(), r.GetDetail(), err
 	})
 	if err != nil {
-		return nil, c.Fail(err, t.Subject())
+		return nil, c.Fail(err, operation.SubjectOf(t))
 	}
 	return r, nil
 }

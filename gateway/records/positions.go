@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	"shardstream/stream"
@@ -28,7 +29,7 @@ func Positions(c *operation.Call, m *metadata.View, v *metadata.Stream, kind str
 				if !metadata.IsListed(v.Shards[i]) {
 					continue
 				}
-				offset, failure := position(c, operation.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, kind, nil, &at)
+				offset, failure := position(c, leaders.Target{Metadata: m, Stream: v, Shard: v.Shards[i], Account: m.Cluster.AccountId}, kind, nil, &at)
 				// ResourceNotFound: the shard has just expired, or the stream is gone and the caller's command will fail.
 				if failure == nil {
 					offsets[i] = offset

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -165,7 +166,7 @@ func (p *put) add(key string, explicit *string, data []byte) {
 // putTarget returns the stream for a put. largest is the size of the largest
 // record. If the cached metadata lacks the stream, shows it as CREATING or as a mirror, or has
 // too low a record limit, putTarget checks up-to-date metadata.
-func putTarget(c *operation.Call, a operation.Address, largest int) (*metadata.View, *metadata.Stream, string, *kinesis.Error) {
+func putTarget(c *operation.Call, a address.Stream, largest int) (*metadata.View, *metadata.Stream, string, *kinesis.Error) {
 	m, failure := c.Cached()
 	if failure != nil {
 		return nil, nil, "", failure
@@ -368,7 +369,7 @@ func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, ac
 	if v.DataKey == 0 {
 		return nil
 	}
-	key, err := c.OpenKey(c.Context, m, v, v.FindDataKey(v.DataKey))
+	key, err := c.Keys.Open(c.Context, m, v, v.FindDataKey(v.DataKey))
 	if err != nil {
 		return c.Fail(err, operation.Subject{Name: v.Name, Account: account})
 	}

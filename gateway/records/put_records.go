@@ -4,7 +4,9 @@ package records
 import (
 	"cmp"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -67,7 +69,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	if denied := c.AuthorizeStream(name, arn); denied != nil {
 		return denied
 	}
-	a, failure := operation.AddressOf(name, arn)
+	a, failure := address.OfStream(name, arn)
 	if failure != nil {
 		return failure
 	}
@@ -149,7 +151,7 @@ func namesAuto(c *operation.Call, in any) (bool, *kinesis.Error) {
 	case *kinesis.PutRecordsInput:
 		name, arn = in.StreamName, in.StreamARN
 	}
-	a, invalid := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
+	a, invalid := address.OfStream(operation.Deref(name), operation.Deref(arn))
 	if invalid != nil {
 		return false, nil
 	}
@@ -228,7 +230,7 @@ func mayOrder(c *operation.Call, m *metadata.View, v *metadata.Stream, account, 
 	if n.Version != 2 || s == nil || !metadata.IsListed(s) || !metadata.MayBeCreatedAt(v.Stream, s, n.Created) {
 		return invalid
 	}
-	there, failure := hasRecordFrom(c, operation.Target{Metadata: m, Stream: v, Shard: s, Account: account}, n.Arrival*1000)
+	there, failure := hasRecordFrom(c, leaders.Target{Metadata: m, Stream: v, Shard: s, Account: account}, n.Arrival*1000)
 	if failure == nil && !there {
 		failure = invalid
 	}

@@ -2,10 +2,12 @@ package records
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -28,7 +30,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	if (p.attempt > 1 || !v.Settled(forgotten(c)) || p.faults != nil) && !p.decodes() {
 		return false
 	}
-	patience := operation.Patience{Call: c, Stream: v.Id}
+	patience := c.Leaders.Patience(v.Id)
 	for {
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
@@ -46,7 +48,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 			}
 			return true
 		}
-		waited := patience.Wait(m, again)
+		waited := patience.Wait(c.Context(), m, again)
 		m = c.Metacache.Load()
 		next := m.Stream(v.Id)
 		gone := !v.IsSame(next)
@@ -152,14 +154,14 @@ func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, g
 		fail(stream.Offline, "no leader")
 		return
 	}
-	data, err := c.Broker(m, node)
+	data, err := c.Leaders.Broker(m, node)
 	if err != nil {
 		fail(operation.KindOf(err), err.Error())
 		return
 	}
 	request := &pb.AppendRequest{Batches: make([]*pb.ShardBatch, len(groups))}
 	batches, shards := make([]pb.ShardBatch, len(groups)), make([]pb.ShardRef, len(groups))
-	note := &operation.NodeCall{Node: node, Stream: v, Shards: make([]uint32, len(groups))}
+	note := &leaders.NodeCall{Node: node, Stream: v, Shards: make([]uint32, len(groups))}
 	for n, i := range groups {
 		g := &p.groups[i]
 		shards[n].StreamId, shards[n].Shard = v.Id, g.number
@@ -172,9 +174,11 @@ func appendAt(c *operation.Call, m *metadata.View, v *metadata.Stream, p *put, g
 		note.Shards[n] = g.number
 		g.batch = nil // the broker now owns the bytes
 	}
-	ctx := c.Begin(m, note)
+	ctx, cancel := context.WithDeadline(c.Client, c.Deadline) // and not c.Context, which most puts never create
+	note.Cancel = cancel
+	c.Leaders.Begin(m, note)
 	response, err := data.Append(ctx, request)
-	err = c.End(note, err)
+	err = c.Leaders.End(note, err)
 	if err == nil && len(response.Results) != len(groups) {
 		err = stream.Errorf(stream.Internal, "gateway.append", "%d results for %d batches", len(response.Results), len(groups))
 	}
@@ -225,7 +229,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 				g.kind = stream.Stale // the leader's or the gateway's metadata lags
 			}
 		}
-		if g.kind != 0 && operation.MayRetry(g.kind) {
+		if g.kind != 0 && leaders.MayRetry(g.kind) {
 			again = longer(again, g.kind)
 		}
 	}
@@ -245,7 +249,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 			p.parts = parts + 1
 			// A retry can get this answer for records that the first attempt stored.
 			r.perhapsIn, p.doubt = int64(g.shard.Number)+1, true
-		case !operation.MayRetry(g.kind):
+		case !leaders.MayRetry(g.kind):
 			if g.kind == stream.Throttled {
 				counts.Shard(g.shard.Number).WriteExceeded()
 			}
@@ -259,7 +263,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 		}
 	}
 	for i := range p.groups {
-		if g := &p.groups[i]; g.kind != 0 && !operation.MayRetry(g.kind) {
+		if g := &p.groups[i]; g.kind != 0 && !leaders.MayRetry(g.kind) {
 			logFailure(c, g.kind, g.detail, v.Name, g.shard.Number)
 		}
 	}
@@ -295,11 +299,11 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 		p.fail(i, kind, s)
 		if kind == stream.Offline && r.group >= 0 {
 			if shard := p.groups[r.group].shard; metadata.IsOffline(shard) {
-				p.failure.Message = operation.WhyOffline(shard)
+				p.failure.Message = leaders.WhyOffline(shard)
 			}
 		}
-		if operation.MayRetry(kind) {
-			p.results[i].ErrorMessage += " " + cmp.Or(p.failure.Message, "Too few of the shard's brokers have confirmed the record in time."+operation.SeeStatus)
+		if leaders.MayRetry(kind) {
+			p.results[i].ErrorMessage += " " + cmp.Or(p.failure.Message, "Too few of the shard's brokers have confirmed the record in time."+leaders.SeeStatus)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -121,7 +122,7 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request *pb.FindRepeatRequest) (*pb.FindRepeatResponse, stream.Kind) {
 	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: request.Shard.Shard}
 	var found *pb.FindRepeatResponse
-	err := c.OnceAtLeader(m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := c.Leaders.CallOnce(c.Context(), m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.FindRepeat(ctx, request)
 		found = r
 		return r.GetError(), r.GetDetail(), err
@@ -131,7 +132,7 @@ func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request
 		return found, 0
 	case kind == stream.NotFound: // the shard has no batch of this request, or has expired
 		return nil, 0
-	case operation.MayRetry(kind), kind == stream.AlreadyExists:
+	case leaders.MayRetry(kind), kind == stream.AlreadyExists:
 		return nil, kind
 	default:
 		c.Log.Error("cannot check a shard for an earlier attempt of a put", "request", c.RequestID(),
@@ -244,7 +245,7 @@ func (q *inquiry) askRetries(id stream.ShardID, s *shardRetries) *map[[16]byte]s
 		RequestId: make([]byte, 16), InvocationId: make([]byte, 16), Retried: true,
 	}
 	known := make(map[[16]byte]struct{})
-	err := q.c.OnceAtLeader(q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := q.c.Leaders.CallOnce(q.c.Context(), q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.FindRepeat(ctx, request)
 		for ids := r.GetRetried(); len(ids) >= 16; ids = ids[16:] {
 			known[[16]byte(ids)] = struct{}{}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
@@ -31,7 +32,7 @@ func AwaitTime(c *operation.Call, ms int64) *kinesis.Error {
 }
 
 // awaitTimeIn is like AwaitTime, but returns at once if the shard can get no more records from before ms.
-func awaitTimeIn(c *operation.Call, t operation.Target, ms int64) *kinesis.Error {
+func awaitTimeIn(c *operation.Call, t leaders.Target, ms int64) *kinesis.Error {
 	if timeAhead(c, ms) == 0 || t.Shard.State == pb.ShardState_SHARD_STATE_CLOSED {
 		return nil
 	}
@@ -43,7 +44,7 @@ func awaitTimeIn(c *operation.Call, t operation.Target, ms int64) *kinesis.Error
 
 // hasRecordFrom reports whether the shard has a record that arrived at or after ms. Records can have
 // future arrival times if the leader's clock is ahead, or if the cluster's time was.
-func hasRecordFrom(c *operation.Call, t operation.Target, ms int64) (bool, *kinesis.Error) {
+func hasRecordFrom(c *operation.Call, t leaders.Target, ms int64) (bool, *kinesis.Error) {
 	end, failure := askOffset(c, t, pb.Position_POSITION_LATEST, 0, false)
 	if failure != nil {
 		return false, failure

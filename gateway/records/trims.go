@@ -2,6 +2,7 @@ package records
 
 import (
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -26,7 +27,7 @@ func trimmedShard(c *operation.Call, v *metadata.Stream, number uint32) *pb.Shar
 func hasExpired(s *pb.Shard) bool { return s.GetState() == pb.ShardState_SHARD_STATE_EXPIRED }
 
 // reportTrim returns the trim field for a page, or nil unless a mirror reads a trimmed stream.
-func reportTrim(c *operation.Call, t operation.Target, from stream.Offset, p shardread.Page) (*kinesis.Trim, *kinesis.Error) {
+func reportTrim(c *operation.Call, t leaders.Target, from stream.Offset, p shardread.Page) (*kinesis.Trim, *kinesis.Error) {
 	wanted := c.Header.Get(kinesis.TrimsHeader)
 	if wanted == "" {
 		return nil, nil

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"shardstream/gateway/access/policy"
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -31,11 +32,11 @@ type resource struct {
 // locateResource returns the resource that an ARN names, from up-to-date
 // metadata.
 func locateResource(c *operation.Call, arn string) (resource, *kinesis.Error) {
-	if _, account, ok := operation.CutARN(arn, "channel/"); ok {
+	if _, account, ok := address.Cut(arn, "channel/"); ok {
 		ch, failure := c.LocateChannel(arn)
 		return resource{arn: arn, v: ch.Source, account: account, channel: ch}, failure
 	}
-	if _, ok := operation.ParseQueueARN(arn); ok {
+	if _, ok := address.ParseQueue(arn); ok {
 		q, failure := c.LocateQueue(arn)
 		return resource{arn: arn, v: q.Ledger, account: q.Account, queue: &q}, failure
 	}
@@ -131,11 +132,12 @@ func putResourcePolicy(c *operation.Call, in *kinesis.PutResourcePolicyInput) (*
 	if err != nil {
 		return nil, kinesis.InvalidPolicy(err.Error())
 	}
-	if failure = setPolicy(c, r, *in.Policy); failure == nil {
-		c.LogPolicyWarnings()
-		c.WarnOfDeliveries(r.arn, d)
+	if failure := setPolicy(c, r, *in.Policy); failure != nil {
+		return nil, failure
 	}
-	return nil, failure
+	c.ReviewPolicies() // logs the new policy's warnings
+	c.Permissions.WarnOfDeliveries(c.Metacache.Load(), r.arn, d)
+	return nil, nil
 }
 
 // queueActions returns the actions that a queue's policy may name.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
+	"shardstream/gateway/token"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -100,7 +102,7 @@ func exclusiveStart(c *operation.Call, id, name, arn *string) (int64, *kinesis.E
 	if n, ok := stream.ParseShardName(*id); ok {
 		return int64(n), nil
 	}
-	a, failure := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
+	a, failure := address.OfStream(operation.Deref(name), operation.Deref(arn))
 	if failure != nil {
 		return 0, failure
 	}
@@ -147,11 +149,11 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 	}
 	after := operation.Deref(in.ExclusiveStartStreamName)
 	if in.NextToken != nil {
-		var token streamsToken
-		if failure := c.OpenToken(m, operation.TokenStreams, *in.NextToken, &token); failure != nil {
+		var page streamsToken
+		if failure := c.Tokens.OpenPage(m, token.ListStreams, *in.NextToken, &page); failure != nil {
 			return nil, failure
 		}
-		after = token.After
+		after = page.After
 	}
 	limit := maxListedStreams
 	if in.Limit != nil {
@@ -169,11 +171,11 @@ func listStreams(c *operation.Call, in *kinesis.ListStreamsInput) (*kinesis.List
 		})
 	}
 	if out.HasMoreStreams {
-		token, failure := c.SealToken(m, operation.TokenStreams, streamsToken{After: out.StreamNames[limit-1]})
+		next, failure := c.Tokens.SealPage(m, token.ListStreams, streamsToken{After: out.StreamNames[limit-1]})
 		if failure != nil {
 			return nil, failure
 		}
-		out.NextToken = &token
+		out.NextToken = &next
 	}
 	return out, nil
 }
@@ -237,11 +239,11 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 			continue
 		}
 		if len(out.Shards) == limit {
-			token, failure := c.SealToken(m, operation.TokenShards, t)
+			next, failure := c.Tokens.SealPage(m, token.ListShards, t)
 			if failure != nil {
 				return nil, failure
 			}
-			out.NextToken = &token
+			out.NextToken = &next
 			return out, nil
 		}
 		out.Shards = append(out.Shards, shardShape(s))
@@ -298,11 +300,11 @@ func nextShardsPage(c *operation.Call, in *kinesis.ListShardsInput) (*metadata.V
 	if failure != nil {
 		return nil, nil, t, failure
 	}
-	if failure := c.OpenToken(m, operation.TokenShards, *in.NextToken, &t); failure != nil {
+	if failure := c.Tokens.OpenPage(m, token.ListShards, *in.NextToken, &t); failure != nil {
 		return nil, nil, t, failure
 	}
 	if in.StreamName != nil || in.StreamARN != nil {
-		a, failure := operation.AddressOf(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
+		a, failure := address.OfStream(operation.Deref(in.StreamName), operation.Deref(in.StreamARN))
 		if failure != nil {
 			return nil, nil, t, failure
 		}

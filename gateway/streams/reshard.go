@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -65,7 +66,7 @@ func updateShardCount(c *operation.Call, in *kinesis.UpdateShardCountInput) (*ki
 }
 
 func shardNumbers(c *operation.Call, name, arn *string, ids ...string) ([]uint32, *kinesis.Error) {
-	a, failure := operation.AddressOf(operation.Deref(name), operation.Deref(arn))
+	a, failure := address.OfStream(operation.Deref(name), operation.Deref(arn))
 	if failure != nil {
 		return nil, failure
 	}

@@ -235,7 +235,7 @@ func setRetention(c *operation.Call, name, arn *string, hours int32, increase bo
 		return failure
 	}
 	if increase {
-		if failure := c.CheckRetentionQuota(v.Name, hours); failure != nil {
+		if failure := c.Quotas.CheckRetention(c.Op, v.Name, hours); failure != nil {
 			return failure
 		}
 	}

@@ -32,7 +32,7 @@ func assume(c *operation.Call, action string) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
-	session, id, failure := c.Assume(a)
+	session, id, failure := startSession(c, a)
 	if failure != nil {
 		return failure
 	}
@@ -55,7 +55,7 @@ func userID(s *credentials.Session) string {
 }
 
 // parseAssumption ignores the parameters that only a trust policy would use, such as ExternalId and Tags.
-func parseAssumption(body []byte, withToken bool) (a operation.Assumption, failure *kinesis.Error) {
+func parseAssumption(body []byte, withToken bool) (a assumption, failure *kinesis.Error) {
 	if len(body) > transport.SmallBody {
 		return a, kinesis.Validation("The request is larger than 16 KiB.")
 	}

@@ -55,8 +55,8 @@ func callerIdentity(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	key, arn, account := c.Caller(m.Cluster.AccountId)
-	if session := c.RoleSession(); session != nil {
-		key = userID(session)
+	if who := c.Credential(); who != nil && who.Session != nil {
+		key = userID(who.Session)
 	}
 	arn = stream.InPartition(arn, stream.Partition(c.Region())) // Terraform takes the partition from here
 	c.Out = fmt.Appendf(c.Out, "<GetCallerIdentityResult>%s%s%s</GetCallerIdentityResult>",

@@ -27,7 +27,7 @@ var defects = []struct {
 		{"gateway/access/policy/match.go", "\tif IsPolicyChange(action) {", "\tif false {"},
 	}}, 4, `allowed is true`},
 	{mutants.Mutant{Name: "deny-misses-consumers", Rule: "a stream's Deny covers its consumers and queues", Edits: []mutants.Edit{
-		{"gateway/operation/decide.go", `about.Stream; inherited != "" {`, "about.Stream; false {"},
+		{"gateway/access/permission/decide.go", `if texts.inherited != "" {`, "if false {"},
 	}}, 2, `(SubscribeToShard|ReceiveQueueRecords) .*allowed is true.*Deny`},
 	{mutants.Mutant{Name: "passing-shards-are-offline", Rule: "lag and rewind need no leader for a closed and empty shard", Edits: []mutants.Edit{
 		{"admin/lag/calls.go", "if metadata.IsClosedEmpty(shard) {", "if false {"},

@@ -11,8 +11,8 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/permission"
 	"shardstream/gateway/access/policy"
-	"shardstream/gateway/operation"
 	"shardstream/internal/values"
 )
 
@@ -142,7 +142,7 @@ func (f policyCheckFlags) policyWarnings(keys *credentials.Set) (warnings []stri
 	if err != nil {
 		return nil, fmt.Errorf("--policy %s: %w", f.Policy, err)
 	}
-	scope := operation.PolicyScope(f.Resource, owner[1])
+	scope := permission.PolicyScope(f.Resource, owner[1])
 	scope.Callers, scope.PartsUnknown = keys.Callers(owner[1]), true
 	for _, warning := range slices.Concat(d.Warnings(), d.Unmatched(scope)) {
 		warnings = append(warnings, f.Policy+": "+warning)

@@ -11,7 +11,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/access/permission"
 )
 
 type accessExplainCmd struct {
@@ -35,7 +35,7 @@ func (c *accessExplainCmd) Run(e *cli.Env) error {
 	if c.StreamName == "" {
 		return cli.Usagef("the name of the stream is empty")
 	}
-	var answer operation.Explanation
+	var answer permission.Explanation
 	path := "streams/" + url.PathEscape(c.StreamName) + "/access?who=" + url.QueryEscape(c.Who)
 	if err := c.CallConsole(e, http.MethodGet, path, nil, &answer); err != nil {
 		return err
@@ -44,18 +44,18 @@ func (c *accessExplainCmd) Run(e *cli.Env) error {
 }
 
 // printExplanation groups the actions of each resource by their reason.
-func printExplanation(w io.Writer, x operation.Explanation) {
+func printExplanation(w io.Writer, x permission.Explanation) {
 	const width = 100
-	order := map[string]int{operation.Depends: 1, operation.Denied: 2}
+	order := map[string]int{permission.Depends: 1, permission.Denied: 2}
 	place := make(map[string]int)
 	for i, r := range x.Rights {
 		place[r.Resource] = i
 	}
-	rights := slices.SortedStableFunc(slices.Values(x.Rights), func(a, b operation.Right) int {
+	rights := slices.SortedStableFunc(slices.Values(x.Rights), func(a, b permission.Right) int {
 		return cmp.Or(place[a.Resource]-place[b.Resource], order[a.Answer]-order[b.Answer], cmp.Compare(a.Reason, b.Reason))
 	})
 	var lines []string
-	var previous operation.Right
+	var previous permission.Right
 	for _, r := range rights {
 		if r.Resource != previous.Resource {
 			lines = append(lines, r.Resource)

@@ -59,6 +59,9 @@ type Tenant struct {
 	Limits   [Kinds]int64 // 0 means no limit
 }
 
+// LimitsShards reports whether the tenant has one of the quotas that the metadata enforces.
+func (t *Tenant) LimitsShards() bool { return t.Limits[Streams] > 0 || t.Limits[Shards] > 0 }
+
 // Tenants holds all tenants of a credentials file. It is immutable, and its zero value is empty.
 type Tenants struct {
 	ByName   map[string]*Tenant

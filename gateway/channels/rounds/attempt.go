@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"shardstream/gateway/channels/delivery"
-	"shardstream/gateway/operation"
+	"shardstream/gateway/outcall"
 	"shardstream/internal/bucket"
 	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
@@ -191,7 +191,7 @@ func offsets(ranges []*pb.ChannelRange) (list []string) {
 func (r *runner) forReaders(c *pb.Channel, err error) string {
 	r.Log.Debug("the whole error of a channel", "channel", c.Name, "error", foreign.ForOperator(err))
 	v, _ := r.find(r.Metadata.Load())
-	return describe(errors.New(operation.StoredError(v, err)))
+	return describe(errors.New(outcall.StoredError(v, err)))
 }
 
 // describe returns an error as one short line of valid UTF-8, which a command needs. It drops the middle

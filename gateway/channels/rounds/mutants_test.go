@@ -25,7 +25,7 @@ var allMutants = []mutants.Mutant{
 		"internal/shardread/answer.go", "max(out.LogStart, out.HighWatermark)", "r.From + uint64(r.Records)",
 	}}},
 	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
-	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/operation/page.go", "Limits{Epoch: sh.Epoch}", "Limits{}"}}},
+	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/leaders/page.go", "Limits{Epoch: sh.Epoch}", "Limits{}"}}},
 	{Name: "any-object-counts", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "return d.isIn(ctx, key)", "return true, nil"}}},
 	{Name: "any-letters-count", Rule: "D10", Edits: []mutants.Edit{{"gateway/channels/objects/letters.go", "return stored[d.record()]", "return stored != nil"}}},
 	{Name: "repeat-takes-next-key", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "m.result(d.totals.Expired == 0)", "m.result(true)"}}},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/gateway/channels/delivery"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
@@ -158,7 +159,7 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 			a.steps.Add(1)
 		}
 		// Only the metadata decides that a shard has expired (I17), so a leader's NotFound means that it lags.
-		if kind := operation.KindOf(err); err == nil || !operation.MayRetry(kind) && kind != stream.NotFound || time.Since(began) > readPatience {
+		if kind := operation.KindOf(err); err == nil || !leaders.MayRetry(kind) && kind != stream.NotFound || time.Since(began) > readPatience {
 			return p, err
 		}
 	}
@@ -176,7 +177,7 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loa
 	if from >= end || sh.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		return shardread.Page{End: r.End}, nil
 	}
-	p, err := operation.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
+	p, err := leaders.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
 	if p.End = min(p.End, end); err == nil && p.End <= from { // a new leader's high watermark can be below the plan's end
 		err = p.Reaches(from)
 	}

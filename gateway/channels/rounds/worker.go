@@ -47,9 +47,9 @@ type worker struct {
 func Run(ctx context.Context, s *operation.Service, destinations func() *deliveryroles.Set) {
 	w := &worker{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Region: cmp.Or(s.Config.SigningRegion, "us-east-1"), Timeout: s.Config.RequestTimeout,
-		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Broker,
+		Log: s.Log, Metadata: s.Metacache, NowMs: s.Clock.NowMs, Broker: s.Leaders.Broker,
 		Destinations: destinations, slots: newSlots(s.Config.DeliverJobs),
-		Decrypt: s.Decrypt,
+		Decrypt: s.Keys.Decrypt,
 	}
 	w.run(ctx)
 }

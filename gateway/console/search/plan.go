@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/metadata"
@@ -47,8 +48,8 @@ func (sh *shard) isFinished() bool { return sh.stage == placed && sh.next >= sh.
 
 func (sh *shard) ref() *pb.ShardRef { return &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number} }
 
-func (s *step) target(sh *pb.Shard) operation.Target {
-	return operation.Target{Metadata: s.view, Stream: s.stream, Shard: sh, Account: s.view.Cluster.AccountId}
+func (s *step) target(sh *pb.Shard) leaders.Target {
+	return leaders.Target{Metadata: s.view, Stream: s.stream, Shard: sh, Account: s.view.Cluster.AccountId}
 }
 
 // begin chooses the shards of a new search.
@@ -124,7 +125,7 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	var start, end uint64
 	if metadata.IsListed(listed) && !metadata.IsClosedEmpty(listed) {
 		if start, end, err = s.locateRange(s.call.Context(), sh, 0, nil); err != nil {
-			return s.call.Fail(err, s.target(listed).Subject())
+			return s.call.Fail(err, operation.SubjectOf(s.target(listed)))
 		}
 	}
 	// The start of a shard and the place between two records lead to the next record that exists.
@@ -145,7 +146,7 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	sh.stage, sh.end, s.answer.Shards = placed, sh.next+1, 1
 	if q.FromMs > 0 || q.ToMs != nil {
 		if start, end, err = s.locateRange(s.call.Context(), sh, q.FromMs, q.ToMs); err != nil {
-			return s.call.Fail(err, s.target(listed).Subject())
+			return s.call.Fail(err, operation.SubjectOf(s.target(listed)))
 		}
 	}
 	if start <= sh.next && sh.next < end && (len(q.Shards) == 0 || slices.Contains(q.Shards, n.Shard)) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/gateway/operation"
 	"shardstream/internal/parallel"
 	"shardstream/internal/recordfilter"
 	pb "shardstream/proto/shardstream/v1"
@@ -44,7 +45,7 @@ func (s *step) run() {
 
 // atLeader makes one call to a shard's leader, which ends with ctx at the latest.
 func (s *step) atLeader(ctx context.Context, sh *shard, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
-	return s.call.OnceAtLeader(s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	return s.call.Leaders.CallOnce(s.call.Context(), s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		routed, cancel := context.WithCancel(routed)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
@@ -71,7 +72,7 @@ func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *sha
 	case ctx.Err() != nil:
 		sh.problem = "The shard's leader has not answered in time."
 	default:
-		sh.problem = cmp.Or(c.Fail(err, s.target(sh.Shard).Subject()).Message, "The read failed. The gateway's log has the cause.")
+		sh.problem = cmp.Or(c.Fail(err, operation.SubjectOf(s.target(sh.Shard))).Message, "The read failed. The gateway's log has the cause.")
 	}
 }
 

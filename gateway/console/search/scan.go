@@ -67,7 +67,7 @@ func (w *scanner) close() {
 
 // advance makes one read, and examines its records.
 func (w *scanner) advance(ctx context.Context) error {
-	memory := w.call.Reads.For(w.call.Owner)
+	memory := w.call.ReadMemory.Reads.For(w.call.Owner)
 	if !memory.TryAcquire(readBytes) { // consumers need the memory more
 		w.pause()
 		return nil
@@ -81,7 +81,7 @@ func (w *scanner) advance(ctx context.Context) error {
 	if err != nil || !w.turn.take(ctx.Done()) {
 		return err
 	}
-	if w.call.ChargeRead(run.Bytes) != nil {
+	if w.call.Payer().ChargeRead(run.Bytes) != nil {
 		w.pause()
 		return nil
 	}
@@ -113,7 +113,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 	sh, limit := w.shard, int(min(w.shard.end-w.shard.next, readRecords))
 	var stored shardread.Answer
 	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.ReadLimit(readBytes)}
+		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.Payer().ReadLimit(readBytes)}
 		stored, err = shardread.Read(ctx, data, request, w.loan.Option(), &w.space)
 		return 0, "", err
 	})
@@ -124,7 +124,7 @@ func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 	}
 	// Leaders send whole batches. The rest of a batch would have to be read again, so no size limits the run.
 	return stored.Open(sh.next, shardread.Limits{Records: limit, Epoch: sh.Epoch}, func(b stream.Batch) (stream.Batch, error) {
-		return w.call.Decrypt(ctx, w.view, w.stream, b)
+		return w.call.Keys.Decrypt(ctx, w.view, w.stream, b)
 	})
 }
 

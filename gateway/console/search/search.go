@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/console/tail"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
@@ -127,7 +128,7 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Answer, *
 // open checks the rights and the request, and sets the shards.
 func (s *step) open(name string) (failure *kinesis.Error) {
 	c, r := s.call, s.request
-	if failure := cmp.Or(tail.Authorize(c, name), c.ChargeRead(0)); failure != nil {
+	if failure := cmp.Or(tail.Authorize(c, name), c.Payer().ChargeRead(0)); failure != nil {
 		return failure
 	}
 	if s.filter, failure = newFilter(r.Query); failure != nil {
@@ -157,7 +158,7 @@ func (s *step) open(name string) (failure *kinesis.Error) {
 
 func (s *step) findStream(name string) *kinesis.Error {
 	var account string
-	if s.stream, account = (operation.Address{Name: name}).Find(s.view); s.stream == nil {
+	if s.stream, account = (address.Stream{Name: name}).Find(s.view); s.stream == nil {
 		return kinesis.StreamNotFound(name, account)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/operation"
 	"shardstream/internal/shardread"
 	"shardstream/metadata"
@@ -39,7 +40,7 @@ func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQue
 	for node, queries := range byNode {
 		wg.Go(func() {
 			var response *pb.ProgressResponse
-			if data, err := p.call.Broker(p.view, node); err == nil {
+			if data, err := p.call.Leaders.Broker(p.view, node); err == nil {
 				response, _ = data.Progress(ctx, &pb.ProgressRequest{Shards: queries}) // an error leaves all queries unanswered
 			}
 			unanswered := &pb.ShardProgress{Problem: "No leader is ready."}
@@ -63,7 +64,7 @@ func (p *poll) readAll(shards []*shard) error {
 	if len(shards) == 0 {
 		return nil
 	}
-	memory := p.call.Reads.For(p.call.Owner)
+	memory := p.call.ReadMemory.Reads.For(p.call.Owner)
 	if err := memory.Acquire(p.call.Context(), answerBytes); err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (p *poll) readAll(shards []*shard) error {
 	for _, s := range shards {
 		total += int(s.share)
 	}
-	bytesPerRecord := max(1, p.call.ReadLimit(answerBytes)/total)
+	bytesPerRecord := max(1, p.call.Payer().ReadLimit(answerBytes)/total)
 	var cost atomic.Int64
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, readWidth)
@@ -90,7 +91,7 @@ func (p *poll) readAll(shards []*shard) error {
 			bytes, err := p.read(ctx, c, s, bytesPerRecord*int(s.share))
 			cost.Add(int64(bytes))
 			if err != nil {
-				s.problem = cmp.Or(c.Fail(err, p.target(s).Subject()).Message, "The read failed.")
+				s.problem = cmp.Or(c.Fail(err, operation.SubjectOf(p.target(s))).Message, "The read failed.")
 			}
 		})
 	}
@@ -106,17 +107,17 @@ func (p *poll) readAll(shards []*shard) error {
 	return nil
 }
 
-func (p *poll) target(s *shard) operation.Target {
-	return operation.Target{Metadata: p.view, Stream: p.stream, Shard: s.Shard, Account: p.view.Cluster.AccountId}
+func (p *poll) target(s *shard) leaders.Target {
+	return leaders.Target{Metadata: p.view, Stream: p.stream, Shard: s.Shard, Account: p.view.Cluster.AccountId}
 }
 
 // read sets s.records and s.readTo. The cost is the unpacked size of the leader's batches or the weight of the
 // records, whichever is larger.
 func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
 	var answer shardread.Answer
-	large := c.LargeBatch(false)
+	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
-	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+	err = c.Leaders.CallOnce(c.Context(), p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		request := shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes, Large: large}
 		answer, err = shardread.Read(ctx, data, request)
 		return 0, "", err
@@ -126,7 +127,7 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 	}
 	cost = answer.Size()
 	run, err := answer.Open(s.next, shardread.Limits{Records: int(s.share), Epoch: s.Epoch}, func(b stream.Batch) (stream.Batch, error) {
-		return c.Decrypt(ctx, p.view, p.stream, b)
+		return c.Keys.Decrypt(ctx, p.view, p.stream, b)
 	})
 	if err != nil {
 		return cost, err

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"slices"
 
+	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -115,7 +116,7 @@ func (p *poll) chargeRead(records []Record) *kinesis.Error {
 	for _, record := range records {
 		bytes += record.Size + len(record.Key)
 	}
-	return p.call.ChargeRead(bytes)
+	return p.call.Payer().ChargeRead(bytes)
 }
 
 func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) {
@@ -123,7 +124,7 @@ func newPoll(c *operation.Call, name string, r Request) (*poll, *kinesis.Error) 
 	if failure != nil {
 		return nil, failure
 	}
-	v, account := operation.Address{Name: name}.Find(m)
+	v, account := address.Stream{Name: name}.Find(m)
 	if v == nil {
 		return nil, kinesis.StreamNotFound(name, account)
 	}

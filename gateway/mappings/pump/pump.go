@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/mappings/function"
-	"shardstream/gateway/operation"
 	"shardstream/internal/mappingstate"
 	"shardstream/internal/membudget"
 	"shardstream/metadata"
@@ -32,7 +32,7 @@ type Config struct {
 		Load() *metadata.View
 		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
 	}
-	Pages    operation.PageReader
+	Pages    leaders.PageReader
 	Store    mappingstate.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
 	// ChargeRead is operation.Service.ChargeMapping. If it is nil, there are no quotas.

@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/gateway/operation"
+	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
 	"shardstream/internal/mappingstate"
 	"shardstream/internal/text"
@@ -236,7 +236,7 @@ func (s *shard) report(cause, problem string) error { return s.reportError(cause
 
 // reportError stores a failure, and logs the first one in a row. The stream's readers see failure, and other users see cause.
 func (s *shard) reportError(cause string, failure error) error {
-	problem := operation.StoredError(s.Metadata.Load().Stream(s.streamID), failure)
+	problem := outcall.StoredError(s.Metadata.Load().Stream(s.streamID), failure)
 	log := s.Log.With("mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number))
 	log.Debug("the whole error of an event source mapping", "error", foreign.ForOperator(failure))
 	problem = text.Printable([]byte(problem[:min(len(problem), maxProblem)]))

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/mappings/function"
-	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
 	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
@@ -147,7 +147,7 @@ func (w *world) start(changes ...func(*Config)) *process {
 	p := &process{w: w, Process: w.NewProcess(30, 5)}
 	cfg := Config{
 		Name: fmt.Sprint(w.Rand.Uint64()), Log: slog.New(slog.DiscardHandler), NowMs: func() int64 { return time.Now().UnixMilli() }, Metadata: p, Store: p.lease,
-		Pages: operation.PageReader{Timeout: 10 * time.Second, Broker: func(*metadata.View, string) (pb.DataClient, error) { return p, nil }},
+		Pages: leaders.PageReader{Timeout: 10 * time.Second, Broker: func(*metadata.View, string) (pb.DataClient, error) { return p, nil }},
 		Function: func(name string) (f *function.Function) {
 			w.Do(func() {
 				if !p.lacks {

@@ -28,7 +28,7 @@ export async function loadSession(): Promise<Session | null> {
   }
 }
 
-/** Starts a session. gateway/operation/session.go explains the proof. */
+/** Starts a session. gateway/access/authn/session.go explains the proof. */
 export async function signIn(key: Key) {
   // A refusal names the region and the cluster's time, so this computer's clock may be wrong.
   const url = new URL("../api/session", location.href);

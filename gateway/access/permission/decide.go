@@ -1,0 +1,222 @@
+// Package permission decides whether a caller may use an action on a resource, and explains why.
+// A decision depends only on its Query and on the credentials file. The package does no I/O and has no clock.
+//
+// A caller's permissions come from the lists of its key or role, from its tenant, and from the policies of
+// the streams, consumers and queues that the request names.
+//   - A Deny in a resource's policy wins. But a key without lists can always
+//     delete the policy, so that nobody can lock the operator out.
+//   - A key of the cluster's account needs permission from its lists or from the policy.
+//   - A key of another account needs permission from both.
+//   - A list of streams covers their queues, channels and mappings. So does a
+//     Deny in a stream's policy, which also covers its consumers. An Allow does not.
+//   - Only a key's own actions can let it change a policy. Those for another stream do not count.
+package permission
+
+import (
+	"cmp"
+	"log/slog"
+	"net/netip"
+	"time"
+
+	"shardstream/gateway/access/credentials"
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/address"
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+)
+
+// Query has all inputs of one decision.
+type Query struct {
+	Caller     *credentials.Credential // nil if authentication is off, and for the gateway's own calls
+	Action     kinesis.Op
+	Resource   ResourceRef
+	Conditions Conditions
+	Metadata   *metadata.View
+}
+
+// Conditions has the facts of a request that policies can test.
+type Conditions struct {
+	Region string // of the request's signature; the ARN of the resource names it
+	TLS    bool
+	Source netip.Addr
+	Now    time.Time   // the cluster's time
+	Case   policy.Case // only Explain assumes the best or the worst case
+}
+
+// About returns the same caller's query about another action and resource.
+func (q Query) About(action kinesis.Op, r ResourceRef) Query {
+	q.Action, q.Resource = action, r
+	return q
+}
+
+func (q Query) clusterAccount() string { return q.Metadata.Cluster.GetAccountId() }
+
+// arns returns the ARNs of a resource in the request's region.
+func (q Query) arns(r ResourceRef) credentials.Resource {
+	return r.arns(q.Conditions.Region, q.clusterAccount())
+}
+
+// Authorizer makes decisions. It keeps parsed policies and their warnings, and is safe for concurrent use.
+type Authorizer struct {
+	credentials func() *credentials.Set // nil if authentication is off
+	log         *slog.Logger
+	policies    policyCache
+	reviews     reviews
+}
+
+// New returns an Authorizer. current returns the current credentials file, and is nil if authentication is off.
+func New(current func() *credentials.Set, log *slog.Logger) *Authorizer {
+	return &Authorizer{credentials: current, log: log, policies: policyCache{log: log}}
+}
+
+// Decide returns whether the caller may use the action on the resource, and why. Every permission check ends here.
+func (a *Authorizer) Decide(q Query) Verdict {
+	who, r, ours := q.Caller, q.Resource, q.clusterAccount()
+	if r.Session != nil { // the bearer of a token has no credential yet
+		return allowIf(r.Stream.Account == ours && a.credentials().Trusts(*r.Session), untrusted)
+	}
+	if who == nil {
+		return Verdict{reason: open}
+	}
+	switch scope := scopes[q.Action]; {
+	case scope == 0:
+		return Verdict{reason: unknownAction}
+	case scope == OnIdentity:
+		return Verdict{reason: untrusted}
+	case scope == OnCaller:
+		return Verdict{reason: open}
+	case scope == OnCluster:
+		return allowIf(who.IsUnrestricted(ours), restricted)
+	case scope == OnTenant:
+		return allowIf(a.mayAddShards(who, r.Stream.Name), otherTenant)
+	case scope == OnDeliveryRole:
+		return byLists(who.WhyPassRole(r.DeliveryRole, ours))
+	case r.Anywhere, scope == OnApplication && !who.AllowsAction(string(q.Action)):
+		return byLists(who.WhyAction(actionName(q.Action)))
+	case scope == OnApplication:
+		return byLists(who.WhyLeases(r.Application, ours))
+	case r.InList:
+		return byLists(who.Why(actionName(q.Action), q.arns(r)))
+	default:
+		return a.decideWithPolicies(q, scope)
+	}
+}
+
+// mayAddShards reports whether a caller's tenant may add shards to a stream. A tenant with a quota of streams or
+// shards must own the stream, because the quota counts only the tenant's own streams.
+func (a *Authorizer) mayAddShards(who *credentials.Credential, stream string) bool {
+	if who.Tenant == "" {
+		return true
+	}
+	tenants := &a.credentials().Tenants
+	t := tenants.ByName[who.Tenant]
+	return t == nil || !t.LimitsShards() || tenants.Owner(stream) == t
+}
+
+// decideWithPolicies is the part of Decide for the account, and for streams and their parts.
+func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
+	who, r, ours := q.Caller, q.Resource, q.clusterAccount()
+	texts := r.policyTexts(q.Metadata)
+	if who.IsFree(ours) && (texts.isEmpty() || q.Action == kinesis.DeleteResourcePolicy) {
+		return byLists(who.WhyAction("*"))
+	}
+
+	arns := q.arns(r)
+	arns.Account = scope == OnAccount
+	action := actionName(cmp.Or(r.Association, q.Action))
+	_, account := who.Principal(ours)
+	sameAccount := account == ours
+	lists := askLists(q, action, arns)
+	decision, v := a.askPolicies(q, action, arns, texts)
+
+	switch {
+	case scope == OnMapping && !lists.Allowed: // before the Deny, whose error would reveal the mapping
+		return byLists(lists)
+	case scope == OnMapping && !sameAccount:
+		return Verdict{reason: otherAccount}
+	case decision == policy.Deny:
+		v.reason = policyDenies
+	case policy.IsPolicyChange(action) && who.LacksFullName(action):
+		return Verdict{reason: notInFull, ground: lists}
+	case policy.IsPolicyChange(action) && !lists.Allowed && !who.HasActionEverywhere(action):
+		return Verdict{reason: notListed, ground: lists}
+	case sameAccount && lists.Allowed:
+		return byLists(lists)
+	case sameAccount && decision == policy.Allow && r.Association == "":
+		v.reason = policyAllows
+	case !lists.Allowed:
+		return byLists(lists)
+	case decision == policy.None:
+		v.reason = notShared
+	default:
+		v.reason, v.ground = shared, lists
+	}
+	return v
+}
+
+// askLists returns what the lists of the caller's key or role say.
+func askLists(q Query, action string, arns credentials.Resource) credentials.Ground {
+	if q.Action == kinesis.ListQueues || q.Action == kinesis.ListChannels || q.Resource.IsUnknown() {
+		// These lists filter their responses. A deleted queue or channel has no stream, and its
+		// clients must learn that it is gone. Nobody can guess a future id.
+		return q.Caller.WhyAction(action)
+	}
+	return q.Caller.Why(action, q.Resource.forLists(arns))
+}
+
+// askPolicies returns what the resource's own policy says, unless the policy of its stream denies the action.
+// The verdict names the deciding statement, and has no reason yet.
+func (a *Authorizer) askPolicies(q Query, action string, arns credentials.Resource, texts policyTexts) (policy.Decision, Verdict) {
+	if texts.isEmpty() {
+		return policy.None, Verdict{}
+	}
+	request := policyRequest(q, action, arns.ARN)
+	decision, statement := policy.None, 0
+	if texts.own != "" {
+		decision, statement = a.policies.of(texts.own).Decide(request)
+	}
+	if texts.inherited != "" {
+		request.Stream = arns.Stream
+		if d, denying := a.policies.of(texts.inherited).Decide(request); d == policy.Deny {
+			return policy.Deny, Verdict{statement: denying, inherited: true}
+		}
+	}
+	return decision, Verdict{statement: statement}
+}
+
+func policyRequest(q Query, action, arn string) policy.Request {
+	ours := q.clusterAccount()
+	user, account := q.Caller.Principal(ours)
+	request := policy.Request{
+		Principal:       user,
+		Account:         account,
+		Action:          action,
+		Resource:        arn,
+		Reads:           handsOutRecords[q.Action],
+		TLS:             q.Conditions.TLS,
+		Source:          q.Conditions.Source,
+		ResourceAccount: ours,
+		Now:             q.Conditions.Now,
+		Case:            q.Conditions.Case,
+	}
+	if q.Caller.Session != nil {
+		request.TokenIssued = q.Caller.Session.Issued
+	}
+	if q.Resource.Mapping != "" {
+		request.Mapping = address.MappingARN(q.Conditions.Region, ours, q.Resource.Mapping)
+	}
+	return request
+}
+
+// IsUnrestricted reports whether the caller's key belongs to the cluster's account and has no lists
+// and no tenant. Without authentication, every caller is unrestricted.
+func (a *Authorizer) IsUnrestricted(q Query) bool {
+	return a.Decide(q.About(Operate, ResourceRef{})).Allows()
+}
+
+// HasConditions reports whether a policy that applies to a resource has conditions.
+func (a *Authorizer) HasConditions(r ResourceRef, m *metadata.View) bool {
+	has := func(text string) bool { return text != "" && a.policies.of(text).HasConditions() }
+	texts := r.policyTexts(m)
+	return has(texts.own) || has(texts.inherited)
+}

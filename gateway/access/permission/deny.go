@@ -1,0 +1,97 @@
+package permission
+
+import (
+	"slices"
+	"strings"
+
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+)
+
+// A Deny must leave no detour: no other operation that reads the same records,
+// and no deletion that takes the policy with it.
+
+// handsOutRecords lists the operations that give records to the caller, or to a bucket of its choice.
+var handsOutRecords = map[kinesis.Op]bool{
+	kinesis.GetRecords: true, kinesis.SubscribeToShard: true,
+	kinesis.ReceiveQueueRecords: true, kinesis.ReceiveDeadLetterQueueRecords: true,
+	kinesis.CreateChannel: true, kinesis.UpdateChannel: true,
+}
+
+// creators maps each operation that deletes a resource with a policy to the operation that creates one.
+var creators = map[kinesis.Op]kinesis.Op{
+	kinesis.DeleteStream:             kinesis.CreateStream,
+	kinesis.DeregisterStreamConsumer: kinesis.RegisterStreamConsumer,
+	kinesis.DeleteQueue:              kinesis.CreateQueue,
+}
+
+// checkDeletion refuses a deletion that would end a Deny, unless the caller may delete that policy anyway.
+func (a *Authorizer) checkDeletion(q Query) *kinesis.Error {
+	holder, ends := a.endedDeny(q)
+	if !ends {
+		return nil
+	}
+	user, _ := q.Caller.Principal(q.clusterAccount())
+	return kinesis.DenyWouldEnd(user, q.Action, q.arns(q.Resource).ARN, q.arns(holder).ARN)
+}
+
+// endedDeny returns the first resource whose Deny the deletion in q would end.
+//
+// A Deny counts if it names the caller. A Deny for others counts if the caller can create the resource
+// again, and would then have given them a permission that it lacks itself. A Deny counts even if its condition
+// does not hold for this call, because the condition may hold for the next call.
+func (a *Authorizer) endedDeny(q Query) (ResourceRef, bool) {
+	user, account := q.Caller.Principal(q.clusterAccount())
+	for _, r := range q.Resource.withParts(q.Metadata) {
+		may := func(action kinesis.Op) bool { return a.Decide(q.About(action, r)).Allows() }
+		text := r.policy(q.Metadata)
+		if text == "" || may(kinesis.DeleteResourcePolicy) {
+			continue
+		}
+		d := a.policies.of(text)
+		if d.HasDenyFor(user, account) {
+			return r, true
+		}
+		wouldGrant := func(action kinesis.Op) bool {
+			return d.HasDenyOf(policy.Request{Action: actionName(action)}) && !may(action)
+		}
+		if a.couldRecreate(q, r) && slices.ContainsFunc(slices.Concat(kinesis.Actions(), mappingOps), wouldGrant) {
+			return r, true
+		}
+	}
+	return ResourceRef{}, false
+}
+
+// couldRecreate reports whether the caller of a deletion may be able to create the deleted resource again.
+func (a *Authorizer) couldRecreate(deletion Query, r ResourceRef) bool {
+	creation := deletion.About(creators[deletion.Action], ResourceRef{Stream: r.Stream})
+	creation.Conditions.Case = -deletion.Conditions.Case // here a permission counts against the caller
+	if a.Decide(creation).Allows() {
+		return true
+	}
+	// A condition that stops the creation now may let it pass later, or from another address.
+	return deletion.Action != kinesis.DeleteStream && a.HasConditions(creation.Resource, creation.Metadata)
+}
+
+// WarnOfDeliveries logs the channels and mappings that keep delivering, although the new policy of their
+// source could refuse their creation. The cluster does not know who has created them.
+func (a *Authorizer) WarnOfDeliveries(m *metadata.View, arn string, d *policy.Document) {
+	source := FromARN(m, arn)
+	denies := func(op kinesis.Op) bool { return d.HasDenyOf(policy.Request{Action: actionName(op), Reads: true}) }
+	var names []string
+	for _, r := range deliveriesOf(source.findStream(m)) {
+		read, _ := r.Reading()
+		needed := []kinesis.Op{CreateMapping, read}
+		if r.Channel != "" {
+			needed = []kinesis.Op{kinesis.CreateChannel, kinesis.AssociateStreamsWithChannel}
+		}
+		if (source.scope() == OnStream || source.holder() == r.holder()) && slices.ContainsFunc(needed, denies) {
+			names = append(names, r.label())
+		}
+	}
+	if len(names) > 0 {
+		a.log.Warn("a Deny does not stop earlier channels and mappings; delete those that the denied callers have created",
+			"resource", source.label(), "delivering", strings.Join(names, " "))
+	}
+}

@@ -1,0 +1,61 @@
+package permission
+
+import (
+	"strings"
+
+	"shardstream/gateway/access/policy"
+	"shardstream/gateway/address"
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+)
+
+// ofConsumer lists the operations whose Deny has an effect in a consumer's policy.
+var ofConsumer = map[kinesis.Op]bool{
+	kinesis.SubscribeToShard: true, kinesis.GetRecords: true, kinesis.GetShardIterator: true,
+	kinesis.DescribeStreamConsumer: true, kinesis.DeregisterStreamConsumer: true,
+	kinesis.GetResourcePolicy: true, kinesis.PutResourcePolicy: true, kinesis.DeleteResourcePolicy: true,
+	kinesis.TagResource: true, kinesis.UntagResource: true, kinesis.ListTagsForResource: true,
+}
+
+// PolicyScope returns what the policy of a stream, a consumer or a queue can be about, as far as its ARN shows that.
+func PolicyScope(arn, account string) policy.Scope {
+	s := policy.Scope{ARNs: []string{arn}}
+	for _, op := range mappingOps {
+		s.Actions = append(s.Actions, actionName(op))
+	}
+	isConsumer := strings.Contains(arn, "/consumer/")
+	for _, op := range kinesis.Actions() {
+		if scopes[op] != OnAccount && (!isConsumer || ofConsumer[op]) {
+			s.Actions = append(s.Actions, "kinesis:"+string(op))
+		}
+	}
+	if _, isQueue := address.ParseQueue(arn); !isQueue && !isConsumer {
+		s.Parts = []string{
+			arn + "/consumer/",
+			address.Queue{Account: account}.ARN(address.DefaultRegion),
+			address.ChannelARN(address.DefaultRegion, account, ""),
+			address.MappingARN(address.DefaultRegion, account, ""),
+		}
+	}
+	return s
+}
+
+// policyScope is like PolicyScope for a resource that exists. It also has the present parts of a stream.
+func (r ResourceRef) policyScope(m *metadata.View, region string) policy.Scope {
+	ours := m.Cluster.AccountId
+	s := PolicyScope(r.arns(region, ours).ARN, ours)
+	if s.Parts == nil {
+		return s
+	}
+	for _, part := range r.withParts(m)[1:] {
+		s.ARNs = append(s.ARNs, part.arns(region, ours).ARN)
+	}
+	v := r.findStream(m)
+	for _, channel := range v.Channels {
+		s.ARNs = append(s.ARNs, address.ChannelARN(region, ours, channel.Id))
+	}
+	for _, mapping := range v.Mappings {
+		s.ARNs = append(s.ARNs, address.MappingARN(region, ours, mapping.Id))
+	}
+	return s
+}

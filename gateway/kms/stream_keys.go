@@ -1,0 +1,49 @@
+package kms
+
+import (
+	"context"
+	"crypto/cipher"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// StreamKeys opens the data keys that the metadata has for streams.
+type StreamKeys struct {
+	*Keys
+	UpToDate func(context.Context) (*metadata.View, error) // returns metadata with every committed change
+}
+
+// Open returns the cipher for one of the stream's data keys. It fails with
+// Kind Corrupt if k is nil, and otherwise with the errors of Keys.Get.
+func (s StreamKeys) Open(ctx func() context.Context, m *metadata.View, v *metadata.Stream, k *pb.DataKey) (cipher.AEAD, error) {
+	if k == nil {
+		return nil, stream.Errorf(stream.Corrupt, "gateway.OpenKey", "the metadata of stream %s does not have the data key", v.Name)
+	}
+	return s.Get(ctx, DataKey{
+		KeyID: k.KeyId, Wrapped: k.Wrapped,
+		Context: Context{Cluster: metadata.OriginID(m.Cluster), Stream: v.Name},
+	})
+}
+
+// Decrypt returns a decrypted copy of a batch. If v lacks the batch's data key,
+// Decrypt checks up-to-date metadata, because another gateway may already use a
+// newer key.
+func (s StreamKeys) Decrypt(ctx context.Context, m *metadata.View, v *metadata.Stream, b stream.Batch) (stream.Batch, error) {
+	k := v.FindDataKey(b.DataKey())
+	if k == nil {
+		newer, err := s.UpToDate(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if now := newer.Stream(v.Id); now != nil {
+			k = now.FindDataKey(b.DataKey())
+		}
+	}
+	key, err := s.Open(func() context.Context { return ctx }, m, v, k)
+	if err != nil {
+		return nil, err
+	}
+	return b.Decrypt(nil, key)
+}

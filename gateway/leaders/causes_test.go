@@ -1,0 +1,34 @@
+package leaders
+
+import (
+	"strings"
+	"testing"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+func TestCausesNameNothingPrivate(t *testing.T) {
+	replicas := []*pb.Replica{
+		{Id: 1, NodeId: "private", State: pb.ReplicaState_REPLICA_STATE_CREATED},
+		{Id: 2, NodeId: "private", State: pb.ReplicaState_REPLICA_STATE_CREATED},
+		{Id: 3, NodeId: "private", State: pb.ReplicaState_REPLICA_STATE_SUSPECT},
+	}
+	offline := func(spare uint32, inSync ...uint64) string {
+		return WhyOffline(&pb.Shard{Replicas: replicas, InSync: inSync, Spare: spare})
+	}
+	for want, got := range map[string]string{
+		"are down":                   offline(0, 1, 3),
+		"Each of its in-sync copies": offline(0, 3),
+		"all but one":                offline(1, 1, 3),
+		"fewer are up":               offline(1, 1, 2, 3),
+		"recovery":                   offline(0),
+		"archive has lost":           CauseOf(stream.Errorf(stream.Unavailable, "broker", "chunks/private: %s", metadata.GiveUpCommand)),
+		"damaged":                    CauseOf(stream.Errorf(stream.Corrupt, "broker", "shards/private")),
+	} {
+		if !strings.Contains(got, want) || strings.Contains(got, "private") {
+			t.Errorf("got %q, want %q and no names", got, want)
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package token
+
+import (
+	"encoding/binary"
+	"time"
+
+	"shardstream/gateway/kinesis"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// Iterator is the content of a shard iterator. It identifies the stream by id,
+// so it never reads a new stream that reuses a deleted stream's name. Error
+// texts and authorization use Name.
+type Iterator struct {
+	Shard    stream.ShardID
+	Offset   stream.Offset // the next record to read
+	issuedMs int64
+	Name     string
+	// Mirrored is set for a mirrored shard. Release 1.0.0 does not set it, and may have taken the offset from a sequence number.
+	Mirrored bool
+}
+
+// mirroredBit is a bit of the issue time. Release 1.0.0 accepts a time in the future, and then gets a broker's refusal.
+const mirroredBit = 1 << 60
+
+const iteratorPurpose = "shard iterator"
+
+// iteratorFixed is the size in bytes of the fields before the name: stream id, shard number, offset
+// and issue time.
+const iteratorFixed = 8 + 4 + 8 + 8
+
+func (i Iterator) append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Shard.Stream))
+	dst = binary.BigEndian.AppendUint32(dst, i.Shard.Number)
+	dst = binary.BigEndian.AppendUint64(dst, uint64(i.Offset))
+	if i.Mirrored {
+		i.issuedMs |= mirroredBit
+	}
+	dst = binary.BigEndian.AppendUint64(dst, uint64(i.issuedMs))
+	return append(dst, i.Name...)
+}
+
+func parseIterator(b []byte) (i Iterator, ok bool) {
+	if len(b) <= iteratorFixed {
+		return i, false
+	}
+	return Iterator{
+		Shard:    stream.ShardID{Stream: stream.StreamID(binary.BigEndian.Uint64(b)), Number: binary.BigEndian.Uint32(b[8:])},
+		Offset:   stream.Offset(binary.BigEndian.Uint64(b[12:])),
+		issuedMs: int64(binary.BigEndian.Uint64(b[20:]) &^ mirroredBit),
+		Mirrored: binary.BigEndian.Uint64(b[20:])&mirroredBit != 0,
+		Name:     string(b[iteratorFixed:]),
+	}, true
+}
+
+// SealIterator returns the text of an iterator whose lifetime starts now.
+func (s *Sealer) SealIterator(m *metadata.View, i Iterator) (string, *kinesis.Error) {
+	i.issuedMs = s.clock.NowMs()
+	text, err := s.seal(m.Cluster.TokenKey, iteratorPurpose, i.append(make([]byte, 0, iteratorFixed+len(i.Name))))
+	if err != nil {
+		return "", s.internalFailure(err)
+	}
+	return text, nil
+}
+
+// OpenIterator decodes an iterator and refuses it if it has expired. An issue
+// time in the future is valid, because another gateway's clock may be ahead.
+func (s *Sealer) OpenIterator(m *metadata.View, text string) (Iterator, *kinesis.Error) {
+	i, failure := s.unsealIterator(m, text)
+	if failure != nil {
+		return Iterator{}, failure
+	}
+	now := s.clock.Now()
+	if issued := time.UnixMilli(i.issuedMs); now.Sub(issued) > kinesis.TokenLifetime {
+		return Iterator{}, kinesis.ExpiredIterator(issued, now)
+	}
+	return i, nil
+}
+
+// StreamOfIterator returns the stream of an iterator of any age. It returns the zero value for an invalid iterator.
+func (s *Sealer) StreamOfIterator(m *metadata.View, text string) Stream {
+	i, failure := s.unsealIterator(m, text)
+	if failure != nil {
+		return Stream{}
+	}
+	return Stream{ID: uint64(i.Shard.Stream), Name: i.Name}
+}
+
+// unsealIterator decodes an iterator without checking its age. Like AWS, it
+// accepts surrounding double quotes, which the AWS CLI tutorial produces.
+func (s *Sealer) unsealIterator(m *metadata.View, text string) (Iterator, *kinesis.Error) {
+	if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' {
+		text = text[1 : len(text)-1]
+	}
+	plain, ok, err := s.open(m.Cluster.TokenKey, iteratorPurpose, text)
+	if err != nil {
+		return Iterator{}, s.internalFailure(err)
+	}
+	i, parsed := parseIterator(plain)
+	if !ok || !parsed {
+		return Iterator{}, kinesis.InvalidIterator()
+	}
+	return i, nil
+}

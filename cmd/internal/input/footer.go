@@ -214,76 +214,6 @@ func (b *body) leaveOutRow(at Place, raw []byte, what string) {
 	b.leaveOut(at, raw, "it looks like "+what+"; --all-rows reads it as a row")
 }
 
-// The kinds of rows that are no data.
-const (
-	aRule     = "a line under the header"
-	aSubtotal = "a subtotal"
-	aTotal    = "a total"
-	aNote     = "a note"
-)
-
-// classify returns the kind of a row, or "" for data. A word alone never decides, because a customer can be called Total.
-func (b *body) classify(r *row) string {
-	if b.Table.AllRows || len(r.text) > maxFooterRow {
-		return ""
-	}
-	first, filled, hasHole := b.survey(r)
-	if first >= len(b.columns) {
-		return ""
-	}
-	label := bytes.TrimSpace(r.cell(first))
-	_, isNumber := parseAmount(label)
-	isMisplaced := !isNumber && b.columns[first].isNumeric()
-	isApart := b.isAfterRareGap() || len(b.footer) > 0
-	isShort := len(r.ends) < b.header.required
-	switch {
-	case b.rows == 0 && b.header.isInFile && len(b.columns) > 1 && (isShort || !hasHole) && isRule(r):
-		return aRule
-	case b.rows == 0 && unitsSyntax.Match(r.text):
-		b.warn(r.Place, "read as a row, although it may hold units; to leave it out, give --skip-lines %d and --columns", r.Last)
-	case isNumber:
-		if first > 0 && hasHole && b.rows > 2 && b.hasSum(r, first) {
-			b.warn(r.Place, "read as a row, although it may be a total")
-		}
-	case b.rows > 0 && mayBeTotal(label) && totalSyntax.Match(label):
-		sums, others := b.countSums(r, first+1)
-		addsUp := sums > 0 && (isApart || isMisplaced || isShort || b.rows > 1 && others == 0)
-		if addsUp && partSyntax.Match(label) {
-			return aSubtotal
-		} else if addsUp || isMisplaced && (isApart || isShort || hasHole && others > 0) {
-			return aTotal
-		}
-		b.warn(r.Place, "read as a row, although it may be a total")
-	case b.rows > 1 && len(label) > 6 && bytes.EqualFold(label[:6], []byte("total ")) && !noteSyntax().Match(label) && b.hasSum(r, first+1):
-		b.warn(r.Place, "read as a row, although it may be a total")
-	case isApart && filled > 1 && !noteSyntax().Match(label) && b.namesNumbers(r):
-		b.warn(r.Place, "read as a row, although it may be the header of another table")
-	case filled > 2 && !isShort, !isApart && !hasHole && !isMisplaced:
-	case noteSyntax().Match(label):
-		isAlone := filled == 1 || bytes.HasSuffix(label, []byte(":"))
-		if isShort || len(r.ends) > len(b.columns) && !hasHole ||
-			b.rows > 0 && (isApart && (isAlone || isMisplaced) || isAlone && isMisplaced && hasHole) {
-			return aNote
-		}
-		b.warn(r.Place, "read as a row, although it may be a note")
-	case isApart && filled == 1 && hasHole:
-		if words := len(bytes.Fields(label)); words > 1 && isMisplaced || words > 3 && isShort {
-			return aNote
-		}
-		b.warn(r.Place, "read as a row, although it may be a note")
-	}
-	return ""
-}
-
-// mayBeTotal spares most rows the regular expression.
-func mayBeTotal(label []byte) bool {
-	return len(label) > 2 && (label[0] > unicode.MaxASCII || strings.IndexByte("gstzGSTZ", label[0]) >= 0)
-}
-
-func isRule(r *row) bool {
-	return bytes.Contains(r.text, []byte("---")) && ruleSyntax.Match(r.text) && !slices.Contains(r.trimmedCells(), "-")
-}
-
 // countSums counts the numbers from the given cell on that are the sum of their column, and the others. A row with text has neither.
 func (b *body) countSums(r *row, from int) (sums, others int) {
 	for i := from; i < min(len(r.ends), len(b.columns)); i++ {
@@ -302,15 +232,4 @@ func (b *body) countSums(r *row, from int) (sums, others int) {
 func (b *body) hasSum(r *row, from int) bool {
 	sums, _ := b.countSums(r, from)
 	return sums > 0
-}
-
-// namesNumbers reports whether a row has no number, but has a new name in a column that had only numbers.
-func (b *body) namesNumbers(r *row) (found bool) {
-	for i, cell := range r.trimmedCells()[:min(len(r.ends), len(b.columns))] {
-		if valueSyntax().MatchString(cell) {
-			return false
-		}
-		found = found || b.columns[i].isNumeric() && !nullSyntax.MatchString(cell) && cell != b.header.names[i]
-	}
-	return found
 }

@@ -4,6 +4,9 @@
 // sample is ambiguous. It holds no more of a line than the record limit. After the sample, only a row that looks like a
 // footer waits for more input. A bad line becomes a Record with an error, and reading continues after it. Each line that
 // is left out gets a warning, unless it is blank.
+//
+// Ordered tables of rules find the titles above a CSV header (header_rules.go), and the totals and notes below it
+// (row_rules.go). Each rule has an example.
 package input
 
 import (

@@ -126,115 +126,6 @@ func (g grid) namesValues(i int) bool {
 	return false
 }
 
-// A verdict says whether a row below the first one is the header.
-type verdict int
-
-const (
-	no       verdict = iota
-	unlikely         // the first row stays the header, with a warning
-	maybe            // the user must choose
-	yes
-)
-
-// judge decides whether row i is the header of several columns. key is the name of a column, or empty.
-func (g grid) judge(i int, key string) verdict {
-	h, above := g[i], g[:i]
-	isPlain := func(r gridRow) bool { return len(r.filled) == 1 }
-	isNarrow := func(r gridRow) bool { return len(r.filled) < len(h.filled) }
-	isNote := func(r gridRow) bool {
-		return isPlain(r) || r.isProse && !h.isProse ||
-			len(r.filled) == 2 && strings.HasSuffix(r.filled[0], ":") && !strings.HasSuffix(r.filled[1], ":") ||
-			r.isTitle && !h.fits(r)
-	}
-	allNarrow, allNotes := above.count(isNarrow) == i, above.count(isNote) == i
-	isApart := h.afterGap && (i+1 == len(g) || !g[i+1].afterGap)
-	isSeries := len(g[0].cells) == 2 && g[0].cells[0] == "" // an index without a name, and one column
-	if !allNarrow && !allNotes && !isApart || isSeries || slices.Equal(h.filled, g[0].filled) {
-		return no
-	}
-	titles := above.count(isTitle)
-	hasTitle := titles > 0
-	if isEmptyTable := i+1 == len(g) && len(h.filled) > 1 && !h.isProse && allNotes && titles == i; !isEmptyTable && !g.startsTable(i) {
-		return no
-	}
-	isNamed := h.hasName(key) && !slices.ContainsFunc(above, func(r gridRow) bool { return r.hasName(key) })
-	isTyped := g.namesValues(i)
-	fitsFirst := h.fits(g[0])
-	mostFitFirst := 2*g[i:].count(func(r gridRow) bool { return r.fits(g[0]) }) > len(g)-i
-	switch {
-	case isNamed && (allNotes || allNarrow):
-		return yes
-	case h.hasValue():
-		if allNotes && (hasTitle && allNarrow || !mostFitFirst) {
-			return maybe
-		}
-	case allNotes && (allNarrow || !fitsFirst):
-		if isTyped || isApart && !h.isProse && i == 1 || titles == i {
-			return yes
-		} else if fitsFirst || !mostFitFirst || hasTitle {
-			return maybe
-		}
-	case allNotes && isTyped && (isApart || hasTitle):
-		return yes
-	case allNotes && (isApart || hasTitle),
-		isTyped && (allNarrow || allNotes || len(h.filled) >= len(g[0].filled)),
-		allNarrow && (isApart || !mostFitFirst):
-		return maybe
-	}
-	return no
-}
-
-// judgeSingle is judge for a table of one column, where a title has the shape of a row.
-func (g grid) judgeSingle(i int, key string) verdict {
-	switch h, first := g[i], g[0]; {
-	case first.hasName(key) || len(h.filled) > 1 || slices.ContainsFunc(g[1:i+1], gridRow.hasValue):
-	case h.hasName(key):
-		return yes
-	case h.isTitle || i+1 == len(g):
-	case first.isTitle && h.afterGap && g[:i].count(isTitle) == i:
-		return yes
-	case first.isTitle,
-		i == 1 && h.afterGap && !g[i+1].afterGap && strings.Contains(first.filled[0], " "),
-		i <= 3 && (h.afterGap || len(g.below(i)) > 1) && g.namesValues(i):
-		return maybe
-	}
-	return no
-}
-
-// weigh corrects the verdict on row i by the first row's own claim. If all rows fit the first,
-// one sign of a title is no reason to refuse the file.
-func (g grid) weigh(v verdict, i int, key string) verdict {
-	first, h := g[0], g[i]
-	isMisfit := func(r gridRow) bool { return !r.fits(first) && !r.isFooter }
-	switch {
-	case v == no && i == 1 && len(g) > 3 && g.startsTable(i) && g.namesValues(i) && !slices.Equal(h.filled, first.filled):
-		return unlikely
-	case v == no:
-		return no
-	case first.hasName(key) && !h.hasName(key) && (len(first.cells) == 1 || !slices.ContainsFunc(g, isMisfit)):
-		return unlikely
-	case v == yes || slices.ContainsFunc(g, isMisfit):
-		return v
-	}
-	isSparse := 2*len(first.filled) <= len(h.filled) || len(first.filled) < len(h.filled) && strings.HasSuffix(first.filled[0], ":")
-	if len(first.filled) > 1 && !isSparse && (!first.isProse || !first.isTitle) {
-		return unlikely
-	}
-	signs := 0 // that the first row is a title
-	for _, sign := range []bool{
-		isSparse, isSparse && len(first.cells) > 2, first.isProse, first.isTitle, noteSyntax().MatchString(first.text),
-		i > 1 && g[1].isTitle, h.afterGap, g.namesValues(i),
-	} {
-		if sign {
-			signs++
-		}
-	}
-	if signs > 1 {
-		return maybe
-	}
-	return unlikely
-}
-
 // A layout holds a sample's grid for each separator that the file can have.
 type layout []grid
 
@@ -291,17 +182,13 @@ func (l layout) isRowElsewhere(own int, line int64) bool {
 
 // betterHeader returns the first of the rows that have the best claim to be the header instead of the first row.
 func (l layout) betterHeader(key string) (header gridRow, best verdict) {
-	judge, isColumn := grid.judgeSingle, l.isCleanColumn()
-	if l.hasTable() {
-		judge = grid.judge
-	}
+	hasTable, isColumn := l.hasTable(), l.isCleanColumn()
 	for n, g := range l {
 		for i := 1; i < min(len(g), maxAbove); i++ {
-			v := judge(g, i, key)
-			if i+1 == len(g) {
-				v = max(v, g.judge(i, key))
-			}
-			if v = g.weigh(v, i, key); v == maybe && isColumn && !g[i].afterGap && !g.namesValues(i) && !slices.ContainsFunc(g[:i], isTitle) {
+			c := newCandidate(g, i, key)
+			c.judged = c.judge(hasTable)
+			v := c.weigh()
+			if v == maybe && isColumn && !g[i].afterGap && !g.namesValues(i) && !slices.ContainsFunc(g[:i], isTitle) {
 				v = unlikely // the values of the column may be lists
 			}
 			if (v > best || v == best && g[i].line < header.line) && !l.isRowElsewhere(n, g[i].line) {

@@ -140,57 +140,99 @@ func (c *PutCmd) creation() *kinesis.CreateStreamInput {
 
 // reader returns the reader that the flags describe.
 func (c *PutCmd) reader(e *cli.Env) (*input.Reader, error) {
-	in := &input.Reader{
-		Files: c.Files, Stdin: e.Stdin, Format: c.Format, Limit: sdk.MaxRecord, Stop: e.Ctx.Done(),
+	format := c.impliedFormat()
+	if err := c.checkKeyFlags(format); err != nil {
+		return nil, err
+	}
+	if err := c.checkTableFlags(format); err != nil {
+		return nil, err
+	}
+	if slices.Contains(c.Files, "") {
+		return nil, cli.Usagef("a file's name is empty")
+	}
+	keys, err := c.inputKeys()
+	if err != nil {
+		return nil, err
+	}
+	separator, err := c.cellSeparator(format)
+	if err != nil {
+		return nil, err
+	}
+	files := c.Files
+	if len(files) == 0 {
+		files = []string{"-"}
+	}
+	return &input.Reader{
+		Files: files, Stdin: e.Stdin, Format: format, Keys: keys, Limit: sdk.MaxRecord, Stop: e.Ctx.Done(),
 		Table: input.Table{
-			Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, SkipTotals: c.SkipTotals,
+			Separator: separator, Columns: c.Columns, SkipLines: c.SkipLines, AllRows: c.AllRows, SkipTotals: c.SkipTotals,
 			DecimalComma: c.DecimalComma, DecimalPoint: c.DecimalPoint,
 		},
-		Keys: input.Keys{
-			Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
-		},
+	}, nil
+}
+
+// impliedFormat returns the value of --format, or the format that a key option implies in place of lines.
+func (c *PutCmd) impliedFormat() string {
+	switch {
+	case c.Format == input.Lines && c.KeyJSON != "":
+		return input.JSON
+	case c.Format == input.Lines && c.KeyColumn != "":
+		return input.CSV
 	}
-	if len(in.Files) == 0 {
-		in.Files = []string{"-"}
-	}
-	if in.Format == input.Lines && c.KeyJSON != "" {
-		in.Format = input.JSON
-	} else if in.Format == input.Lines && c.KeyColumn != "" {
-		in.Format = input.CSV
-	}
+	return c.Format
+}
+
+func (c *PutCmd) checkKeyFlags(format string) error {
 	switch {
 	case c.KeyField < 0:
-		return nil, cli.Usagef("--key-field %d: fields are counted from 1", c.KeyField)
+		return cli.Usagef("--key-field %d: fields are counted from 1", c.KeyField)
 	case c.KeySeparator != "" && c.KeyField == 0:
-		return nil, cli.Usagef("--key-separator goes with --key-field; for CSV, use --separator")
-	case c.KeyJSON != "" && in.Format != input.JSON:
-		return nil, cli.Usagef("--key-json goes with --format json; for CSV, use --key-column")
-	case c.KeyColumn != "" && in.Format != input.CSV:
-		return nil, cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
-	case in.Format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
-		return nil, cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
-	case in.Format != input.CSV && (c.AllRows || c.SkipTotals || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
-		return nil, cli.Usagef("--all-rows, --skip-totals, --decimal-comma and --decimal-point go with --format csv")
+		return cli.Usagef("--key-separator goes with --key-field; for CSV, use --separator")
+	case c.KeyJSON != "" && format != input.JSON:
+		return cli.Usagef("--key-json goes with --format json; for CSV, use --key-column")
+	case c.KeyColumn != "" && format != input.CSV:
+		return cli.Usagef("--key-column goes with --format csv; for JSON, use --key-json")
+	}
+	return nil
+}
+
+func (c *PutCmd) checkTableFlags(format string) error {
+	switch {
+	case format != input.CSV && (c.Separator != "" || len(c.Columns) > 0 || c.SkipLines != 0):
+		return cli.Usagef("--separator, --columns and --skip-lines go with --format csv")
+	case format != input.CSV && (c.AllRows || c.SkipTotals || len(c.DecimalComma)+len(c.DecimalPoint) > 0):
+		return cli.Usagef("--all-rows, --skip-totals, --decimal-comma and --decimal-point go with --format csv")
 	case c.AllRows && c.SkipTotals:
-		return nil, cli.Usagef("--all-rows and --skip-totals contradict each other: choose one")
-	case slices.Contains(in.Files, ""):
-		return nil, cli.Usagef("a file's name is empty")
+		return cli.Usagef("--all-rows and --skip-totals contradict each other: choose one")
+	}
+	return nil
+}
+
+// inputKeys returns the source of partition keys that the key options describe.
+func (c *PutCmd) inputKeys() (input.Keys, error) {
+	keys := input.Keys{
+		Fixed: c.PartitionKey, Random: c.KeyRandom, Column: c.KeyColumn, Field: c.KeyField, Separator: c.KeySeparator, Regexp: c.KeyRegexp,
 	}
 	if c.KeyJSON != "" {
 		path, err := jsonmatch.ParsePath(c.KeyJSON)
 		if err != nil {
-			return nil, cli.Usagef("--key-json: %w", err)
+			return input.Keys{}, cli.Usagef("--key-json: %w", err)
 		}
-		in.Keys.JSON = &input.JSONKey{Path: path, Text: c.KeyJSON}
+		keys.JSON = &input.JSONKey{Path: path, Text: c.KeyJSON}
 	}
-	switch separator := cmp.Or(c.Separator, c.KeySeparator); {
-	case in.Format != input.CSV || separator == "":
+	return keys, nil
+}
+
+// cellSeparator returns the separator of CSV cells, or 0 if the flags name none.
+func (c *PutCmd) cellSeparator(format string) (byte, error) {
+	separator := cmp.Or(c.Separator, c.KeySeparator)
+	switch {
+	case format != input.CSV || separator == "":
+		return 0, nil
 	case separator == `\t` || strings.EqualFold(separator, "tab"):
-		in.Table.Separator = '\t'
+		return '\t', nil
 	case len(separator) > 1 || strings.ContainsAny(separator, "\"\r\n"):
-		return nil, cli.Usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
-	default:
-		in.Table.Separator = separator[0]
+		return 0, cli.Usagef(`separator %q: want one ASCII character that is no quote, such as ';' or '\t'`, separator)
 	}
-	return in, nil
+	return separator[0], nil
 }

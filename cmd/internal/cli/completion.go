@@ -56,64 +56,103 @@ func (c *CompleteCmd) Run(e *Env, command *kong.Context) error {
 	return nil
 }
 
-func complete(n *kong.Node, words []string) (lines []string) {
-	var awaited *kong.Flag // the next word is this flag's value
-	arguments, flagsEnded, helping := 0, false, false
+// complete returns the ways to finish the last word of a command line.
+func complete(root *kong.Node, words []string) []string {
 	last := words[len(words)-1]
-	for _, word := range words[:len(words)-1] {
+	at, ok := positionAfter(root, words[:len(words)-1])
+	switch {
+	case !ok:
+		return nil
+	case at.awaited != nil:
+		return completeValue(at.awaited.Value, last)
+	case !at.flagsEnded && strings.HasPrefix(last, "-"):
+		return completeFlag(at.command, last)
+	case !at.command.Leaf():
+		return completeCommand(at.command, last)
+	case at.helping:
+		return nil
+	}
+	return completeArgument(at.command, at.arguments, last)
+}
+
+// A linePosition describes what the finished words of a command line allow next.
+type linePosition struct {
+	command    *kong.Node
+	awaited    *kong.Flag // the next word is this flag's value
+	arguments  int        // the number of positional arguments so far
+	flagsEnded bool       // by "--"
+	helping    bool       // the command is help, whose arguments are commands
+}
+
+// positionAfter follows the finished words of a command line. ok is false if they name an unknown command.
+func positionAfter(root *kong.Node, words []string) (at linePosition, ok bool) {
+	at.command = root
+	for _, word := range words {
 		switch {
-		case awaited != nil:
-			awaited = nil
-		case !flagsEnded && word == "--":
-			flagsEnded = true
-		case !flagsEnded && strings.HasPrefix(word, "-"):
-			if f := findFlag(n, word); f != nil && !f.IsBool() {
-				awaited = f
+		case at.awaited != nil:
+			at.awaited = nil
+		case !at.flagsEnded && word == "--":
+			at.flagsEnded = true
+		case !at.flagsEnded && strings.HasPrefix(word, "-"):
+			if f := findFlag(at.command, word); f != nil && !f.IsBool() {
+				at.awaited = f
 			}
-		case n.Parent == nil && word == "help": // its arguments are commands
-			helping = true
-		case n.Leaf():
-			arguments++
+		case at.command.Parent == nil && word == "help":
+			at.helping = true
+		case at.command.Leaf():
+			at.arguments++
 		default:
-			i := slices.IndexFunc(n.Children, func(c *kong.Node) bool { return c.Name == word || slices.Contains(c.Aliases, word) })
+			children := at.command.Children
+			i := slices.IndexFunc(children, func(c *kong.Node) bool { return c.Name == word || slices.Contains(c.Aliases, word) })
 			if i < 0 {
-				return nil
+				return at, false
 			}
-			n = n.Children[i]
+			at.command = children[i]
 		}
 	}
-	isFlag := awaited == nil && !flagsEnded && strings.HasPrefix(last, "-")
-	offer := func(word, help string) {
-		if strings.HasPrefix(word, last) {
-			lines = append(lines, word+"\t"+firstSentence(help))
-		}
-	}
-	switch name, value, hasValue := strings.Cut(last, "="); {
-	case awaited != nil:
-		return completeValue(awaited.Value, last)
-	case isFlag && hasValue:
+	return at, true
+}
+
+// completeFlag completes the name of a flag, or the value in --flag=VALUE.
+func completeFlag(n *kong.Node, prefix string) (lines []string) {
+	if name, value, hasValue := strings.Cut(prefix, "="); hasValue {
 		if f := findFlag(n, name); f != nil {
 			return completeValue(f.Value, value)
 		}
-	case isFlag:
-		for _, f := range slices.Concat(n.AllFlags(true)...) {
-			offer("--"+f.Name, f.Help)
-			if f.Tag.Negatable != "" {
-				offer("--no-"+f.Name, "The opposite of --"+f.Name)
-			}
-		}
-	case !n.Leaf():
-		for _, c := range visibleCommands(n) {
-			offer(c.Name, c.Help)
-		}
-	case !helping:
-		for i, p := range n.Positional {
-			if i == arguments || i < arguments && p.IsCumulative() {
-				return completeValue(p, last)
-			}
+		return nil
+	}
+	for _, f := range slices.Concat(n.AllFlags(true)...) {
+		lines = appendOffer(lines, prefix, "--"+f.Name, f.Help)
+		if f.Tag.Negatable != "" {
+			lines = appendOffer(lines, prefix, "--no-"+f.Name, "The opposite of --"+f.Name)
 		}
 	}
 	return lines
+}
+
+func completeCommand(n *kong.Node, prefix string) (lines []string) {
+	for _, c := range visibleCommands(n) {
+		lines = appendOffer(lines, prefix, c.Name, c.Help)
+	}
+	return lines
+}
+
+// completeArgument completes the positional argument with the given index.
+func completeArgument(n *kong.Node, index int, prefix string) []string {
+	for i, p := range n.Positional {
+		if i == index || i < index && p.IsCumulative() {
+			return completeValue(p, prefix)
+		}
+	}
+	return nil
+}
+
+// appendOffer appends the line for a word if the word starts with prefix.
+func appendOffer(lines []string, prefix, word, help string) []string {
+	if !strings.HasPrefix(word, prefix) {
+		return lines
+	}
+	return append(lines, word+"\t"+firstSentence(help))
 }
 
 func findFlag(n *kong.Node, word string) *kong.Flag {

@@ -10,7 +10,6 @@ import (
 	"os/user"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"shardstream/admin"
@@ -331,118 +330,6 @@ func checkNotAhead(v *health.View, node string) error {
 	}
 	if ahead {
 		return fmt.Errorf("broker %s has acknowledged records that a leader lacks: see 'shardstream cluster status'", node)
-	}
-	return nil
-}
-
-const mayLag = "With --acknowledge two, one in-sync copy alone may lack the last acknowledged records, usually those of less than a second."
-
-func printLosses(w io.Writer, report *clusterRecovery) error {
-	if len(report.Shards) == 0 {
-		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
-		return err
-	}
-	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
-		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. "+
-			"Only if the disks are lost for good, run: %s\n",
-			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
-		return err
-	}
-	complete, alone, newest := 0, 0, ""
-	var unrestored []string
-	for _, l := range report.Shards {
-		if len(l.Copies) > 0 {
-			newest = max(newest, l.Copies[0].Last)
-		}
-		if l.Complete() {
-			complete++
-			continue
-		}
-		if l.WasInSync() {
-			alone++
-			continue
-		}
-		fmt.Fprintf(w, "%s is offline", l.Title)
-		switch {
-		case len(l.Waits) > 0 && l.MayLag:
-			fmt.Fprintf(w, " and can't be recovered yet: the newest records may be only on broker %s, which is down. Start it. "+
-				"If its disk is lost for good, use --gone %s\n",
-				strings.Join(l.Waits, " or on broker "), strings.Join(l.Waits, " --gone "))
-		case len(l.Waits) > 0:
-			fmt.Fprintf(w, " and can't be recovered yet: every record is on broker %s, which is down. Start it. "+
-				"If its disk is lost for good, use --gone %s\n",
-				strings.Join(l.Waits, " and on broker "), strings.Join(l.Waits, " --gone "))
-		case len(l.Copies) == 0:
-			fmt.Fprintf(w, ", and no broker that answers has a copy of it; the metadata knows of %s\n", text.Plural(l.Most, "record"))
-			fmt.Fprintln(w, "  It can only continue with an empty copy. A running broker gets one when the shard's other brokers have been "+
-				"down for --replace-after\n"+
-				"  (default: 10 minutes), or at once if a broker whose disk is lost starts with a new disk. Then run this command again.")
-		case l.EndKnown:
-			fmt.Fprintf(w, ": the best copy certainly lacks %s, and at most %s\n", text.Plural(l.Known, "record"), text.Plural(l.Most, "record"))
-		case l.Most == 0:
-			fmt.Fprintln(w, ": the best copy has all records that can be counted; the shard's end is unknown")
-		default:
-			fmt.Fprintf(w, ": the best copy certainly lacks %s, and up to %s of those that can be counted; the shard's end is unknown\n",
-				text.Plural(l.Known, "record"), text.Count(l.Most))
-		}
-		table := cli.NewTable(w)
-		for i, c := range l.Copies {
-			mark := ""
-			if i == 0 && len(l.Waits) == 0 {
-				mark = "best:"
-			}
-			fmt.Fprintf(table, "  %s\tbroker %s\t%s\toffsets %d to %d\thigh watermark %d\tepoch %d\tlast record %s\t%s damaged\tlacks %s\n",
-				mark, c.Node, cmp.Or(c.State, "removed before"), c.Start, c.End, c.HW, c.LastEpoch, cmp.Or(c.Last, "?"),
-				text.Count(c.DamagedRecords()), text.Count(c.Lacks))
-		}
-		if err := table.Flush(); err != nil {
-			return err
-		}
-		if l.MayLag && l.Recoverable() {
-			fmt.Fprintln(w, "  "+mayLag)
-		}
-		if l.SomeExpired {
-			fmt.Fprintln(w, "  Some of these records may have expired already.")
-		}
-		if l.Unrestored != "" && !slices.Contains(unrestored, l.Unrestored) {
-			unrestored = append(unrestored, l.Unrestored)
-		}
-		if l.Refounded && l.Recoverable() && !l.Copies[0].WasInSync && !l.EndKnown {
-			fmt.Fprintln(w, "  The best copy was not in sync. Only the lost disks had the records after its end, so they can't be counted.")
-		}
-		if l.Queue != "" || l.Stream == metadata.LeaseLedger {
-			fmt.Fprintln(w, "  "+ledgerLoss(l.Stream))
-		} else if l.ReadOnly() {
-			fmt.Fprintln(w, "  Other brokers can't copy a damaged range: this shard will serve reads, but accept no puts. Split it, "+
-				"or merge it with a neighbour: the new shards accept puts at once.")
-		}
-	}
-	if complete > 0 {
-		fmt.Fprintf(w, "%s of %s have a copy that was in sync, as far as the surviving disks know.\n",
-			text.Count(complete), text.Plural(len(report.Shards), "shard"))
-	}
-	if alone > 0 {
-		fmt.Fprintf(w, "%s of %s have only one copy that was in sync.\n%s\n", text.Count(alone), text.Plural(len(report.Shards), "shard"), mayLag)
-	}
-	if report.Shards[0].Refounded {
-		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, "+
-			"THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", cli.Dash(newest))
-		return err
-	}
-	if len(report.Silent) > 0 {
-		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n",
-			strings.Join(report.Silent, ", "))
-	}
-	if len(report.Reading) > 0 {
-		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
-	}
-	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
-		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. "+
-			"Records that only lost disks had can't be counted.")
-	}
-	for _, node := range unrestored {
-		fmt.Fprintf(w, "Broker %s lacks its share of the restore. THE BACKUP HAS THESE RECORDS: %s\n",
-			node, health.RestoreAgain(node, report.cluster))
 	}
 	return nil
 }

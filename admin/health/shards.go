@@ -40,118 +40,195 @@ func (g *group) String() string {
 	return s
 }
 
+// shardProblems holds the groups of shards for each problem.
+type shardProblems struct {
+	unfinished      groups // offline since the cluster's recovery; by remedy
+	offline         groups // by the brokers that could lead
+	alone           groups // offline until a second copy is back; by remedy
+	lost            groups // offline without an intact copy; by the in-sync brokers
+	waiting         groups // too few in-sync replicas are up; by the brokers to start
+	stalled         groups // the leader keeps clients waiting; by remedy
+	stranded        groups // the only copy lacks records, so no follower can copy it; by remedy
+	leaderSilent    groups // by the unresponsive leader
+	underReplicated groups // by remedy
+
+	irreplaceable map[string]bool // unresponsive leaders of a shard that no other broker can take over
+}
+
+func newShardProblems() *shardProblems {
+	return &shardProblems{
+		unfinished: groups{}, offline: groups{}, alone: groups{}, lost: groups{},
+		waiting: groups{}, stalled: groups{}, stranded: groups{}, leaderSilent: groups{}, underReplicated: groups{},
+		irreplaceable: make(map[string]bool),
+	}
+}
+
 // shards reports the problems of shards, grouped by remedy, so that a dead node with ten thousand
 // shards does not cause ten thousand lines.
 func (x *examiner) shards() {
-	offline, waiting, lost, stranded, under, leaderSilent, unfinished := groups{}, groups{}, groups{}, groups{}, groups{}, groups{}, groups{}
-	irreplaceable := make(map[string]bool) // silent leaders of a shard that no other broker can take over
-	alone, leaders := groups{}, x.v.Leaders()
-	stalled, stalls := groups{}, x.stalls()
+	problems := x.collectShardProblems()
+	x.reportOfflineShards(problems)
+	x.reportBlockedPuts(problems)
+	x.reportUnresponsiveLeaders(problems)
+	x.reportUnderReplication(problems)
+}
+
+// collectShardProblems examines each shard, and counts it in the report.
+func (x *examiner) collectShardProblems() *shardProblems {
+	problems := newShardProblems()
+	leaders, stalls := x.v.Leaders(), x.stalls()
 	for _, name := range x.v.Meta.AllNames() {
 		s := x.v.Meta.StreamByName(name)
+		if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
+			continue
+		}
 		for _, shard := range s.Shards {
 			isOffline := metadata.IsOffline(shard)
-			if s.Status == pb.StreamStatus_STREAM_STATUS_DELETING || !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
+			if !isOffline && (len(shard.Replicas) == 0 || !metadata.IsListed(shard)) {
 				continue
 			}
-			if x.h.Shards.Total++; isOffline {
+			x.h.Shards.Total++
+			if isOffline {
 				x.h.Shards.Offline++
 			}
-			name := x.v.shardTitle(shard)
-			p, leader, live := x.placeOf(shard), metadata.LeaderNode(shard), metadata.LiveInSync(shard, x.live)
+			title := x.v.shardTitle(shard)
 			switch {
 			case metadata.AwaitsCopy(shard):
-				unfinished.add("finish the recovery: "+RecoverCommand(absentBrokers(x.v, nil)), name)
-				continue
+				problems.unfinished.add("finish the recovery: "+RecoverCommand(absentBrokers(x.v, nil)), title)
 			case !metadata.IsFormed(shard): // a recovery has opened the shard
-				unfinished.add("start a second broker, with an empty data directory if its disk is lost", name)
-				continue
+				problems.unfinished.add("start a second broker, with an empty data directory if its disk is lost", title)
 			case lacksShare(shard): // see shares
-				continue
-			case isOffline && len(p.electable) == 0:
-				lost.add(strings.Join(p.inSync, ", "), name)
-			case isOffline && shard.Spare > 0:
-				alone.add(x.secondCopy(shard, p.electable), name)
-			case isOffline:
-				offline.add(strings.Join(p.electable, ", "), name)
-			case !x.answers[leader]:
-				leaderSilent.add(leader, name)
-				irreplaceable[leader] = irreplaceable[leader] || live <= int(shard.Spare)
-			}
-			if metadata.Stranded(shard) {
-				x.h.Shards.BelowMinInSync++
-				do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
-				if metadata.IsLedger(s.Stream) {
-					do = "start or add a broker: calls continue once the ledger has a second replica"
-				}
-				stranded.add(do, name)
-			} else if leader != "" && live < int(shard.MinInSync) {
-				x.h.Shards.BelowMinInSync++
-				waiting.add(someOf(min(int(shard.MinInSync)-live, len(p.silent)), p.silent), name)
-			} else if r := stalls[shard.Leader]; r != nil && r.Epoch == shard.Epoch {
-				stalled.add(x.stallRemedy(shard, r), name)
-			}
-			if metadata.IsUnderReplicated(shard, x.live) {
-				x.h.Shards.UnderReplicated++
-				do := cmp.Or(x.obstacle(shard, leaders[shard.Leader]), "nothing: the cluster repairs it by itself, see who is catching up")
-				if len(p.electable) > 0 && (!isOffline || len(p.electable) > int(shard.Spare)) { // otherwise there is nothing to copy from
-					under.add(do, name)
-				}
+			default:
+				examined := examinedShard{shard: shard, stream: s.Stream, title: title, place: x.placeOf(shard)}
+				x.checkShardLeader(problems, examined)
+				x.checkShardPuts(problems, examined, stalls[shard.Leader])
+				x.checkShardReplication(problems, examined, leaders[shard.Leader])
 			}
 		}
 	}
-	for _, do := range sortedKeys(unfinished) {
-		t := unfinished[do]
+	return problems
+}
+
+// An examinedShard holds what each check of a shard needs.
+type examinedShard struct {
+	shard  *pb.Shard
+	stream *pb.Stream
+	title  string
+	place  shardPlace
+}
+
+// checkShardLeader notes a shard that is offline, or whose leader is unresponsive.
+func (x *examiner) checkShardLeader(problems *shardProblems, e examinedShard) {
+	isOffline, leader := metadata.IsOffline(e.shard), metadata.LeaderNode(e.shard)
+	switch {
+	case isOffline && len(e.place.electable) == 0:
+		problems.lost.add(strings.Join(e.place.inSync, ", "), e.title)
+	case isOffline && e.shard.Spare > 0:
+		problems.alone.add(x.secondCopy(e.shard, e.place.electable), e.title)
+	case isOffline:
+		problems.offline.add(strings.Join(e.place.electable, ", "), e.title)
+	case !x.answers[leader]:
+		problems.leaderSilent.add(leader, e.title)
+		if metadata.LiveInSync(e.shard, x.live) <= int(e.shard.Spare) {
+			problems.irreplaceable[leader] = true
+		}
+	}
+}
+
+// checkShardPuts notes a shard whose puts wait or fail. stall is its leader's report of a stall, or nil.
+func (x *examiner) checkShardPuts(problems *shardProblems, e examinedShard, stall *pb.ReplicaStatus) {
+	missing := int(e.shard.MinInSync) - metadata.LiveInSync(e.shard, x.live)
+	switch {
+	case metadata.Stranded(e.shard):
+		x.h.Shards.BelowMinInSync++
+		do := "split each of them, or merge it with a neighbour: the new shards accept puts at once"
+		if metadata.IsLedger(e.stream) {
+			do = "start or add a broker: calls continue once the ledger has a second replica"
+		}
+		problems.stranded.add(do, e.title)
+	case metadata.LeaderNode(e.shard) != "" && missing > 0:
+		x.h.Shards.BelowMinInSync++
+		problems.waiting.add(someOf(min(missing, len(e.place.silent)), e.place.silent), e.title)
+	case stall != nil && stall.Epoch == e.shard.Epoch:
+		problems.stalled.add(x.stallRemedy(e.shard, stall), e.title)
+	}
+}
+
+// checkShardReplication notes an under-replicated shard. leader is its leader's report, or nil.
+func (x *examiner) checkShardReplication(problems *shardProblems, e examinedShard, leader *pb.ReplicaStatus) {
+	if !metadata.IsUnderReplicated(e.shard, x.live) {
+		return
+	}
+	x.h.Shards.UnderReplicated++
+	do := cmp.Or(x.obstacle(e.shard, leader), "nothing: the cluster repairs it by itself, see who is catching up")
+	sources := len(e.place.electable)
+	if sources > 0 && (!metadata.IsOffline(e.shard) || sources > int(e.shard.Spare)) { // otherwise there is nothing to copy from
+		problems.underReplicated.add(do, e.title)
+	}
+}
+
+func (x *examiner) reportOfflineShards(problems *shardProblems) {
+	for _, do := range sortedKeys(problems.unfinished) {
+		t := problems.unfinished[do]
 		x.find(Critical, do, "%s %s offline since the cluster's recovery: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
-	for _, key := range sortedKeys(offline) {
-		t := offline[key]
+	for _, key := range sortedKeys(problems.offline) {
+		t := problems.offline[key]
 		do := "start any of these brokers, whose disks have all of its records: " + key
 		if !strings.Contains(key, ",") {
 			do = "start broker " + key + ": only its disk has all of its records"
 		}
 		x.find(Critical, do, "%s %s offline, puts and reads of %s fail: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), choose(t.count, "it", "them"), t)
 	}
-	for _, do := range sortedKeys(alone) {
-		t := alone[do]
+	for _, do := range sortedKeys(problems.alone) {
+		t := problems.alone[do]
 		x.find(Critical, do, "%s %s offline, because with --acknowledge two, one copy alone may lack acknowledged records: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
-	for _, key := range sortedKeys(lost) {
-		t := lost[key]
+	for _, key := range sortedKeys(problems.lost) {
+		t := problems.lost[key]
 		x.find(Critical, "bring back the disks of "+key+", or see what can be saved with: shardstream cluster recover",
 			"%s %s offline, and no copy is sound: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
-	for _, key := range sortedKeys(waiting) {
-		t := waiting[key]
+}
+
+func (x *examiner) reportBlockedPuts(problems *shardProblems) {
+	for _, key := range sortedKeys(problems.waiting) {
+		t := problems.waiting[key]
 		do := "start " + key
 		if key == "" {
 			do = "add a broker, or wait until a replica has caught up"
 		}
 		x.find(Critical, do, "puts to %s wait, because too few of the in-sync replicas are up: %s", text.Plural(t.count, "shard"), t)
 	}
-	for _, do := range sortedKeys(stalled) {
-		t := stalled[do]
+	for _, do := range sortedKeys(problems.stalled) {
+		t := problems.stalled[do]
 		x.find(Critical, do, "puts to %s wait, and reads may too, although the leader runs: %s", text.Plural(t.count, "shard"), t)
 	}
-	for _, do := range sortedKeys(stranded) {
-		t := stranded[do]
+	for _, do := range sortedKeys(problems.stranded) {
+		t := problems.stranded[do]
 		x.find(Critical, do,
 			"%s %s no puts, because only one broker has the records, and others can't copy a shard with records missing: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "accepts", "accept"), t)
 	}
-	for _, key := range sortedKeys(leaderSilent) {
-		t := leaderSilent[key]
+}
+
+func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
+	for _, key := range sortedKeys(problems.leaderSilent) {
+		t := problems.leaderSilent[key]
 		do := "wait some seconds: another broker takes over"
 		if x.noMajority {
 			do = "start voters until the metadata has a majority, or start broker " + key
-		} else if irreplaceable[key] {
+		} else if problems.irreplaceable[key] {
 			do = "start broker " + key
 		}
 		x.find(Critical, do, "the leader of %s, broker %s, does not answer: %s", text.Plural(t.count, "shard"), key, t)
 	}
-	for _, do := range sortedKeys(under) {
-		t := under[do]
+}
+
+func (x *examiner) reportUnderReplication(problems *shardProblems) {
+	for _, do := range sortedKeys(problems.underReplicated) {
+		t := problems.underReplicated[do]
 		x.find(Warning, do, "%s %s fewer in-sync replicas than wanted: %s", text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
 }

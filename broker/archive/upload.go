@@ -75,75 +75,149 @@ func (a *Archive) round(ctx context.Context, leading func() []Shard) (more bool,
 		return false, nil
 	}
 	unusable := a.join(ctx)
-	id := a.control.Meta.State().Cluster().GetArchive().GetId()
+	archiveID := a.control.Meta.State().Cluster().GetArchive().GetId()
 	jobs, lacking := a.jobs(leading())
-	parallel.Each(jobs, workers, func(_ int, j *job) {
-		if ctx.Err() == nil {
-			j.err = a.findOldest(j)
-		}
-	})
-	due := slices.ContainsFunc(jobs, func(j *job) bool { return lacking[j.id] == "" && j.lack == nil && a.isDue(j) && !j.onlyWaits() })
+	a.findOldestRecords(ctx, jobs)
+	due := a.isAnyUploadDue(jobs, lacking)
 	if unusable == nil {
 		unusable = a.vouch(ctx, due)
 	}
 	if unusable == nil {
 		a.doubt.Store(nil)
+		a.uploadChunks(ctx, jobs, lacking, due)
+		a.expireChunks(ctx, jobs, lacking)
 	} else {
 		a.doubt.Store(&failure{err: unusable})
 	}
-	until := time.Now().Add(uploadTime)
-	parallel.Each(jobs, workers, func(_ int, j *job) {
-		if ctx.Err() == nil && j.err == nil && unusable == nil && lacking[j.id] == "" {
-			j.err = a.work(ctx, j, due, until)
-		}
-	})
-	until = time.Now().Add(expireTime)
-	parallel.Each(jobs, workers, func(_ int, j *job) {
-		if ctx.Err() == nil && unusable == nil && lacking[j.id] == "" {
-			j.err = cmp.Or(j.err, a.expire(ctx, j, until), a.measure(ctx, j, until))
-		}
-	})
-	var changes []*pb.ArchiveChange
-	var dueMs int64
-	for _, j := range jobs {
-		if due := j.oldestMs + a.quiet().Milliseconds(); j.oldestMs != 0 && (dueMs == 0 || due < dueMs) {
-			dueMs = due
-		}
-		if node := lacking[j.id]; node != "" && j.oldestMs != 0 {
-			j.err = fmt.Errorf("broker %s has a replica, but no access to the archive: give all brokers the same --archive", node)
-		}
-		if j.err != nil && stream.KindOf(j.err) != stream.NotLeader && !isPostponed(j.err) {
-			err = fmt.Errorf("can't archive %s: %w", a.title(j.id), j.err)
-		}
-		if j.oldestMs == 0 || a.usable() != nil { // without the marker, it may have gone to another bucket
-			j.forgetUpload()
-		}
-		if more = more || j.more; j.change != nil {
-			changes = append(changes, j.change)
-		}
-	}
-	a.dueMs.Store(dueMs)
-	if unusable == nil && len(changes) > 0 {
-		// The bucket may have been emptied, unmounted or replaced during the uploads.
-		if unusable = a.join(ctx); unusable == nil {
-			unusable = a.findOwnStamp(ctx)
-		}
-	}
+	jobErr := a.lastJobError(jobs, lacking)
+	a.forgetStaleUploads(jobs)
+	a.dueMs.Store(a.nextDueMs(jobs))
 	if unusable != nil {
 		return false, unusable
 	}
-	for some := range slices.Chunk(changes, changesAtOnce) {
-		c := &pb.ArchiveShards{NodeId: a.control.Node, Incarnation: a.incarnation, ArchiveId: id, Changes: some}
-		if failed := a.propose(ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: c}}); failed != nil {
-			more, err = false, failed
+
+	changes := changesOf(jobs)
+	if len(changes) > 0 {
+		if err := a.recheckBucket(ctx); err != nil {
+			return false, err
 		}
 	}
+	commitErr := a.commitChanges(ctx, archiveID, changes)
+	a.trimLogs(ctx, jobs, lacking) // also after a failed commit, because trim reads the archived end from the metadata
+	if commitErr != nil {
+		return false, commitErr
+	}
+	more = slices.ContainsFunc(jobs, func(j *job) bool { return j.more })
+	return more, jobErr
+}
+
+// findOldestRecords finds each shard's first record to upload.
+func (a *Archive) findOldestRecords(ctx context.Context, jobs []*job) {
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil {
+			j.err = a.findOldest(j)
+		}
+	})
+}
+
+// isAnyUploadDue reports whether the round has a chunk to upload, and therefore needs a new stamp.
+func (a *Archive) isAnyUploadDue(jobs []*job, lacking map[stream.ShardID]string) bool {
+	return slices.ContainsFunc(jobs, func(j *job) bool {
+		return lacking[j.id] == "" && j.lack == nil && a.isDue(j) && !j.onlyWaits()
+	})
+}
+
+// uploadChunks verifies the shards' archives and uploads their due chunks. See work for stamped.
+func (a *Archive) uploadChunks(ctx context.Context, jobs []*job, lacking map[stream.ShardID]string, stamped bool) {
+	until := time.Now().Add(uploadTime)
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil && j.err == nil && lacking[j.id] == "" {
+			j.err = a.work(ctx, j, stamped, until)
+		}
+	})
+}
+
+// expireChunks adds the expired chunks and the archive's size to each shard's change, even if its upload has failed.
+func (a *Archive) expireChunks(ctx context.Context, jobs []*job, lacking map[stream.ShardID]string) {
+	until := time.Now().Add(expireTime)
+	parallel.Each(jobs, workers, func(_ int, j *job) {
+		if ctx.Err() == nil && lacking[j.id] == "" {
+			expireErr := a.expire(ctx, j, until)
+			measureErr := a.measure(ctx, j, until)
+			j.err = cmp.Or(j.err, expireErr, measureErr)
+		}
+	})
+}
+
+// lastJobError returns the last of the shards' errors that an operator must know of, or nil.
+func (a *Archive) lastJobError(jobs []*job, lacking map[stream.ShardID]string) (last error) {
+	for _, j := range jobs {
+		err := j.err
+		if node := lacking[j.id]; node != "" && j.oldestMs != 0 {
+			err = fmt.Errorf("broker %s has a replica, but no access to the archive: give all brokers the same --archive", node)
+		}
+		if err != nil && stream.KindOf(err) != stream.NotLeader && !isPostponed(err) {
+			last = fmt.Errorf("can't archive %s: %w", a.title(j.id), err)
+		}
+	}
+	return last
+}
+
+// forgetStaleUploads drops the unfinished uploads that no later round may commit.
+func (a *Archive) forgetStaleUploads(jobs []*job) {
+	for _, j := range jobs {
+		if j.oldestMs == 0 || a.usable() != nil { // without the marker, the upload may have gone to another bucket
+			j.forgetUpload()
+		}
+	}
+}
+
+// nextDueMs returns the earliest time at which an incomplete chunk is due, or 0 if no record waits.
+func (a *Archive) nextDueMs(jobs []*job) (earliest int64) {
+	for _, j := range jobs {
+		dueMs := j.oldestMs + a.quiet().Milliseconds()
+		if j.oldestMs != 0 && (earliest == 0 || dueMs < earliest) {
+			earliest = dueMs
+		}
+	}
+	return earliest
+}
+
+func changesOf(jobs []*job) (changes []*pb.ArchiveChange) {
+	for _, j := range jobs {
+		if j.change != nil {
+			changes = append(changes, j.change)
+		}
+	}
+	return changes
+}
+
+// recheckBucket returns an error if the bucket was emptied, unmounted or replaced during the uploads.
+func (a *Archive) recheckBucket(ctx context.Context) error {
+	if err := a.join(ctx); err != nil {
+		return err
+	}
+	return a.findOwnStamp(ctx)
+}
+
+// commitChanges proposes the changes to the metadata. It continues after a failed command, and returns the last error.
+func (a *Archive) commitChanges(ctx context.Context, archiveID string, changes []*pb.ArchiveChange) (last error) {
+	for some := range slices.Chunk(changes, changesAtOnce) {
+		c := &pb.ArchiveShards{NodeId: a.control.Node, Incarnation: a.incarnation, ArchiveId: archiveID, Changes: some}
+		if err := a.propose(ctx, &pb.Command{Op: &pb.Command_ArchiveShards{ArchiveShards: c}}); err != nil {
+			last = err
+		}
+	}
+	return last
+}
+
+// trimLogs trims the shards whose archive is verified, and whose replicas all have access to it (T1).
+func (a *Archive) trimLogs(ctx context.Context, jobs []*job, lacking map[stream.ShardID]string) {
 	for _, j := range jobs {
 		if lacking[j.id] == "" && j.verified && ctx.Err() == nil {
 			a.trim(j)
 		}
 	}
-	return more, err
 }
 
 // jobs returns the work on the shards. For each shard that has a replica on a broker without access

@@ -99,69 +99,74 @@ func (s *State) AllWillHave(c *pb.Command, level uint32) bool {
 // is Stale and not Unavailable, because callers would wait after Unavailable, and an update
 // takes too long for that.
 func (s *State) CheckFeature(c *pb.Command) error {
-	newer, level := false, uint32(FeatureOnDemand)
-	switch op := c.GetOp().(type) {
-	case *pb.Command_Reshard:
-		newer = op.Reshard.GetOnDemand()
-	case *pb.Command_AddTags:
-		newer = op.AddTags.GetConsumer() != nil
-	case *pb.Command_RemoveTags:
-		newer = op.RemoveTags.GetConsumer() != nil
-	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
-		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
-		newer = true
-	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
-		newer, level = true, FeatureRecovery
-	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
-		newer, level = true, FeatureChannels
-	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards, *pb.Command_SetGrouping,
-		*pb.Command_PutMapping:
-		newer, level = true, FeatureCopies
-	case *pb.Command_AlterInSync:
-		newer, level = slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Spare > 0 || c.Resign }), FeatureCopies
-		if slices.ContainsFunc(op.AlterInSync.GetChanges(), func(c *pb.InSyncChange) bool { return c.Successor != 0 || c.Retire != nil }) {
-			newer, level = true, FeatureVerdicts
-		}
-	case *pb.Command_KeepCopy, *pb.Command_ReleaseCopy:
-		newer, level = true, FeatureVerdicts
-	case *pb.Command_SetCompression:
-		newer, level = true, FeatureCompression
-	case *pb.Command_TrimStream, *pb.Command_SetMaxSize:
-		newer, level = true, FeatureDiskSpace
-	case *pb.Command_SetQuotas:
-		newer, level = true, FeatureQuotas
-	case *pb.Command_FinishUpgrade:
-		newer, level = true, OldestHeldLevel
-		if op.FinishUpgrade.GetLevel() > FeatureLevel { // no broker could start afterwards
-			level = op.FinishUpgrade.GetLevel()
-		}
-	}
-	if u := c.GetUpdateStream(); c.GetCreateStream().GetNewQueue() != nil || u.GetSetQueue() != nil || u.GetSetMode().GetWithQueues() {
-		newer, level = true, FeatureQueues
-	}
-	if _, sets := c.GetUpdateStream().GetChange().(*pb.UpdateStream_AutoDistribution); sets || c.GetCreateStream().GetAutoDistribution() {
-		newer, level = true, FeatureQueues
-	}
-	if c.GetCreateStream().GetLeaseStore() {
-		newer, level = true, FeatureLeases
-	}
-	if c.GetCreateChannel() != nil || c.GetChangeChannel() != nil || c.GetAddTags().GetChannelId() != "" || c.GetRemoveTags().GetChannelId() != "" {
-		newer, level = true, FeatureChannels
-	}
-	if r := c.GetReshard(); isForMirror(r) || len(r.GetChildren())+len(r.GetSourceEnds()) > 0 ||
-		c.GetCreateStream().GetNewMirror() != nil || c.GetFollowSource() != nil {
-		newer, level = true, FeatureMirrors
-	}
-	if c.GetNoteBackup().GetOutcome().GetFeatureLevel() != 0 {
-		newer, level = true, FeatureBackupLevels
-	}
-	if len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0 {
-		newer, level = true, FeatureDiskSpace
-	}
-	if !newer || s.AllHave(level) {
+	level := max(levelOfOp(c), levelOfFields(c))
+	if level == 0 || s.AllHave(level) {
 		return nil
 	}
 	return stream.Errorf(stream.Stale, "broker.propose", "%s is not possible %s", CommandName(c), UntilUpdated)
+}
+
+// levelOfOp returns the feature level that a command needs because of its type, or 0.
+func levelOfOp(c *pb.Command) uint32 {
+	switch op := c.GetOp().(type) {
+	case *pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_AdvanceConsumers, *pb.Command_SetPolicy,
+		*pb.Command_UpdateStream, *pb.Command_EndUpdate, *pb.Command_SetCommitment, *pb.Command_NoteDemand:
+		return FeatureOnDemand
+	case *pb.Command_SetQuotas:
+		return FeatureQuotas
+	case *pb.Command_EnterMaintenance, *pb.Command_LeaveMaintenance, *pb.Command_ProtectStream, *pb.Command_UndeleteStream, *pb.Command_PurgeStream:
+		return FeatureRecovery
+	case *pb.Command_JoinArchive, *pb.Command_ArchiveShards:
+		return FeatureChannels
+	case *pb.Command_NoteBackup, *pb.Command_StampArchive, *pb.Command_GiveUpChunks, *pb.Command_ForgetShards, *pb.Command_SetGrouping,
+		*pb.Command_PutMapping:
+		return FeatureCopies
+	case *pb.Command_KeepCopy, *pb.Command_ReleaseCopy:
+		return FeatureVerdicts
+	case *pb.Command_SetCompression:
+		return FeatureCompression
+	case *pb.Command_TrimStream, *pb.Command_SetMaxSize:
+		return FeatureDiskSpace
+	case *pb.Command_FinishUpgrade:
+		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
+			return level
+		}
+		return OldestHeldLevel
+	}
+	return 0
+}
+
+// levelOfFields returns the highest feature level that a command needs because of the fields that it sets, or 0.
+// The cases are ordered from the highest level to the lowest.
+func levelOfFields(c *pb.Command) uint32 {
+	create, update, reshard := c.GetCreateStream(), c.GetUpdateStream(), c.GetReshard()
+	addTags, removeTags := c.GetAddTags(), c.GetRemoveTags()
+	inSyncChanges := c.GetAlterInSync().GetChanges()
+	_, setsDistribution := update.GetChange().(*pb.UpdateStream_AutoDistribution)
+	switch {
+	case len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0:
+		return FeatureDiskSpace
+	case c.GetNoteBackup().GetOutcome().GetFeatureLevel() != 0:
+		return FeatureBackupLevels
+	case isForMirror(reshard), len(reshard.GetChildren())+len(reshard.GetSourceEnds()) > 0,
+		create.GetNewMirror() != nil, c.GetFollowSource() != nil:
+		return FeatureMirrors
+	case slices.ContainsFunc(inSyncChanges, func(c *pb.InSyncChange) bool { return c.Successor != 0 || c.Retire != nil }):
+		return FeatureVerdicts
+	case slices.ContainsFunc(inSyncChanges, func(c *pb.InSyncChange) bool { return c.Spare > 0 || c.Resign }):
+		return FeatureCopies
+	case c.GetCreateChannel() != nil, c.GetChangeChannel() != nil, addTags.GetChannelId() != "", removeTags.GetChannelId() != "":
+		return FeatureChannels
+	case create.GetLeaseStore():
+		return FeatureLeases
+	case create.GetNewQueue() != nil, update.GetSetQueue() != nil, update.GetSetMode().GetWithQueues():
+		return FeatureQueues
+	case create.GetAutoDistribution(), setsDistribution:
+		return FeatureQueues
+	case reshard.GetOnDemand(), addTags.GetConsumer() != nil, removeTags.GetConsumer() != nil:
+		return FeatureOnDemand
+	}
+	return 0
 }
 
 // ClearUnknown clears the fields of a command that some brokers do not know yet.

@@ -100,59 +100,105 @@ func (s *step) beginAtSequence() *kinesis.Error {
 	if err != nil || n.Version == 0 { // every short number has version 0
 		return kinesis.InvalidArgument(fmt.Sprintf("%.80q is not a sequence number. A sequence number has 56 digits.", text))
 	}
-	foreign := kinesis.InvalidArgument(fmt.Sprintf("The sequence number belongs to another stream, or to a deleted stream that was also named %s.", s.stream.Name))
+	listed, offset, failure := s.resolveSequence(n, text)
+	if failure != nil {
+		return failure
+	}
+	sh := &shard{Shard: listed}
+	sh.next, failure = s.firstRecordFrom(sh, n, offset)
+	if failure != nil {
+		return failure
+	}
+	if failure := s.checkMirrorHasRecord(listed, n, text, offset); failure != nil {
+		return failure
+	}
+	sh.stage, sh.end = placed, sh.next+1
+	s.answer.Shards = 1
+
+	isInTimeRange := true
+	if q.FromMs > 0 || q.ToMs != nil {
+		start, end, err := s.locateRange(s.call.Context(), sh, q.FromMs, q.ToMs)
+		if err != nil {
+			return s.call.Fail(err, operation.SubjectOf(s.target(listed)))
+		}
+		isInTimeRange = start <= sh.next && sh.next < end
+	}
+	if isInTimeRange && (len(q.Shards) == 0 || slices.Contains(q.Shards, n.Shard)) {
+		s.shards, s.answer.Total = []*shard{sh}, 1
+	}
+	return nil
+}
+
+// resolveSequence returns the shard and the offset of a sequence number. text is the number as the user wrote it.
+func (s *step) resolveSequence(n stream.ParsedSequence, text string) (*pb.Shard, stream.Offset, *kinesis.Error) {
 	listed := s.stream.Shard(n.Shard)
 	if listed == nil {
-		return foreign
-	}
-	expired := notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.", s.stream.Name, s.stream.RetentionHours)
-	if s.stream.TrimmedBeforeMs != 0 {
-		expired = notFound("The record with this sequence number has expired, or a trim of stream %s has deleted it.", s.stream.Name)
+		return nil, 0, s.foreignSequence()
 	}
 	if listed.Forgotten && metadata.MayBeCreatedAt(s.stream.Stream, listed, n.Created) {
-		return expired
+		return nil, 0, s.expiredSequence()
 	}
 	offset, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAtSequenceNumber, &text, nil)
 	switch {
 	case failure != nil && (failure.Code == kinesis.CodeInvalidArgument || !listed.Mirrored):
-		return foreign
+		return nil, 0, s.foreignSequence()
 	case listed.State == pb.ShardState_SHARD_STATE_EXPIRED:
-		return expired
+		return nil, 0, s.expiredSequence()
 	case failure != nil: // only a mirrored shard needs its leader for this
-		return failure
+		return nil, 0, failure
 	}
-	sh := &shard{Shard: listed}
+	return listed, offset, nil
+}
+
+// firstRecordFrom returns the offset of the record to which the sequence number n at the given offset leads.
+func (s *step) firstRecordFrom(sh *shard, n stream.ParsedSequence, offset stream.Offset) (uint64, *kinesis.Error) {
 	var start, end uint64
-	if metadata.IsListed(listed) && !metadata.IsClosedEmpty(listed) {
-		if start, end, err = s.locateRange(s.call.Context(), sh, 0, nil); err != nil {
-			return s.call.Fail(err, operation.SubjectOf(s.target(listed)))
+	if metadata.IsListed(sh.Shard) && !metadata.IsClosedEmpty(sh.Shard) {
+		var err error
+		start, end, err = s.locateRange(s.call.Context(), sh, 0, nil)
+		if err != nil {
+			return 0, s.call.Fail(err, operation.SubjectOf(s.target(sh.Shard)))
 		}
 	}
 	// The start of a shard and the place between two records lead to the next record that exists.
-	if sh.next = max(uint64(offset), start); sh.next > uint64(offset) && n.Counter != 0 && !n.Behind {
-		return expired
+	first := max(uint64(offset), start)
+	if first > uint64(offset) && n.Counter != 0 && !n.Behind {
+		return 0, s.expiredSequence()
 	}
-	if sh.next >= end {
-		return notFound("Shard %d has no record at or after this sequence number.", n.Shard)
+	if first >= end {
+		return 0, notFound("Shard %d has no record at or after this sequence number.", n.Shard)
 	}
-	if isStart := n.Counter == 0 && n.Created == metadata.CreatedSecond(listed); listed.Mirrored && !isStart && !n.Behind { // the leader leads a number without a record to the next record
-		after, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAfterSequenceNumber, &text, nil)
-		if failure != nil {
-			return failure
-		} else if after == offset {
-			return notFound("Shard %d has no record with this sequence number. The record has expired, or the mirror has not copied it.", n.Shard)
-		}
+	return first, nil
+}
+
+// checkMirrorHasRecord fails if a mirrored shard has no record with the sequence number n. The shard leader resolves
+// such a number to the next record, so the positions at and after the number are then equal.
+func (s *step) checkMirrorHasRecord(listed *pb.Shard, n stream.ParsedSequence, text string, offset stream.Offset) *kinesis.Error {
+	isStart := n.Counter == 0 && n.Created == metadata.CreatedSecond(listed)
+	if !listed.Mirrored || isStart || n.Behind {
+		return nil
 	}
-	sh.stage, sh.end, s.answer.Shards = placed, sh.next+1, 1
-	if q.FromMs > 0 || q.ToMs != nil {
-		if start, end, err = s.locateRange(s.call.Context(), sh, q.FromMs, q.ToMs); err != nil {
-			return s.call.Fail(err, operation.SubjectOf(s.target(listed)))
-		}
+	after, failure := records.Position(s.call, s.target(listed), kinesis.ShardIteratorTypeAfterSequenceNumber, &text, nil)
+	if failure != nil {
+		return failure
 	}
-	if start <= sh.next && sh.next < end && (len(q.Shards) == 0 || slices.Contains(q.Shards, n.Shard)) {
-		s.shards, s.answer.Total = []*shard{sh}, 1
+	if after == offset {
+		return notFound("Shard %d has no record with this sequence number. The record has expired, or the mirror has not copied it.", n.Shard)
 	}
 	return nil
+}
+
+func (s *step) foreignSequence() *kinesis.Error {
+	return kinesis.InvalidArgument(
+		fmt.Sprintf("The sequence number belongs to another stream, or to a deleted stream that was also named %s.", s.stream.Name))
+}
+
+func (s *step) expiredSequence() *kinesis.Error {
+	if s.stream.TrimmedBeforeMs != 0 {
+		return notFound("The record with this sequence number has expired, or a trim of stream %s has deleted it.", s.stream.Name)
+	}
+	return notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.",
+		s.stream.Name, s.stream.RetentionHours)
 }
 
 func notFound(format string, args ...any) *kinesis.Error {

@@ -163,50 +163,106 @@ func ForAllRoles(ctx context.Context, endpoint string, virtualHosts bool, catalo
 
 const wantKeys = "give either access-key and secret-key, or aws-credentials: true"
 
+// directoryPrefix starts an endpoint that is a local directory.
+const directoryPrefix = "file:///"
+
 // connect checks a role, and gives it the entry's server.
-func (e entry) connect(ctx context.Context, r *Role) (err error) {
-	const wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
-	dir, isDir := strings.CutPrefix(e.Endpoint, "file:///")
-	needsKeys := !isDir || r.catalog.SigningName != ""
-	onlyCalls := (e.Functions != nil || e.Kinesis.isSet()) && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
-	switch hasKeys := e.AccessKey != ""; {
-	case onlyCalls && hasKeys != (e.SecretKey != ""):
-		return missingValue(wantKeys)
-	case onlyCalls && hasKeys && e.AWSCredentials:
-		return errors.New(wantKeys)
-	case onlyCalls:
-		return nil
-	case e.Endpoint == "":
-		return missingValue(wantEndpoint)
-	case !isDir && e.Endpoint != "aws" && !isServer(e.Endpoint):
-		return errors.New(wantEndpoint)
-	case hasKeys != (e.SecretKey != "") || needsKeys && !hasKeys && !e.AWSCredentials:
-		return missingValue(wantKeys)
-	case needsKeys && hasKeys && e.AWSCredentials:
-		return errors.New(wantKeys)
-	case r.buckets == nil:
+func (e entry) connect(ctx context.Context, r *Role) error {
+	if e.onlyCalls(r) {
+		return e.checkOptionalKeys()
+	}
+	if err := e.checkEndpoint(); err != nil {
+		return err
+	}
+	if err := e.checkStoreKeys(r.catalog); err != nil {
+		return err
+	}
+	if r.buckets == nil {
 		return missingValue(`list the allowed buckets, or give buckets: ["*"]`)
 	}
 	if err := r.catalog.check(); err != nil {
 		return err
 	}
-	for _, pattern := range r.buckets {
+	if err := checkBucketPatterns(r.buckets); err != nil {
+		return err
+	}
+	if err := e.setCatalogKeys(ctx, &r.catalog); err != nil {
+		return err
+	}
+	return e.setServer(ctx, r)
+}
+
+// onlyCalls reports whether a role has functions or sources of mirrors, and uses no object store.
+func (e entry) onlyCalls(r *Role) bool {
+	return (e.Functions != nil || e.Kinesis.isSet()) && e.Endpoint == "" && r.buckets == nil && r.catalog == Catalog{}
+}
+
+func (e entry) checkEndpoint() error {
+	const wantEndpoint = "the endpoint must be aws, http://HOST:PORT, https://HOST:PORT or file:///DIR"
+	switch {
+	case e.Endpoint == "":
+		return missingValue(wantEndpoint)
+	case !strings.HasPrefix(e.Endpoint, directoryPrefix) && e.Endpoint != "aws" && !isServer(e.Endpoint):
+		return errors.New(wantEndpoint)
+	}
+	return nil
+}
+
+// checkOptionalKeys checks the credentials of a role that may have none.
+func (e entry) checkOptionalKeys() error {
+	hasKeys := e.AccessKey != ""
+	switch {
+	case hasKeys != (e.SecretKey != ""):
+		return missingValue(wantKeys)
+	case hasKeys && e.AWSCredentials:
+		return errors.New(wantKeys)
+	}
+	return nil
+}
+
+// checkStoreKeys checks the credentials of a role with an endpoint. A directory needs them only for a catalog with SigV4.
+func (e entry) checkStoreKeys(catalog Catalog) error {
+	hasKeys := e.AccessKey != ""
+	needsKeys := !strings.HasPrefix(e.Endpoint, directoryPrefix) || catalog.SigningName != ""
+	switch {
+	case hasKeys != (e.SecretKey != ""), needsKeys && !hasKeys && !e.AWSCredentials:
+		return missingValue(wantKeys)
+	case needsKeys && hasKeys && e.AWSCredentials:
+		return errors.New(wantKeys)
+	}
+	return nil
+}
+
+func checkBucketPatterns(patterns []string) error {
+	for _, pattern := range patterns {
 		if !plainName().MatchString(strings.ReplaceAll(pattern, "*", "x")) {
 			return fmt.Errorf("buckets: %q is not a bucket's name, with * for any text", pattern)
 		}
 	}
-	store := e.store()
-	if c := &r.catalog; c.SigningName != "" {
-		cfg, err := store.AWS(ctx)
-		if err != nil {
-			return err
-		}
-		c.SigningRegion, c.Keys = cmp.Or(c.SigningRegion, cfg.Region), cfg.Credentials
+	return nil
+}
+
+// setCatalogKeys gives a catalog with SigV4 the entry's credentials, and by default its region.
+func (e entry) setCatalogKeys(ctx context.Context, c *Catalog) error {
+	if c.SigningName == "" {
+		return nil
 	}
-	if isDir {
+	cfg, err := e.store().AWS(ctx)
+	if err != nil {
+		return err
+	}
+	c.SigningRegion = cmp.Or(c.SigningRegion, cfg.Region)
+	c.Keys = cfg.Credentials
+	return nil
+}
+
+// setServer gives a role the directory or the S3 client for the entry's endpoint.
+func (e entry) setServer(ctx context.Context, r *Role) (err error) {
+	if dir, isDir := strings.CutPrefix(e.Endpoint, directoryPrefix); isDir {
 		r.server = bucket.Directory(path.Join("/", dir))
 		return nil
 	}
+	store := e.store()
 	if e.Endpoint != "aws" {
 		store.Endpoint = e.Endpoint
 	}

@@ -22,187 +22,248 @@ import (
 // of brokers, disks and certificates.
 func lifeNemeses() []Nemesis {
 	return []Nemesis{
-		{Name: "rolling-restart", What: "each broker in turn is stopped with SIGTERM and started again", Strike: func(ctx context.Context, w *World) error {
-			for _, b := range w.Brokers {
-				if ctx.Err() != nil {
-					return nil
-				}
-				if err := w.stop(ctx, b); err != nil {
-					return err
-				}
-				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
-					return err
-				}
-				if err := w.healthyWithin(ctx, time.Minute); err != nil {
-					return fmt.Errorf("after the restart of %s: %w", b.Name, err)
-				}
-			}
-			return nil
-		}},
-		{Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are updated"}, What: "each broker in turn is updated to the new release, and after each update a broker is killed", Strike: func(ctx context.Context, w *World) error {
-			for _, b := range w.Brokers {
-				if ctx.Err() != nil {
-					return nil
-				}
-				w.Events.Add("upgrade", b.Name)
-				stopping, cancel := w.within(ctx, time.Minute)
-				err := b.Stop(stopping)
-				cancel()
-				if err != nil {
-					return err
-				}
-				b.Use(w.cfg.Program)
-				if err := w.up(ctx, []*lab.Broker{b}); err != nil {
-					return err
-				}
-				if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
-					return err
-				}
-			}
-			return nil
-		}},
-		{Name: "certificates", Needs: TLS, What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed", Strike: rotateCertificates},
-		{Name: "keys-away", Needs: Keys, What: "one gateway has no keys for the encrypted stream, and then both", Strike: takeKeys},
-		{Name: "reshard", Planned: true, What: "one reshard after the other", Strike: func(ctx context.Context, w *World) error {
-			w.Events.Add("reshard", "stream")
-			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
-				return err
-			}
-			return nil
-		}},
-		{Name: "reshard-kill", What: "a broker is killed during a reshard", Strike: func(ctx context.Context, w *World) error {
-			done := make(chan error, 1)
-			w.Events.Add("reshard", "stream")
-			go func() { done <- w.Reshard(ctx) }()
-			wait.For(ctx, w.span(0, 50*time.Millisecond))
-			err := w.down(ctx, w.some(1), w.span(0, time.Second))
-			if failed := <-done; err == nil && ctx.Err() == nil && failed != nil {
-				w.Events.Add("reshard failed", failed.Error())
-			}
-			return err
-		}},
-		{Name: "wipe", What: "a broker is killed, and starts again with an empty disk", Strike: func(ctx context.Context, w *World) error {
-			b := w.anyBroker()
-			if err := w.killAndAwaitCopies(ctx, b); err != nil {
-				return err
-			}
-			w.Events.Add("disk emptied", b.Name)
-			if err := os.RemoveAll(b.Disk.Path()); err != nil {
-				return err
-			}
-			if err := w.up(ctx, []*lab.Broker{b}); err != nil {
-				return err
-			}
-			return w.healthyWithin(ctx, 2*time.Minute)
-		}},
-		{Name: "alone-then-wiped", What: "two of three brokers are killed, then the third loses its disk, and all start again", Strike: func(ctx context.Context, w *World) error {
-			all := w.some(len(w.Brokers))
-			few := w.minority() + 1
-			for _, b := range all[few-1:] {
-				w.killOne(b)
-			}
-			wait.For(ctx, w.span(2*time.Second, 4*time.Second)) // with a bug, the last broker would accept puts alone now
-			if err := w.wipe(all[:1]); err != nil {
-				return err
-			}
-			return w.restore(ctx, all)
-		}},
-		{Name: "wipe-at-floor", What: "one of three brokers is down; then one of the other two loses its disk while the last one is down too", Strike: func(ctx context.Context, w *World) error {
-			all := w.some(len(w.Brokers))
-			third, wiped, other := all[2:], all[:1], all[1:2]
-			if err := w.killAndAwaitCopies(ctx, third[0]); err != nil {
-				return err
-			}
-			w.killOne(other[0])
-			if err := w.wipe(wiped); err != nil {
-				return err
-			}
-			if err := w.start(append(wiped[:1:1], third...)); err != nil {
-				return err
-			}
-			wait.For(ctx, w.span(2*time.Second, 5*time.Second))
-			return w.restore(ctx, all)
-		}},
-		{Name: "wipe-slow", Padding: 8 << 10, What: "one of three brokers is down; another one loses its disk, and the last one is killed before it has copied much to it", Strike: func(ctx context.Context, w *World) error {
-			all := w.some(len(w.Brokers))
-			third, wiped, other := all[2], all[0], all[1]
-			if err := w.killAndAwaitCopies(ctx, third); err != nil {
-				return err
-			}
-			if err := w.wipe(all[:1]); err != nil {
-				return err
-			}
-			slow := network.Rule{Rate: 150 << 10}
-			w.Network.Set(other.Host, wiped.Host, slow)
-			w.Network.Set(other.Host, third.Host, slow)
-			if err := w.start([]*lab.Broker{wiped, third}); err != nil {
-				return err
-			}
-			wait.For(ctx, w.span(6*time.Second, 9*time.Second)) // until the broker with the new disk may vote again
-			w.killOne(other)
-			w.Network.Heal()
-			wait.For(ctx, w.span(2*time.Second, 5*time.Second))
-			return w.restore(ctx, all)
-		}},
-		{Name: "old-copy", What: "a broker's disk is restored from a copy that is some seconds old", Strike: func(ctx context.Context, w *World) error {
-			b := w.anyBroker()
-			copied := filepath.Join(filepath.Dir(b.Log), "copy-"+b.Name)
-			w.killOne(b)
-			if err := os.RemoveAll(copied); err != nil {
-				return err
-			}
-			if err := os.CopyFS(copied, os.DirFS(b.Disk.Path())); err != nil {
-				return err
-			}
-			victims := []*lab.Broker{b}
-			if err := w.up(ctx, victims); err != nil {
-				return err
-			}
-			healthy, cancel := w.within(ctx, 2*time.Minute)
-			defer cancel()
-			if err := w.Healthy(healthy); err != nil {
-				return err
-			}
-			wait.For(ctx, w.span(time.Second, 3*time.Second))
-			w.killOne(b)
-			w.Events.Add("old disk", b.Name)
-			if err := os.RemoveAll(b.Disk.Path()); err != nil {
-				return err
-			}
-			if err := os.CopyFS(b.Disk.Path(), os.DirFS(copied)); err != nil {
-				return err
-			}
-			if err := w.up(ctx, victims); err != nil {
-				return err
-			}
-			return w.Healthy(healthy)
-		}},
-		{Name: "membership", What: "a broker joins, and another is drained and removed", Strike: func(ctx context.Context, w *World) error {
-			return w.replaceBroker(ctx, func(*lab.Broker) (finish func()) { return func() {} })
-		}},
-		{Name: "membership-kill", What: "a broker joins, and another is drained and removed, while a third one is killed and the stream is resharded", Strike: func(ctx context.Context, w *World) error {
-			var beside sync.WaitGroup
-			var failed error
-			err := w.replaceBroker(ctx, func(old *lab.Broker) (finish func()) {
-				third := w.Brokers[w.Rand.IntN(len(w.Brokers)-1)]
-				for third == old {
-					third = w.Brokers[w.Rand.IntN(len(w.Brokers)-1)]
-				}
-				away, later := w.span(0, time.Second), w.span(0, time.Second)
-				beside.Go(func() {
-					wait.For(ctx, later)
-					failed = w.down(ctx, []*lab.Broker{third}, away)
-				})
-				beside.Go(func() {
-					if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
-						w.Events.Add("reshard failed", err.Error())
-					}
-				})
-				return beside.Wait
-			})
-			return errors.Join(err, failed)
-		}},
+		{
+			Name: "rolling-restart", Strike: restartInTurn,
+			What: "each broker in turn is stopped with SIGTERM and started again",
+		},
+		{
+			Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are updated"}, Strike: upgradeInTurn,
+			What: "each broker in turn is updated to the new release, and after each update a broker is killed",
+		},
+		{
+			Name: "certificates", Needs: TLS, Strike: rotateCertificates,
+			What: "certificates are renewed, and the authority and the gossip key are rotated, while brokers are killed",
+		},
+		{
+			Name: "keys-away", Needs: Keys, Strike: takeKeys,
+			What: "one gateway has no keys for the encrypted stream, and then both",
+		},
+		{
+			Name: "reshard", Planned: true, Strike: reshardOnce,
+			What: "one reshard after the other",
+		},
+		{
+			Name: "reshard-kill", Strike: killDuringReshard,
+			What: "a broker is killed during a reshard",
+		},
+		{
+			Name: "wipe", Strike: wipeOneDisk,
+			What: "a broker is killed, and starts again with an empty disk",
+		},
+		{
+			Name: "alone-then-wiped", Strike: wipeLastSurvivor,
+			What: "two of three brokers are killed, then the third loses its disk, and all start again",
+		},
+		{
+			Name: "wipe-at-floor", Strike: wipeAtMinInSync,
+			What: "one of three brokers is down; then one of the other two loses its disk while the last one is down too",
+		},
+		{
+			Name: "wipe-slow", Padding: 8 << 10, Strike: killDuringSlowCopy,
+			What: "one of three brokers is down; another one loses its disk, and the last one is killed before it has copied much to it",
+		},
+		{
+			Name: "old-copy", Strike: restoreOldDisk,
+			What: "a broker's disk is restored from a copy that is some seconds old",
+		},
+		{
+			Name: "membership", Strike: replaceOneBroker,
+			What: "a broker joins, and another is drained and removed",
+		},
+		{
+			Name: "membership-kill", Strike: replaceDuringFaults,
+			What: "a broker joins, and another is drained and removed, while a third one is killed and the stream is resharded",
+		},
 	}
+}
+
+func restartInTurn(ctx context.Context, w *World) error {
+	for _, b := range w.Brokers {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err := w.stop(ctx, b); err != nil {
+			return err
+		}
+		if err := w.up(ctx, []*lab.Broker{b}); err != nil {
+			return err
+		}
+		if err := w.healthyWithin(ctx, time.Minute); err != nil {
+			return fmt.Errorf("after the restart of %s: %w", b.Name, err)
+		}
+	}
+	return nil
+}
+
+func upgradeInTurn(ctx context.Context, w *World) error {
+	for _, b := range w.Brokers {
+		if ctx.Err() != nil {
+			return nil
+		}
+		w.Events.Add("upgrade", b.Name)
+		stopping, cancel := w.within(ctx, time.Minute)
+		err := b.Stop(stopping)
+		cancel()
+		if err != nil {
+			return err
+		}
+		b.Use(w.cfg.Program)
+		if err := w.up(ctx, []*lab.Broker{b}); err != nil {
+			return err
+		}
+		if err := w.down(ctx, w.some(1), w.span(0, time.Second)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func reshardOnce(ctx context.Context, w *World) error {
+	w.Events.Add("reshard", "stream")
+	if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+func killDuringReshard(ctx context.Context, w *World) error {
+	done := make(chan error, 1)
+	w.Events.Add("reshard", "stream")
+	go func() { done <- w.Reshard(ctx) }()
+	wait.For(ctx, w.span(0, 50*time.Millisecond))
+	err := w.down(ctx, w.some(1), w.span(0, time.Second))
+	if failed := <-done; err == nil && ctx.Err() == nil && failed != nil {
+		w.Events.Add("reshard failed", failed.Error())
+	}
+	return err
+}
+
+func wipeOneDisk(ctx context.Context, w *World) error {
+	b := w.anyBroker()
+	if err := w.killAndAwaitCopies(ctx, b); err != nil {
+		return err
+	}
+	w.Events.Add("disk emptied", b.Name)
+	if err := os.RemoveAll(b.Disk.Path()); err != nil {
+		return err
+	}
+	if err := w.up(ctx, []*lab.Broker{b}); err != nil {
+		return err
+	}
+	return w.healthyWithin(ctx, 2*time.Minute)
+}
+
+func wipeLastSurvivor(ctx context.Context, w *World) error {
+	all := w.some(len(w.Brokers))
+	few := w.minority() + 1
+	for _, b := range all[few-1:] {
+		w.killOne(b)
+	}
+	wait.For(ctx, w.span(2*time.Second, 4*time.Second)) // with a bug, the last broker would accept puts alone now
+	if err := w.wipe(all[:1]); err != nil {
+		return err
+	}
+	return w.restore(ctx, all)
+}
+
+func wipeAtMinInSync(ctx context.Context, w *World) error {
+	all := w.some(len(w.Brokers))
+	third, wiped, other := all[2:], all[:1], all[1:2]
+	if err := w.killAndAwaitCopies(ctx, third[0]); err != nil {
+		return err
+	}
+	w.killOne(other[0])
+	if err := w.wipe(wiped); err != nil {
+		return err
+	}
+	if err := w.start(append(wiped[:1:1], third...)); err != nil {
+		return err
+	}
+	wait.For(ctx, w.span(2*time.Second, 5*time.Second))
+	return w.restore(ctx, all)
+}
+
+func killDuringSlowCopy(ctx context.Context, w *World) error {
+	all := w.some(len(w.Brokers))
+	third, wiped, other := all[2], all[0], all[1]
+	if err := w.killAndAwaitCopies(ctx, third); err != nil {
+		return err
+	}
+	if err := w.wipe(all[:1]); err != nil {
+		return err
+	}
+	slow := network.Rule{Rate: 150 << 10}
+	w.Network.Set(other.Host, wiped.Host, slow)
+	w.Network.Set(other.Host, third.Host, slow)
+	if err := w.start([]*lab.Broker{wiped, third}); err != nil {
+		return err
+	}
+	wait.For(ctx, w.span(6*time.Second, 9*time.Second)) // until the broker with the new disk may vote again
+	w.killOne(other)
+	w.Network.Heal()
+	wait.For(ctx, w.span(2*time.Second, 5*time.Second))
+	return w.restore(ctx, all)
+}
+
+func restoreOldDisk(ctx context.Context, w *World) error {
+	b := w.anyBroker()
+	copied := filepath.Join(filepath.Dir(b.Log), "copy-"+b.Name)
+	w.killOne(b)
+	if err := os.RemoveAll(copied); err != nil {
+		return err
+	}
+	if err := os.CopyFS(copied, os.DirFS(b.Disk.Path())); err != nil {
+		return err
+	}
+	victims := []*lab.Broker{b}
+	if err := w.up(ctx, victims); err != nil {
+		return err
+	}
+	healthy, cancel := w.within(ctx, 2*time.Minute)
+	defer cancel()
+	if err := w.Healthy(healthy); err != nil {
+		return err
+	}
+	wait.For(ctx, w.span(time.Second, 3*time.Second))
+	w.killOne(b)
+	w.Events.Add("old disk", b.Name)
+	if err := os.RemoveAll(b.Disk.Path()); err != nil {
+		return err
+	}
+	if err := os.CopyFS(b.Disk.Path(), os.DirFS(copied)); err != nil {
+		return err
+	}
+	if err := w.up(ctx, victims); err != nil {
+		return err
+	}
+	return w.Healthy(healthy)
+}
+
+func replaceOneBroker(ctx context.Context, w *World) error {
+	return w.replaceBroker(ctx, func(*lab.Broker) (finish func()) { return func() {} })
+}
+
+func replaceDuringFaults(ctx context.Context, w *World) error {
+	var beside sync.WaitGroup
+	var failed error
+	err := w.replaceBroker(ctx, func(old *lab.Broker) (finish func()) {
+		third := w.Brokers[w.Rand.IntN(len(w.Brokers)-1)]
+		for third == old {
+			third = w.Brokers[w.Rand.IntN(len(w.Brokers)-1)]
+		}
+		away, later := w.span(0, time.Second), w.span(0, time.Second)
+		beside.Go(func() {
+			wait.For(ctx, later)
+			failed = w.down(ctx, []*lab.Broker{third}, away)
+		})
+		beside.Go(func() {
+			if err := w.Reshard(ctx); err != nil && ctx.Err() == nil {
+				w.Events.Add("reshard failed", err.Error())
+			}
+		})
+		return beside.Wait
+	})
+	return errors.Join(err, failed)
 }
 
 // rotateCertificates takes the next step of a rotation and renews all certificates. One broker is down

@@ -114,59 +114,25 @@ func (r *Result) OK() bool {
 
 const stream = "chaos"
 
-// The brokers get these settings as variables, because the previous release would refuse the flags.
-const acknowledgeVariable, leadersVariable = "SHARDSTREAM_ACKNOWLEDGE", "SHARDSTREAM_LEADERS"
-
 // Episode runs one nemesis. It returns an error if the episode could not run.
 func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, error) {
 	started := time.Now()
 	cfg.Shards, cfg.Healing = cmp.Or(n.Shards, cfg.Shards), cmp.Or(cfg.Healing, 90*time.Second)
-	r := &Result{Nemesis: n.Name, What: n.What, Seed: seed}
+	style, settings := drawStyle(cfg, n, seed), drawSettings(cfg, n, seed)
+	r := &Result{Nemesis: n.Name, What: n.What, Seed: seed, Load: style.String(), Settings: settings.String(), TLS: "off"}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d", n.Name, seed))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	events := &Events{started: started, tell: cfg.Tell}
+
 	starting, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	c := lab.Config{
-		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args), Insecure: cfg.Insecure,
-	}
-	style := drawStyle(cfg, n, seed)
-	r.Load, c.Keyring = style.String(), style.Encrypted
-	if style.Limited {
-		c.Args = append(c.Args, "--shard-limits", "aws")
-	}
-	if style.Queue {
-		c.GatewayArgs = []string{"--queues-on-provisioned"}
-	}
-	if style.Mappings {
-		c.Prepare = n.nameFunctions
-	}
-	if style.Auto { // the cluster splits shards within an episode
-		c.Args = append(c.Args, "--on-demand-interval", "1s", "--on-demand-split-rate", "50000", "--on-demand-max-shards", "12")
-	}
-	settings := rand.New(rand.NewPCG(seed, 4))
-	acknowledge := cmp.Or(cfg.Acknowledge, []string{"all", "two"}[settings.IntN(2)])
-	leaders := cmp.Or(cfg.Leaders, []string{"by-load", "by-load", "spread"}[settings.IntN(3)])
-	r.Settings = acknowledge + ", " + leaders
-	c.Env = func(node string) []string {
-		return []string{acknowledgeVariable + "=" + acknowledge, leadersVariable + "=" + leaders, clockVariable + "=" + clockFile(dir, node)}
-	}
-	switch n.Needs {
-	case Disks:
-		c.Disks = powerDisks(cfg.PowerFS)
-	case Clocks:
-		c.Program = cfg.Clocks
-	case Previous:
-		c.Program = cfg.Before
-	}
-	l, err := lab.New(starting, c)
+	l, err := lab.New(starting, labConfig(cfg, n, seed, dir, style, settings))
 	if err != nil {
 		return nil, fmt.Errorf("starting the cluster (see %s): %w", dir, err)
 	}
 	defer l.Close()
-	if r.TLS = "off"; l.TLS {
+	if l.TLS {
 		r.TLS = "on"
 	}
 	condition, err := newCondition(l, dir)
@@ -174,77 +140,73 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		return nil, err
 	}
 	defer condition.pace.Stop()
+	events := &Events{started: started, tell: cfg.Tell}
 	w := &World{Lab: l, Rand: rand.New(rand.NewPCG(seed, 1)), Events: events, condition: condition, cfg: cfg, dir: dir}
-	lc := load.Config{Stream: stream, Shards: cfg.Shards, HTTP: l.HTTP(30 * time.Second), Writers: cfg.Writers, Seed: seed, Padding: n.Padding, Probe: cfg.Probe, Style: style}
 	w.watcher = watch(ctx, l, cfg.Rules)
 	defer w.watcher.Stop()
-	lc.Observe = w.watcher.Observe
-	for i := range l.Gateways {
-		lc.Endpoints = append(lc.Endpoints, l.Endpoint(i))
-	}
-	clients, err := load.New(starting, lc)
+
+	clients, err := load.New(starting, w.loadConfig(n, seed, style))
 	if err != nil {
 		return nil, err
 	}
-	if w.mappings = clients.Mappings; style.Mappings {
+	w.attachClients(clients, seed)
+	if style.Mappings {
 		stop, err := w.serveFunctions(clients.Functions())
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
 	}
-	if acknowledge == "two" && n.Needs != Previous { // a program ignores variables that it does not know
+	if settings.acknowledge == "two" && n.Needs != Previous { // a program ignores variables that it does not know
 		if err := l.AwaitTwo(starting, stream); err != nil {
 			return nil, err
 		}
 	}
-	reshards := rand.New(rand.NewPCG(seed, 2))
-	w.Reshard = func(ctx context.Context) error { return clients.Reshard(ctx, reshards, 2, 3*int(cfg.Shards)) }
-	w.Acknowledged = func() int {
-		_, acknowledged, _ := clients.Counts()
-		return acknowledged
+	if err := w.chooseTargets(starting, clients, style); err != nil {
+		return nil, err
 	}
-	w.Pause = func(on bool) {
-		condition.setIdle(on)
-		clients.Pause(on)
-	}
-	if style.Queue && cfg.Aim {
-		w.ledgers = append(w.ledgers, "queue/"+clients.QueueID())
-	}
-	if (style.Leases || style.Mappings) && cfg.Aim {
-		w.ledgers = append(w.ledgers, "leases/store")
-	}
-	if style.Mappings && cfg.Aim { // they depend on the shards as much as on their checkpoints
-		w.ledgers = append(w.ledgers, stream)
-	}
-	for _, ledger := range w.ledgers {
-		if w.aimAt(starting, ledger); w.target == nil {
-			return nil, fmt.Errorf("stream describe shows no leader of %s", ledger)
-		}
-	}
-	if n.Needs != Previous {
-		compression := []string{"fast", "small"}[settings.IntN(2)] // an encrypted stream compresses only on request
-		if err := l.SetCompression(starting, stream, compression); err != nil {
+	if settings.compression != "" {
+		if err := l.SetCompression(starting, stream, settings.compression); err != nil {
 			return nil, err
 		}
-		r.Settings += ", " + compression
 	}
+
 	clients.Start(ctx)
 	w.strike(ctx, cfg, n, r)
 	uncured := w.settle(ctx, clients, n, r)
 	_ = condition.pace.Stop() // an error from closing the clock's file does not matter
-	if n.Needs != Previous && !slices.ContainsFunc(l.Brokers, func(b *lab.Broker) bool { return datadir.HasCompressed(b.Disk.Path()) }) {
+
+	if settings.compression != "" && !w.hasCompressedBatch() {
 		r.Problems = append(r.Problems, "no broker has a compressed batch")
 	}
-	r.Events, r.Took = events.All(), time.Since(started)
-	r.Started = clients.Started()
-	for i := range r.Events { // convert to the time of the history
-		r.Events[i].At -= clients.Started().Sub(started)
-	}
-	h := clients.History()
+	r.addEvents(events, started, clients.Started())
+	history := clients.History()
 	if condition.clocksLost {
-		h.StartedMs = 0
+		history.StartedMs = 0
 	}
+	r.judgeSafety(w, n, clients, history, uncured)
+	r.judgeAvailability(w, n, clients, history)
+	if style.Leases {
+		r.judgeLeases(clients.LeaseOps(), condition.writable, maxStall+n.Stall)
+	}
+	return r, r.keepOrRemove(l, dir)
+}
+
+func (w *World) hasCompressedBatch() bool {
+	return slices.ContainsFunc(w.Brokers, func(b *lab.Broker) bool { return datadir.HasCompressed(b.Disk.Path()) })
+}
+
+// addEvents adds the events of an episode that began at started. Their times then count from the start of the
+// clients, like those of the history.
+func (r *Result) addEvents(events *Events, started, clientsStarted time.Time) {
+	r.Events, r.Took, r.Started = events.All(), time.Since(started), clientsStarted
+	for i := range r.Events {
+		r.Events[i].At -= clientsStarted.Sub(started)
+	}
+}
+
+// judgeSafety checks what the clients got, and what the cluster reported. uncured is the result of settle.
+func (r *Result) judgeSafety(w *World, n Nemesis, clients *load.Load, h *judge.History, uncured error) {
 	r.Put, r.Acknowledged, r.Unknown = clients.Counts()
 	r.Complaints = clients.Complaints()
 	r.addMappings(h, n, w.finished)
@@ -258,44 +220,35 @@ func Episode(ctx context.Context, cfg Config, n Nemesis, seed uint64) (*Result, 
 		r.Counts[judge.Linearizable]++
 		r.Violations = append(r.Violations, judge.Violation{Check: judge.Linearizable, Text: text})
 	}
+}
+
+// judgeAvailability measures the progress of the stream and the queue, and looks for stalls.
+func (r *Result) judgeAvailability(w *World, n Nemesis, clients *load.Load, h *judge.History) {
 	r.measure(h)
-	r.Pace = condition.pace.Share()
-	r.findStall(h, condition.writable, clients.Started(), maxStall+n.Stall)
+	r.Pace = w.pace.Share()
+	r.findStall(h, w.writable, clients.Started(), maxStall+n.Stall)
 	if h.Queue != nil {
 		r.Queue = new(h.QueueTotals())
-		r.findQueueStall(h, condition.writable, clients.Started(), maxQueueStall+n.Stall)
-	}
-	if style.Leases {
-		r.judgeLeases(clients.LeaseOps(), condition.writable, maxStall+n.Stall)
+		r.findQueueStall(h, w.writable, clients.Started(), maxQueueStall+n.Stall)
 	}
 	for _, reading := range h.Readings {
 		r.Read += len(reading.Records)
 	}
-	if r.OK() && r.LongestStall < longStall && r.QueueStall < maxStall && r.Leases.Stall < longStall {
-		l.Close()
-		return r, os.RemoveAll(dir)
-	}
-	r.Dir = dir
-	if !r.OK() {
-		return r, r.writeEvidence()
-	}
-	l.Close()
-	return r, errors.Join(removeData(dir), r.writeEvidence())
 }
 
-// drawStyle chooses how the clients of an episode behave.
-func drawStyle(cfg Config, n Nemesis, seed uint64) load.Style {
-	rnd := rand.New(rand.NewPCG(seed, 3))
-	s := load.Style{Stay: rnd.IntN(2) == 0, Quiet: rnd.IntN(3) == 0}
-	if n.Needs != Previous { // the previous release may lack these features
-		s.Encrypted, s.Limited = rnd.IntN(3) == 0, rnd.IntN(5) == 0
-		s.Queue, s.Leases, s.Auto = cfg.Queues, cfg.Leases, cfg.Auto
-		s.Mappings = n.Needs == Mappings || cfg.Mappings && n.Needs != Clocks
+// keepOrRemove keeps the episode's directory after a failure, keeps only its logs after a long stall, and
+// otherwise removes it.
+func (r *Result) keepOrRemove(l *lab.Lab, dir string) error {
+	if !r.OK() {
+		r.Dir = dir
+		return r.writeEvidence()
 	}
-	if n.Needs == Keys {
-		s.Encrypted, s.Quiet, s.KeysAway = true, true, true
+	l.Close()
+	if r.LongestStall < longStall && r.QueueStall < maxStall && r.Leases.Stall < longStall {
+		return os.RemoveAll(dir)
 	}
-	return s
+	r.Dir = dir
+	return errors.Join(removeData(dir), r.writeEvidence())
 }
 
 // removeData removes the brokers' data and keeps the logs.

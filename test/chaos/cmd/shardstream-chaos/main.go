@@ -115,50 +115,88 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 			return false, err
 		}
 	}
-	cfg := run.Config{
-		Dir: o.dir, Brokers: o.brokers, Shards: int32(o.shards), Writers: o.writers, Length: time.Duration(o.length * float64(time.Second)),
-	}
-	if cfg.Program = o.program; cfg.Program == "" && o.saboteurs == "" {
-		if cfg.Program, err = build(ctx, o.dir, "shardstream/cmd/shardstream"); err != nil {
-			return false, err
-		}
-	}
-	if cfg.PowerFS, err = build(ctx, o.dir, "shardstream/test/chaos/powerfs/cmd/powerfs"); err != nil {
+	cfg := o.config()
+	if err := o.buildPrograms(ctx, &cfg); err != nil {
 		return false, err
 	}
-	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
+	o.root, err = repositoryRoot(ctx)
 	if err != nil {
-		return false, fmt.Errorf("start it in the repository, because it builds from there: %w", err)
+		return false, err
 	}
-	o.root = strings.TrimSpace(string(root))
-	if cfg.Rules, err = verdict.LoadRules(o.root); errors.Is(err, exec.ErrNotFound) {
+	cfg.Rules, err = verdict.LoadRules(o.root)
+	if errors.Is(err, exec.ErrNotFound) {
 		fmt.Println("NOTE: the alerts are not checked:", err)
 	} else if err != nil {
 		return false, err
 	}
-	if o.saboteurs == "" && slices.ContainsFunc(chosen, func(n run.Nemesis) bool { return n.Needs == run.Clocks }) {
-		if cfg.Clocks, err = o.buildMutant(ctx, run.SetClocks); err != nil {
-			return false, err
-		}
-	}
-	cfg.Before, cfg.Probe, cfg.Insecure = o.before, o.probe, o.insecure
-	cfg.Queues, cfg.Leases, cfg.Aim, cfg.Auto = o.queues, o.leases, o.aim, o.auto
-	cfg.Acknowledge, cfg.Leaders, cfg.Mappings = o.acknowledge, o.leaders, o.mappings
-	if o.verbose {
-		cfg.Tell = func(s string) { fmt.Println("  ", s) }
-	}
 	if o.saboteurs != "" {
 		return o.sabotage(ctx, cfg)
 	}
+	if slices.ContainsFunc(chosen, func(n run.Nemesis) bool { return n.Needs == run.Clocks }) {
+		cfg.Clocks, err = o.buildMutant(ctx, run.SetClocks)
+		if err != nil {
+			return false, err
+		}
+	}
+	results, failed, err := o.runEpisodes(ctx, cfg, playable(cfg, chosen))
+	if err != nil {
+		return failed, err
+	}
+	return failed, o.summarize(results, failed)
+}
+
+// config returns the configuration of the episodes, as far as the flags give it.
+func (o options) config() run.Config {
+	cfg := run.Config{
+		Dir: o.dir, Program: o.program, Before: o.before,
+		Brokers: o.brokers, Shards: int32(o.shards), Writers: o.writers,
+		Length: time.Duration(o.length * float64(time.Second)), Probe: o.probe,
+		Insecure: o.insecure, Aim: o.aim, Acknowledge: o.acknowledge, Leaders: o.leaders,
+		Queues: o.queues, Leases: o.leases, Auto: o.auto, Mappings: o.mappings,
+	}
+	if o.verbose {
+		cfg.Tell = func(s string) { fmt.Println("  ", s) }
+	}
+	return cfg
+}
+
+// buildPrograms builds powerfs, and the program to test unless --program or --saboteurs provides it.
+func (o options) buildPrograms(ctx context.Context, cfg *run.Config) (err error) {
+	if o.program == "" && o.saboteurs == "" {
+		cfg.Program, err = build(ctx, o.dir, "shardstream/cmd/shardstream")
+		if err != nil {
+			return err
+		}
+	}
+	cfg.PowerFS, err = build(ctx, o.dir, "shardstream/test/chaos/powerfs/cmd/powerfs")
+	return err
+}
+
+func repositoryRoot(ctx context.Context) (string, error) {
+	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
+	if err != nil {
+		return "", fmt.Errorf("start it in the repository, because it builds from there: %w", err)
+	}
+	return strings.TrimSpace(string(root)), nil
+}
+
+// playable returns the nemeses that can run with cfg, and prints why the others are skipped.
+func playable(cfg run.Config, chosen []run.Nemesis) (nemeses []run.Nemesis) {
 	for _, n := range chosen {
-		if !cfg.Playable(n) {
+		if cfg.Playable(n) {
+			nemeses = append(nemeses, n)
+		} else {
 			fmt.Printf("%s is skipped: it needs %s\n", n.Name, n.Needs)
 		}
 	}
-	chosen = slices.DeleteFunc(chosen, func(n run.Nemesis) bool { return !cfg.Playable(n) })
+	return nemeses
+}
+
+// runEpisodes runs the nemeses in turn until the time is over, or each of them once. It writes the report after
+// each episode.
+func (o options) runEpisodes(ctx context.Context, cfg run.Config, chosen []run.Nemesis) (results []*run.Result, failed bool, err error) {
 	fmt.Printf("seed %d, %d nemeses\n", o.seed, len(chosen))
 	end := time.Now().Add(time.Duration(o.hours * float64(time.Hour)))
-	var results []*run.Result
 	unplayed := 0 // episodes in a row that could not run
 	for i := 0; ctx.Err() == nil && (o.once && i < len(chosen) || !o.once && time.Now().Before(end)); i++ {
 		n, seed := chosen[i%len(chosen)], o.seed+uint64(i)
@@ -169,8 +207,9 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 		if err != nil {
 			failed = true
 			fmt.Printf("%-20s seed %-8d could not run: %v\n", n.Name, seed, err)
-			if unplayed++; unplayed > 3 {
-				return true, errors.New("no episode can run")
+			unplayed++
+			if unplayed > 3 {
+				return results, true, errors.New("no episode can run")
 			}
 			continue
 		}
@@ -179,19 +218,24 @@ func (o options) run(ctx context.Context) (failed bool, err error) {
 		failed = failed || !r.OK()
 		printResult(r)
 		if err := o.write(results); err != nil {
-			return failed, err
+			return results, failed, err
 		}
 	}
+	return results, failed, nil
+}
+
+// summarize prints the table of results. It removes the directory unless it has evidence.
+func (o options) summarize(results []*run.Result, failed bool) error {
 	fmt.Println()
 	if err := report.Table(os.Stdout, results); err != nil {
-		return failed, err
+		return err
 	}
 	fmt.Println("\ntime lines:", o.report)
 	if !slices.ContainsFunc(results, func(r *run.Result) bool { return r.Dir != "" }) && !failed {
-		return false, os.RemoveAll(o.dir)
+		return os.RemoveAll(o.dir)
 	}
 	fmt.Println("logs of long stalls, and logs and data of failures:", o.dir)
-	return failed, nil
+	return nil
 }
 
 // choose returns the nemeses that --nemesis names. For "list", it prints all nemeses and returns

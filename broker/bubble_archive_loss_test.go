@@ -57,6 +57,15 @@ func (b *memBucket) offsetsIn(keys ...string) (offsets []int) {
 	return offsets
 }
 
+// expectLostChunk checks both signs of a lost chunk: the reason, and the text that older gateways look for.
+func (a *archived) expectLostChunk(from int) {
+	a.c.t.Helper()
+	a.expectRefusal(from, metadata.GiveUpCommand)
+	if _, _, err := a.read(from); stream.ReasonOf(err) != stream.ChunkLost {
+		a.c.t.Fatalf("a read from %d fails with the reason %d: %v", from, stream.ReasonOf(err), err)
+	}
+}
+
 // TestBubbleArchiveGiveUp_T3 loses the first and the last chunk, and damages another one. Readers skip
 // exactly these records, and only after an operator has given them up.
 func TestBubbleArchiveGiveUp_T3(t *testing.T) {
@@ -87,8 +96,8 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 		}
 
 		b.edit(func() { delete(b.objects, first); delete(b.objects, last); b.objects[damaged] = b.objects[later] })
-		a.expectRefusal(0, metadata.GiveUpCommand)
-		a.expectRefusal(inDamaged, metadata.GiveUpCommand)
+		a.expectLostChunk(0)
+		a.expectLostChunk(inDamaged)
 		lost, err := a.check(false)
 		must(c.t, err)
 		var listed []int
@@ -118,7 +127,7 @@ func TestBubbleArchiveGiveUp_T3(t *testing.T) {
 		a.awaitTrimmed(80)
 
 		b.edit(func() { delete(b.objects, later); delete(b.objects, damaged) })
-		a.expectRefusal(inDamaged, metadata.GiveUpCommand) // nobody has given up the later chunk
+		a.expectLostChunk(inDamaged) // nobody has given up the later chunk
 		b.edit(func() { maps.Copy(b.objects, saved) })
 		time.Sleep(time.Minute) // until the cache is empty
 		a.expect(0)

@@ -183,7 +183,7 @@ func (a *archived) awaitTrimmed(offset int) {
 func (a *archived) read(from int) (r *pb.ReadResponse, offsets []int, err error) {
 	err = a.atLeader(a.shard, func(ctx context.Context, data pb.DataClient) (err error) {
 		if r, err = data.Read(ctx, &pb.ReadRequest{Shard: a.ref, Offset: uint64(from), MaxRecords: 7, MaxBytes: 1 << 20}); err == nil && r.Error != 0 {
-			err = stream.Errorf(stream.Kind(r.Error), "", "%s", r.Detail)
+			err = stream.WithReason(stream.Errorf(stream.Kind(r.Error), "", "%s", r.Detail), stream.Reason(r.Reason))
 		}
 		return err
 	})

@@ -102,7 +102,7 @@ func (b *Broker) admit(ctx context.Context) error {
 	select {
 	case <-b.ready:
 	default:
-		return stream.Errorf(stream.Unavailable, "broker", "this broker is starting")
+		return stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "this broker is starting"), stream.BrokerStarting)
 	}
 	if id := grpcmetadata.ValueFromIncomingContext(ctx, rpc.ClusterHeader); len(id) > 0 && id[0] != b.identity.ClusterID {
 		return stream.Errorf(stream.Unavailable, "broker", "this broker belongs to cluster %s, not %s", b.identity.ClusterID, id[0])

@@ -99,7 +99,8 @@ func (d *draft) stampArchive(c *pb.StampArchive) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
-// GiveUpCommand is the command that ends the errors for a lost chunk. Only those errors name it.
+// GiveUpCommand is the command that ends the errors for a lost chunk. Only those errors name it,
+// because gateways of releases 1.0.0 and 1.1.0 recognise them by it.
 const GiveUpCommand = "shardstream archive give-up"
 
 // giveUpChunks records the loss of archived ranges. The leader must measure the shard's archive again.

@@ -19,6 +19,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/internal/mtls"
 	"shardstream/internal/parallel"
+	"shardstream/internal/rpc"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -58,6 +59,7 @@ func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }
 // is called.
 func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
 	var errs []error
+	starting := false
 	for _, a := range addresses {
 		meta, ahead, err := fetchMetadata(ctx, tls, a)
 		if err == nil {
@@ -66,9 +68,9 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+		starting = starting || rpc.ReasonOf(err) == stream.BrokerStarting
 		errs = append(errs, admin.BrokerError(a, err))
 	}
-	starting := slices.ContainsFunc(errs, func(err error) bool { return strings.Contains(err.Error(), "this broker is starting") })
 	if len(errs) > 1 {
 		errs = []error{fmt.Errorf("none of the %d brokers named by --broker answers: %w", len(errs), errors.Join(errs...))}
 	}

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"shardstream/admin/health"
+	"shardstream/internal/rpc"
+	"shardstream/stream"
 )
 
 func TestLookAdvisesOnBrokersThatNeverStart(t *testing.T) {
@@ -18,7 +18,7 @@ func TestLookAdvisesOnBrokersThatNeverStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
-		return status.Error(codes.Unavailable, "this broker is starting")
+		return rpc.ToStatus(stream.WithReason(stream.Unavailable, stream.BrokerStarting))
 	}))
 	go func() { _ = server.Serve(l) }() // ends with Stop
 	defer server.Stop()

@@ -292,6 +292,11 @@ var (
 // remedy is what an operator can do about a missing or damaged chunk.
 const remedy = "restore it from a copy of the bucket, or give up its records with `" + metadata.GiveUpCommand + "`"
 
+// lostChunk adds the remedy and the reason to the error of a read that has met a missing or corrupt chunk.
+func lostChunk(err error) error {
+	return stream.WithReason(fmt.Errorf("%w: %s", err, remedy), stream.ChunkLost)
+}
+
 // objectAt is like pick, and takes the listing from the cache.
 func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error) {
 	span, _ := spanAt(p.shard, o)
@@ -323,7 +328,7 @@ func (a *Archive) objectAt(ctx context.Context, p part, o uint64) (object, error
 // the entry has no batches.
 func (a *Archive) load(ctx context.Context, id stream.ShardID, c object) (e *entry, err error) {
 	if c.key == "" {
-		err = fmt.Errorf("the chunk for the offsets %d-%d is missing below %s: %s", c.From, c.To-1, c.dir, remedy)
+		err = lostChunk(fmt.Errorf("the chunk for the offsets %d-%d is missing below %s", c.From, c.To-1, c.dir))
 	} else if e, err = a.fetch(ctx, id, a.loadOf(c)); !errors.Is(err, errDamaged) {
 		return e, err
 	}
@@ -369,7 +374,7 @@ func (a *Archive) loadOf(c object) load {
 		var ok bool
 		e.batches, ok = c.Batches(content)
 		if a.damaged.set(c.key, !ok); !ok {
-			return 0, fmt.Errorf("%s %w: %s", c.key, errDamaged, remedy)
+			return 0, lostChunk(fmt.Errorf("%s %w", c.key, errDamaged))
 		}
 		for _, b := range e.batches {
 			e.bytes += b.UnpackedLen()

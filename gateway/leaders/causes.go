@@ -2,7 +2,6 @@ package leaders
 
 import (
 	"errors"
-	"strings"
 
 	"shardstream/internal/rpc"
 	"shardstream/metadata"
@@ -56,5 +55,14 @@ func CauseOf(err error) string {
 }
 
 func isLostChunk(err error) bool {
-	return rpc.KindOf(err) == stream.Unavailable && strings.Contains(err.Error(), metadata.GiveUpCommand)
+	return rpc.KindOf(err) == stream.Unavailable && rpc.ReasonOf(err) == stream.ChunkLost
+}
+
+// LocateResult converts the result of a Locate call to the result of an Attempt. A lost chunk becomes
+// an error, because a kind and a detail can't carry its reason.
+func LocateResult(response *pb.LocateResponse, err error) (pb.ErrorKind, string, error) {
+	if stream.Reason(response.GetReason()) == stream.ChunkLost {
+		return pb.ErrorKind_ERROR_KIND_NONE, "", stream.WithReason(ResultError(response.Error, response.Detail), stream.ChunkLost)
+	}
+	return response.GetError(), response.GetDetail(), err
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -24,11 +23,18 @@ func TestCausesNameNothingPrivate(t *testing.T) {
 		"all but one":                offline(1, 1, 3),
 		"fewer are up":               offline(1, 1, 2, 3),
 		"recovery":                   offline(0),
-		"archive has lost":           CauseOf(stream.Errorf(stream.Unavailable, "broker", "chunks/private: %s", metadata.GiveUpCommand)),
+		"archive has lost":           CauseOf(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "chunks/private"), stream.ChunkLost)),
 		"damaged":                    CauseOf(stream.Errorf(stream.Corrupt, "broker", "shards/private")),
 	} {
 		if !strings.Contains(got, want) || strings.Contains(got, "private") {
 			t.Errorf("got %q, want %q and no names", got, want)
 		}
+	}
+}
+
+func TestLocateResultKeepsALostChunk(t *testing.T) {
+	response := &pb.LocateResponse{Error: pb.ErrorKind_ERROR_KIND_UNAVAILABLE, Detail: "any text", Reason: uint32(stream.ChunkLost)}
+	if _, _, err := LocateResult(response, nil); !isLostChunk(err) {
+		t.Errorf("got %v, want the error of a lost chunk", err)
 	}
 }

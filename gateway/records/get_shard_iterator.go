@@ -214,7 +214,7 @@ func locate(c *operation.Call, t leaders.Target, request *pb.LocateRequest) (r *
 	request.Shard = &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		r, err = data.Locate(ctx, request)
-		return r.GetError(), r.GetDetail(), err
+		return leaders.LocateResult(r, err)
 	})
 	if err != nil {
 		return nil, c.Fail(err, operation.SubjectOf(t))

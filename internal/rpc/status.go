@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"strconv"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -34,8 +35,8 @@ var codeOf = map[stream.Kind]codes.Code{
 	stream.Timeout:       codes.DeadlineExceeded,
 }
 
-// ToStatus converts an error to a gRPC status that carries its Kind. A cancellation gets no Kind,
-// and an existing status passes unchanged.
+// ToStatus converts an error to a gRPC status that carries its Kind and its Reason. A cancellation gets
+// neither, and an existing status passes unchanged.
 func ToStatus(err error) error {
 	if err == nil {
 		return nil
@@ -50,8 +51,12 @@ func ToStatus(err error) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		kind = stream.Timeout
 	}
+	info := &errdetails.ErrorInfo{Domain: errorDomain, Reason: kind.String()}
+	if reason := stream.ReasonOf(err); reason != 0 {
+		info.Metadata = map[string]string{reasonKey: strconv.FormatUint(uint64(reason), 10)}
+	}
 	s := status.New(codeOf[kind], err.Error())
-	if with, detailErr := s.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: kind.String()}); detailErr == nil {
+	if with, detailErr := s.WithDetails(info); detailErr == nil {
 		s = with
 	}
 	return s.Err()
@@ -72,7 +77,7 @@ func FromStatus(op string, err error) error {
 		return stream.Errorf(stream.Timeout, op, "%w", err)
 	}
 	if kind := kindIn(s); kind != 0 {
-		return stream.Errorf(kind, op, "%s", s.Message())
+		return &stream.Error{Kind: kind, Op: op, Err: stream.WithReason(errors.New(s.Message()), reasonIn(s))}
 	}
 	if s.Code() == codes.Unimplemented { // an older broker lacks the method, so the call had no effect
 		return stream.Errorf(stream.Unavailable, op, "%s", s.Message())
@@ -127,11 +132,14 @@ func SaidKind(err error) stream.Kind {
 }
 
 // kindIn returns the kind that ToStatus has put into a status, or 0.
-func kindIn(s *status.Status) stream.Kind {
+func kindIn(s *status.Status) stream.Kind { return kindByName[errorInfoIn(s).GetReason()] }
+
+// errorInfoIn returns the detail that ToStatus has added to a status, or nil.
+func errorInfoIn(s *status.Status) *errdetails.ErrorInfo {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == errorDomain {
-			return kindByName[info.Reason]
+			return info
 		}
 	}
-	return 0
+	return nil
 }

@@ -234,7 +234,7 @@ func (s *step) locateRange(ctx context.Context, sh *shard, fromMs int64, toMs *i
 		err = s.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 			response, err := data.Locate(ctx, request)
 			offset = response.GetOffset()
-			return response.GetError(), response.GetDetail(), err
+			return leaders.LocateResult(response, err)
 		})
 		return offset, err
 	}

@@ -6,14 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/address"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/leases"
-	"shardstream/gateway/mirrors/copier"
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/operation"
 	"shardstream/internal/mappingstate"
 	"shardstream/metadata"
@@ -82,25 +81,11 @@ func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirr
 	for _, v := range streams {
 		status := saved[v.Mirror.Id]
 		if status.MirrorStatus != nil && !c.IsUnrestricted() {
-			hideNodes(status.MirrorStatus)
+			redact.Status(status.MirrorStatus)
 		}
 		shown = append(shown, lag.MirrorOf(v.Stream, status, err, c.Clock.NowMs()))
 	}
 	return shown, saved
-}
-
-// hideNodes removes what can name the cluster's nodes, or the streams of others.
-func hideNodes(s *pb.MirrorStatus) {
-	s.Gateway = "a gateway"
-	all := []*pb.MirrorError{s.Error}
-	for _, t := range s.Tables {
-		all = append(all, t.Error)
-	}
-	for _, e := range all {
-		if what, _, found := strings.Cut(e.GetText(), copier.InCluster); found {
-			e.Text = what + copier.InCluster + "an operator can see the reason"
-		}
-	}
 }
 
 // propose commits a command for a stream, and explains a refusal.

@@ -23,8 +23,6 @@ const (
 
 	// AheadMs is how far a time must be ahead to show that the cluster's time was turned back.
 	AheadMs = 2000
-	// InCluster precedes the part of an error that comes from the brokers, and can name them.
-	InCluster = " in this cluster: "
 )
 
 // Source is source.Stream.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -109,7 +110,7 @@ func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, er
 	}
 	if mayLack && !wasLower {
 		if s.awaitSurvey(ctx, func() bool { return s.surveyed.describedMs >= nowMs }) != nil {
-			return nil, errors.New("cannot read the source's retention")
+			return nil, redact.Public(errors.New("cannot read the source's retention"))
 		}
 		mayLack = s.owedMs() < s.horizonMs(expiredMs)
 	}

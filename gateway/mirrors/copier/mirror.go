@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/foreign"
 	"shardstream/internal/wait"
@@ -116,9 +117,13 @@ type contradiction string
 
 func (c contradiction) Error() string { return string(c) }
 
+// PublicText marks a contradiction as public for package redact.
+func (c contradiction) PublicText() string { return string(c) }
+
 // failure is the error of a series of attempts.
 type failure struct {
 	text            string
+	publicText      string
 	sinceMs, showMs int64
 }
 
@@ -150,7 +155,7 @@ func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Dura
 	if a.pause == 0 {
 		a.sinceMs = beganMs
 	}
-	f := failure{err.Error(), a.sinceMs, a.sinceMs + errorGraceMs}
+	f := failure{err.Error(), redact.PublicText(err), a.sinceMs, a.sinceMs + errorGraceMs}
 	if a.pause = min(max(2*a.pause, firstPause), longestPause); source.IsThrottle(err) {
 		a.pause, f.showMs = max(a.pause, throttlePause), a.sinceMs+throttleGraceMs
 	}

@@ -3,13 +3,13 @@ package copier
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/google/uuid"
 
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -196,7 +196,7 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 func (s *shard) findLast(ctx context.Context) error {
 	end, b, err := s.Last(ctx, s.shardID(s.number))
 	if err != nil {
-		return fmt.Errorf("cannot read %s"+InCluster+"%w", stream.ShardName(s.number), err)
+		return redact.InCluster("cannot read "+stream.ShardName(s.number), err)
 	}
 	if end != s.end {
 		s.end, s.last, s.dropped, s.nearMs = end, nil, nil, 0
@@ -245,7 +245,7 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 		}
 		stream.FinishBatch(b, n)
 		if err := s.Append(ctx, b); err != nil {
-			return fmt.Errorf("cannot store records of %s"+InCluster+"%w", stream.ShardName(s.number), err)
+			return redact.InCluster("cannot store records of "+stream.ShardName(s.number), err)
 		}
 		s.end, s.last = s.end+stream.Offset(n), copyOf(origins[n-1], records[n-1].Key, records[n-1].Data)
 		records, total = records[n:], total+size
@@ -263,11 +263,11 @@ func (s *shard) renew(ctx context.Context, created int64) error {
 		return nil
 	}
 	if sinceMs := s.NowMs(); s.awaitSurvey(ctx, func() bool { return s.surveyed.confirmedMs > sinceMs }) != nil {
-		return errors.New("cannot confirm that the source is still the same stream")
+		return redact.Public(errors.New("cannot confirm that the source is still the same stream"))
 	}
 	renewed := &pb.FollowSource{StreamId: s.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}
 	if err := s.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: renewed}}); err != nil {
-		return fmt.Errorf("cannot note the new numbers of %s"+InCluster+"%w", stream.ShardName(s.number), err)
+		return redact.InCluster("cannot note the new numbers of "+stream.ShardName(s.number), err)
 	}
 	s.renewed = created
 	return nil

@@ -71,7 +71,7 @@ func (m *mirror) shownLocked() (shown *pb.MirrorError) {
 	nowMs := m.NowMs()
 	for _, f := range m.failures {
 		if f.showMs <= nowMs && (shown == nil || cmp.Or(cmp.Compare(f.sinceMs, shown.SinceMs), cmp.Compare(f.text, shown.Text)) < 0) {
-			shown = &pb.MirrorError{Text: f.text, SinceMs: f.sinceMs}
+			shown = &pb.MirrorError{Text: f.text, PublicText: f.publicText, SinceMs: f.sinceMs}
 		}
 	}
 	return shown

@@ -2,10 +2,10 @@ package copier
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -81,13 +81,13 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	}
 	if r := nextReshard(v, listed, ended); r != nil {
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
-			return fmt.Errorf("cannot repeat the source's reshard"+InCluster+"%w", err)
+			return redact.InCluster("cannot repeat the source's reshard", err)
 		}
 	}
 	if s := described.Settings; s.Mode != v.Mode || s.MaxRecordKib != v.MaxRecordKib || s.AutoDistribution != v.AutoDistribution || s.RetentionHours > v.RetentionHours {
 		s.StreamId = m.id
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: s}}); err != nil {
-			return fmt.Errorf("cannot take the source's settings"+InCluster+"%w", err)
+			return redact.InCluster("cannot take the source's settings", err)
 		}
 	}
 	return nil

@@ -3,11 +3,11 @@ package copier
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/foreign"
 	"shardstream/internal/mappingstate"
@@ -32,7 +32,8 @@ func (m *mirror) keepCopying(ctx context.Context, name string) {
 		was := m.status.Tables[name]
 		t := &pb.MirrorTable{ScannedMs: beganMs, Items: uint32(items)}
 		if err != nil {
-			t = &pb.MirrorTable{ScannedMs: was.GetScannedMs(), Items: was.GetItems(), Error: &pb.MirrorError{Text: err.Error(), SinceMs: beganMs}}
+			t = &pb.MirrorTable{ScannedMs: was.GetScannedMs(), Items: was.GetItems()}
+			t.Error = &pb.MirrorError{Text: err.Error(), PublicText: redact.PublicText(err), SinceMs: beganMs}
 			if was.GetError() != nil {
 				t.Error.SinceMs = was.Error.SinceMs
 			}
@@ -68,11 +69,11 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	v := m.Metadata.Load().Stream(m.id)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("cannot read it"+InCluster+"%w", err)
+		return 0, redact.InCluster("cannot read it", err)
 	case t == nil || v == nil:
-		return 0, mappingstate.ErrNotCopy
+		return 0, redact.Public(mappingstate.ErrNotCopy)
 	case len(items) == 0 && t.Items > 0: // a running application always has a lease
-		return 0, errors.New("the source's table has become empty, so the mirror keeps its last copy")
+		return 0, redact.Public(errors.New("the source's table has become empty, so the mirror keeps its last copy"))
 	}
 	if err := lag.PrepareLeases(t, items, func(shard uint32) int64 {
 		if sh := v.Shard(shard); sh.GetMirrored() {
@@ -80,10 +81,10 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 		}
 		return 0
 	}); err != nil {
-		return 0, err
+		return 0, redact.Public(err)
 	}
 	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mappingstate.ErrNotCopy) {
-		err = fmt.Errorf("cannot write it"+InCluster+"%w", err)
+		return len(items), redact.InCluster("cannot write it", err)
 	}
-	return len(items), err
+	return len(items), redact.Public(err)
 }

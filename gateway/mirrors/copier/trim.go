@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/stream"
 )
@@ -44,7 +45,7 @@ func (s *shard) countTrimmed(ctx context.Context, page source.Page, isFirstPage 
 		return err
 	}
 	if s.end != end { // the mirror may have the records after all
-		return fmt.Errorf("another gateway has copied records of %s meanwhile", stream.ShardName(s.number))
+		return redact.Public(fmt.Errorf("another gateway has copied records of %s meanwhile", stream.ShardName(s.number)))
 	}
 	return s.countGap(ctx, s.gapBefore(page.Records, s.NowMs()))
 }

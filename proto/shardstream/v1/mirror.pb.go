@@ -274,6 +274,7 @@ type MirrorError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	SinceMs       int64                  `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	PublicText    string                 `protobuf:"bytes,3,opt,name=public_text,json=publicText,proto3" json:"public_text,omitempty"` // replaces text for a restricted caller; empty if a gateway of 1.1.0 saved the error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +321,13 @@ func (x *MirrorError) GetSinceMs() int64 {
 		return x.SinceMs
 	}
 	return 0
+}
+
+func (x *MirrorError) GetPublicText() string {
+	if x != nil {
+		return x.PublicText
+	}
+	return ""
 }
 
 // MirrorGap is a place at which records may have expired before their copy.
@@ -494,10 +502,12 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06tables\x18\v \x03(\v2(.shardstream.v1.MirrorStatus.TablesEntryR\x06tables\x1aV\n" +
 	"\vTablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
-	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorTableR\x05value:\x028\x01\"<\n" +
+	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorTableR\x05value:\x028\x01\"]\n" +
 	"\vMirrorError\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"|\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x1f\n" +
+	"\vpublic_text\x18\x03 \x01(\tR\n" +
+	"publicText\"|\n" +
 	"\tMirrorGap\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +

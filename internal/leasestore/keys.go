@@ -18,19 +18,32 @@ const (
 	wrongIndexKey = badParameter + "Type mismatch for Index Key "
 )
 
-// misfits reports whether f is about a key's attributes or types, and not about a key's value.
-func misfits(f *pb.LeaseFailure) bool {
-	return slices.ContainsFunc([]string{wrongKey, missingKey, wrongKeyType, wrongIndexKey}, func(start string) bool {
-		return strings.HasPrefix(f.GetMessage(), start)
-	})
+const (
+	noMismatch    = pb.LeaseFailure_KEY_MISMATCH_NONE
+	tableMismatch = pb.LeaseFailure_KEY_MISMATCH_TABLE
+	indexMismatch = pb.LeaseFailure_KEY_MISMATCH_INDEX
+)
+
+// mismatch returns a failure that is about a key's attributes or types, and not about a key's value.
+func mismatch(key pb.LeaseFailure_KeyMismatch, format string, args ...any) *pb.LeaseFailure {
+	f := invalid(format, args...)
+	f.KeyMismatch = key
+	return f
 }
 
 // InBatch returns the failure of a write as BatchWriteItem reports it.
 func InBatch(f *pb.LeaseFailure) *pb.LeaseFailure {
-	if misfits(f) && !strings.HasPrefix(f.Message, wrongIndexKey) {
-		return invalid(wrongKey)
+	if f.GetKeyMismatch() == tableMismatch || isTableMismatchFromOlderBroker(f) {
+		return mismatch(tableMismatch, wrongKey)
 	}
 	return f
+}
+
+// isTableMismatchFromOlderBroker recognises the failures of releases 1.0.0 and 1.1.0, which send no KeyMismatch.
+func isTableMismatchFromOlderBroker(f *pb.LeaseFailure) bool {
+	return f.GetKeyMismatch() == noMismatch && slices.ContainsFunc([]string{wrongKey, missingKey, wrongKeyType}, func(start string) bool {
+		return strings.HasPrefix(f.GetMessage(), start)
+	})
 }
 
 var emptyKind = map[pb.Value_Type]string{pb.Value_TYPE_S: "string", pb.Value_TYPE_B: "binary"}
@@ -61,11 +74,11 @@ func (t *table) key(item *pb.Item, whole bool) (string, *pb.LeaseFailure) {
 		v := Get(item, part.Name)
 		switch {
 		case !whole && (v.GetType() != part.Type || len(item.Attributes) != len(t.def.Key)):
-			return "", invalid(wrongKey)
+			return "", mismatch(tableMismatch, wrongKey)
 		case v == nil:
-			return "", invalid(missingKey+"%s in the item", part.Name)
+			return "", mismatch(tableMismatch, missingKey+"%s in the item", part.Name)
 		case v.Type != part.Type:
-			return "", invalid(wrongKeyType+"%s expected: %s actual: %s", part.Name, typeName(part.Type), typeName(v.Type))
+			return "", mismatch(tableMismatch, wrongKeyType+"%s expected: %s actual: %s", part.Name, typeName(part.Type), typeName(v.Type))
 		}
 		if f := checkKeyValue("", t.def.Key, i, v); f != nil {
 			return "", f
@@ -82,7 +95,7 @@ func (t *table) checkIndexKeys(w *pb.WriteItem, written func(name string) *pb.Va
 			switch v := written(part.Name); {
 			case v == nil:
 			case v.Type != part.Type:
-				return invalid(wrongIndexKey+"%s Expected: %s Actual: %s IndexName: %s", part.Name, typeName(part.Type), typeName(v.Type), x.Name)
+				return mismatch(indexMismatch, wrongIndexKey+"%s Expected: %s Actual: %s IndexName: %s", part.Name, typeName(part.Type), typeName(v.Type), x.Name)
 			case len(v.Scalar) == 0 && w.Kind == pb.WriteItem_KIND_UPDATE:
 				return invalid(notValid+"The update expression attempted to update a secondary index key to a value that is not supported. "+emptyKey, emptyKind[v.Type])
 			default:

@@ -86,7 +86,7 @@ func (s *Store) locateAll(w *pb.WriteItems) ([]*plan, *pb.LeaseFailure) {
 		p, f := s.locate(write)
 		switch {
 		case f == nil:
-		case !w.Transaction || !misfits(f):
+		case !w.Transaction || f.GetKeyMismatch() == noMismatch:
 			return nil, f
 		case canceled:
 			p = new(plan)

@@ -371,6 +371,56 @@ func (WriteItem_Return) EnumDescriptor() ([]byte, []int) {
 	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{15, 1}
 }
 
+// KeyMismatch says which key's attributes or types do not fit the table's schema.
+type LeaseFailure_KeyMismatch int32
+
+const (
+	LeaseFailure_KEY_MISMATCH_NONE  LeaseFailure_KeyMismatch = 0 // another failure, or a broker before 1.2.0
+	LeaseFailure_KEY_MISMATCH_TABLE LeaseFailure_KeyMismatch = 1
+	LeaseFailure_KEY_MISMATCH_INDEX LeaseFailure_KeyMismatch = 2
+)
+
+// Enum value maps for LeaseFailure_KeyMismatch.
+var (
+	LeaseFailure_KeyMismatch_name = map[int32]string{
+		0: "KEY_MISMATCH_NONE",
+		1: "KEY_MISMATCH_TABLE",
+		2: "KEY_MISMATCH_INDEX",
+	}
+	LeaseFailure_KeyMismatch_value = map[string]int32{
+		"KEY_MISMATCH_NONE":  0,
+		"KEY_MISMATCH_TABLE": 1,
+		"KEY_MISMATCH_INDEX": 2,
+	}
+)
+
+func (x LeaseFailure_KeyMismatch) Enum() *LeaseFailure_KeyMismatch {
+	p := new(LeaseFailure_KeyMismatch)
+	*p = x
+	return p
+}
+
+func (x LeaseFailure_KeyMismatch) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LeaseFailure_KeyMismatch) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardstream_v1_lease_proto_enumTypes[5].Descriptor()
+}
+
+func (LeaseFailure_KeyMismatch) Type() protoreflect.EnumType {
+	return &file_shardstream_v1_lease_proto_enumTypes[5]
+}
+
+func (x LeaseFailure_KeyMismatch) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LeaseFailure_KeyMismatch.Descriptor instead.
+func (LeaseFailure_KeyMismatch) EnumDescriptor() ([]byte, []int) {
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{18, 0}
+}
+
 // Item is an item, a key, or the content of a map.
 type Item struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1878,12 +1928,13 @@ func (x *LeaseResponse) GetNowMs() int64 {
 
 // LeaseFailure is an error of DynamoDB's API.
 type LeaseFailure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Item          []byte                 `protobuf:"bytes,3,opt,name=item,proto3" json:"item,omitempty"`       // an encoded Item, for old_on_failure
-	Reasons       []*LeaseFailure        `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"` // of a transaction
-	Copied        *Table                 `protobuf:"bytes,5,opt,name=copied,proto3" json:"copied,omitempty"`   // the name and the mirror of a table that refuses a client's change
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Code          string                   `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Message       string                   `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Item          []byte                   `protobuf:"bytes,3,opt,name=item,proto3" json:"item,omitempty"`       // an encoded Item, for old_on_failure
+	Reasons       []*LeaseFailure          `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"` // of a transaction
+	Copied        *Table                   `protobuf:"bytes,5,opt,name=copied,proto3" json:"copied,omitempty"`   // the name and the mirror of a table that refuses a client's change
+	KeyMismatch   LeaseFailure_KeyMismatch `protobuf:"varint,6,opt,name=key_mismatch,json=keyMismatch,proto3,enum=shardstream.v1.LeaseFailure_KeyMismatch" json:"key_mismatch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1951,6 +2002,13 @@ func (x *LeaseFailure) GetCopied() *Table {
 		return x.Copied
 	}
 	return nil
+}
+
+func (x *LeaseFailure) GetKeyMismatch() LeaseFailure_KeyMismatch {
+	if x != nil {
+		return x.KeyMismatch
+	}
+	return LeaseFailure_KEY_MISMATCH_NONE
 }
 
 // LeaseEntry is the data of one record of the lease store's ledger.
@@ -2391,13 +2449,18 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\ascanned\x18\t \x01(\rR\ascanned\x12/\n" +
 	"\blast_key\x18\n" +
 	" \x01(\v2\x14.shardstream.v1.ItemR\alastKey\x12\x15\n" +
-	"\x06now_ms\x18\v \x01(\x03R\x05nowMs\"\xb7\x01\n" +
+	"\x06now_ms\x18\v \x01(\x03R\x05nowMs\"\xda\x02\n" +
 	"\fLeaseFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04item\x18\x03 \x01(\fR\x04item\x126\n" +
 	"\areasons\x18\x04 \x03(\v2\x1c.shardstream.v1.LeaseFailureR\areasons\x12-\n" +
-	"\x06copied\x18\x05 \x01(\v2\x15.shardstream.v1.TableR\x06copied\"C\n" +
+	"\x06copied\x18\x05 \x01(\v2\x15.shardstream.v1.TableR\x06copied\x12K\n" +
+	"\fkey_mismatch\x18\x06 \x01(\x0e2(.shardstream.v1.LeaseFailure.KeyMismatchR\vkeyMismatch\"T\n" +
+	"\vKeyMismatch\x12\x15\n" +
+	"\x11KEY_MISMATCH_NONE\x10\x00\x12\x16\n" +
+	"\x12KEY_MISMATCH_TABLE\x10\x01\x12\x16\n" +
+	"\x12KEY_MISMATCH_INDEX\x10\x02\"C\n" +
 	"\n" +
 	"LeaseEntry\x125\n" +
 	"\achanges\x18\x01 \x03(\v2\x1b.shardstream.v1.LeaseChangeR\achanges\"\xf0\x02\n" +
@@ -2429,97 +2492,99 @@ func file_shardstream_v1_lease_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_lease_proto_rawDescData
 }
 
-var file_shardstream_v1_lease_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_shardstream_v1_lease_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_shardstream_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_shardstream_v1_lease_proto_goTypes = []any{
-	(Value_Type)(0),        // 0: shardstream.v1.Value.Type
-	(Expression_Kind)(0),   // 1: shardstream.v1.Expression.Kind
-	(ItemUpdate_Action)(0), // 2: shardstream.v1.ItemUpdate.Action
-	(WriteItem_Kind)(0),    // 3: shardstream.v1.WriteItem.Kind
-	(WriteItem_Return)(0),  // 4: shardstream.v1.WriteItem.Return
-	(*Item)(nil),           // 5: shardstream.v1.Item
-	(*Attribute)(nil),      // 6: shardstream.v1.Attribute
-	(*Value)(nil),          // 7: shardstream.v1.Value
-	(*Path)(nil),           // 8: shardstream.v1.Path
-	(*PathStep)(nil),       // 9: shardstream.v1.PathStep
-	(*Expression)(nil),     // 10: shardstream.v1.Expression
-	(*ItemUpdate)(nil),     // 11: shardstream.v1.ItemUpdate
-	(*KeyPart)(nil),        // 12: shardstream.v1.KeyPart
-	(*Table)(nil),          // 13: shardstream.v1.Table
-	(*TableIndex)(nil),     // 14: shardstream.v1.TableIndex
-	(*LeaseRequest)(nil),   // 15: shardstream.v1.LeaseRequest
-	(*UpdateTable)(nil),    // 16: shardstream.v1.UpdateTable
-	(*TimeToLive)(nil),     // 17: shardstream.v1.TimeToLive
-	(*GetItem)(nil),        // 18: shardstream.v1.GetItem
-	(*WriteItems)(nil),     // 19: shardstream.v1.WriteItems
-	(*WriteItem)(nil),      // 20: shardstream.v1.WriteItem
-	(*SearchItems)(nil),    // 21: shardstream.v1.SearchItems
-	(*LeaseResponse)(nil),  // 22: shardstream.v1.LeaseResponse
-	(*LeaseFailure)(nil),   // 23: shardstream.v1.LeaseFailure
-	(*LeaseEntry)(nil),     // 24: shardstream.v1.LeaseEntry
-	(*LeaseChange)(nil),    // 25: shardstream.v1.LeaseChange
-	nil,                    // 26: shardstream.v1.Table.TagsEntry
-	nil,                    // 27: shardstream.v1.Table.SettingsEntry
-	nil,                    // 28: shardstream.v1.UpdateTable.TagsEntry
-	nil,                    // 29: shardstream.v1.UpdateTable.SettingsEntry
-	(ErrorKind)(0),         // 30: shardstream.v1.ErrorKind
+	(Value_Type)(0),               // 0: shardstream.v1.Value.Type
+	(Expression_Kind)(0),          // 1: shardstream.v1.Expression.Kind
+	(ItemUpdate_Action)(0),        // 2: shardstream.v1.ItemUpdate.Action
+	(WriteItem_Kind)(0),           // 3: shardstream.v1.WriteItem.Kind
+	(WriteItem_Return)(0),         // 4: shardstream.v1.WriteItem.Return
+	(LeaseFailure_KeyMismatch)(0), // 5: shardstream.v1.LeaseFailure.KeyMismatch
+	(*Item)(nil),                  // 6: shardstream.v1.Item
+	(*Attribute)(nil),             // 7: shardstream.v1.Attribute
+	(*Value)(nil),                 // 8: shardstream.v1.Value
+	(*Path)(nil),                  // 9: shardstream.v1.Path
+	(*PathStep)(nil),              // 10: shardstream.v1.PathStep
+	(*Expression)(nil),            // 11: shardstream.v1.Expression
+	(*ItemUpdate)(nil),            // 12: shardstream.v1.ItemUpdate
+	(*KeyPart)(nil),               // 13: shardstream.v1.KeyPart
+	(*Table)(nil),                 // 14: shardstream.v1.Table
+	(*TableIndex)(nil),            // 15: shardstream.v1.TableIndex
+	(*LeaseRequest)(nil),          // 16: shardstream.v1.LeaseRequest
+	(*UpdateTable)(nil),           // 17: shardstream.v1.UpdateTable
+	(*TimeToLive)(nil),            // 18: shardstream.v1.TimeToLive
+	(*GetItem)(nil),               // 19: shardstream.v1.GetItem
+	(*WriteItems)(nil),            // 20: shardstream.v1.WriteItems
+	(*WriteItem)(nil),             // 21: shardstream.v1.WriteItem
+	(*SearchItems)(nil),           // 22: shardstream.v1.SearchItems
+	(*LeaseResponse)(nil),         // 23: shardstream.v1.LeaseResponse
+	(*LeaseFailure)(nil),          // 24: shardstream.v1.LeaseFailure
+	(*LeaseEntry)(nil),            // 25: shardstream.v1.LeaseEntry
+	(*LeaseChange)(nil),           // 26: shardstream.v1.LeaseChange
+	nil,                           // 27: shardstream.v1.Table.TagsEntry
+	nil,                           // 28: shardstream.v1.Table.SettingsEntry
+	nil,                           // 29: shardstream.v1.UpdateTable.TagsEntry
+	nil,                           // 30: shardstream.v1.UpdateTable.SettingsEntry
+	(ErrorKind)(0),                // 31: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_lease_proto_depIdxs = []int32{
-	6,  // 0: shardstream.v1.Item.attributes:type_name -> shardstream.v1.Attribute
-	7,  // 1: shardstream.v1.Attribute.value:type_name -> shardstream.v1.Value
+	7,  // 0: shardstream.v1.Item.attributes:type_name -> shardstream.v1.Attribute
+	8,  // 1: shardstream.v1.Attribute.value:type_name -> shardstream.v1.Value
 	0,  // 2: shardstream.v1.Value.type:type_name -> shardstream.v1.Value.Type
-	7,  // 3: shardstream.v1.Value.list:type_name -> shardstream.v1.Value
-	5,  // 4: shardstream.v1.Value.map:type_name -> shardstream.v1.Item
-	9,  // 5: shardstream.v1.Path.steps:type_name -> shardstream.v1.PathStep
+	8,  // 3: shardstream.v1.Value.list:type_name -> shardstream.v1.Value
+	6,  // 4: shardstream.v1.Value.map:type_name -> shardstream.v1.Item
+	10, // 5: shardstream.v1.Path.steps:type_name -> shardstream.v1.PathStep
 	1,  // 6: shardstream.v1.Expression.kind:type_name -> shardstream.v1.Expression.Kind
-	10, // 7: shardstream.v1.Expression.arguments:type_name -> shardstream.v1.Expression
-	7,  // 8: shardstream.v1.Expression.value:type_name -> shardstream.v1.Value
-	8,  // 9: shardstream.v1.Expression.path:type_name -> shardstream.v1.Path
+	11, // 7: shardstream.v1.Expression.arguments:type_name -> shardstream.v1.Expression
+	8,  // 8: shardstream.v1.Expression.value:type_name -> shardstream.v1.Value
+	9,  // 9: shardstream.v1.Expression.path:type_name -> shardstream.v1.Path
 	2,  // 10: shardstream.v1.ItemUpdate.action:type_name -> shardstream.v1.ItemUpdate.Action
-	8,  // 11: shardstream.v1.ItemUpdate.path:type_name -> shardstream.v1.Path
-	10, // 12: shardstream.v1.ItemUpdate.operand:type_name -> shardstream.v1.Expression
+	9,  // 11: shardstream.v1.ItemUpdate.path:type_name -> shardstream.v1.Path
+	11, // 12: shardstream.v1.ItemUpdate.operand:type_name -> shardstream.v1.Expression
 	0,  // 13: shardstream.v1.KeyPart.type:type_name -> shardstream.v1.Value.Type
-	12, // 14: shardstream.v1.Table.key:type_name -> shardstream.v1.KeyPart
-	14, // 15: shardstream.v1.Table.indexes:type_name -> shardstream.v1.TableIndex
-	26, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
-	27, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
-	12, // 18: shardstream.v1.TableIndex.key:type_name -> shardstream.v1.KeyPart
-	13, // 19: shardstream.v1.LeaseRequest.create_table:type_name -> shardstream.v1.Table
-	16, // 20: shardstream.v1.LeaseRequest.update_table:type_name -> shardstream.v1.UpdateTable
-	18, // 21: shardstream.v1.LeaseRequest.get:type_name -> shardstream.v1.GetItem
-	19, // 22: shardstream.v1.LeaseRequest.write:type_name -> shardstream.v1.WriteItems
-	21, // 23: shardstream.v1.LeaseRequest.search:type_name -> shardstream.v1.SearchItems
-	14, // 24: shardstream.v1.UpdateTable.create_indexes:type_name -> shardstream.v1.TableIndex
-	28, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
-	29, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
-	17, // 27: shardstream.v1.UpdateTable.time_to_live:type_name -> shardstream.v1.TimeToLive
-	5,  // 28: shardstream.v1.GetItem.key:type_name -> shardstream.v1.Item
-	8,  // 29: shardstream.v1.GetItem.projection:type_name -> shardstream.v1.Path
-	20, // 30: shardstream.v1.WriteItems.writes:type_name -> shardstream.v1.WriteItem
+	13, // 14: shardstream.v1.Table.key:type_name -> shardstream.v1.KeyPart
+	15, // 15: shardstream.v1.Table.indexes:type_name -> shardstream.v1.TableIndex
+	27, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
+	28, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
+	13, // 18: shardstream.v1.TableIndex.key:type_name -> shardstream.v1.KeyPart
+	14, // 19: shardstream.v1.LeaseRequest.create_table:type_name -> shardstream.v1.Table
+	17, // 20: shardstream.v1.LeaseRequest.update_table:type_name -> shardstream.v1.UpdateTable
+	19, // 21: shardstream.v1.LeaseRequest.get:type_name -> shardstream.v1.GetItem
+	20, // 22: shardstream.v1.LeaseRequest.write:type_name -> shardstream.v1.WriteItems
+	22, // 23: shardstream.v1.LeaseRequest.search:type_name -> shardstream.v1.SearchItems
+	15, // 24: shardstream.v1.UpdateTable.create_indexes:type_name -> shardstream.v1.TableIndex
+	29, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
+	30, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
+	18, // 27: shardstream.v1.UpdateTable.time_to_live:type_name -> shardstream.v1.TimeToLive
+	6,  // 28: shardstream.v1.GetItem.key:type_name -> shardstream.v1.Item
+	9,  // 29: shardstream.v1.GetItem.projection:type_name -> shardstream.v1.Path
+	21, // 30: shardstream.v1.WriteItems.writes:type_name -> shardstream.v1.WriteItem
 	3,  // 31: shardstream.v1.WriteItem.kind:type_name -> shardstream.v1.WriteItem.Kind
-	5,  // 32: shardstream.v1.WriteItem.item:type_name -> shardstream.v1.Item
-	10, // 33: shardstream.v1.WriteItem.condition:type_name -> shardstream.v1.Expression
-	11, // 34: shardstream.v1.WriteItem.updates:type_name -> shardstream.v1.ItemUpdate
+	6,  // 32: shardstream.v1.WriteItem.item:type_name -> shardstream.v1.Item
+	11, // 33: shardstream.v1.WriteItem.condition:type_name -> shardstream.v1.Expression
+	12, // 34: shardstream.v1.WriteItem.updates:type_name -> shardstream.v1.ItemUpdate
 	4,  // 35: shardstream.v1.WriteItem.returns:type_name -> shardstream.v1.WriteItem.Return
-	10, // 36: shardstream.v1.SearchItems.key_condition:type_name -> shardstream.v1.Expression
-	10, // 37: shardstream.v1.SearchItems.filter:type_name -> shardstream.v1.Expression
-	8,  // 38: shardstream.v1.SearchItems.projection:type_name -> shardstream.v1.Path
-	5,  // 39: shardstream.v1.SearchItems.after:type_name -> shardstream.v1.Item
-	30, // 40: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
-	23, // 41: shardstream.v1.LeaseResponse.failure:type_name -> shardstream.v1.LeaseFailure
-	13, // 42: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
-	5,  // 43: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
-	23, // 44: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
-	13, // 45: shardstream.v1.LeaseFailure.copied:type_name -> shardstream.v1.Table
-	25, // 46: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
-	13, // 47: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
-	13, // 48: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
-	5,  // 49: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	11, // 36: shardstream.v1.SearchItems.key_condition:type_name -> shardstream.v1.Expression
+	11, // 37: shardstream.v1.SearchItems.filter:type_name -> shardstream.v1.Expression
+	9,  // 38: shardstream.v1.SearchItems.projection:type_name -> shardstream.v1.Path
+	6,  // 39: shardstream.v1.SearchItems.after:type_name -> shardstream.v1.Item
+	31, // 40: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
+	24, // 41: shardstream.v1.LeaseResponse.failure:type_name -> shardstream.v1.LeaseFailure
+	14, // 42: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
+	6,  // 43: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
+	24, // 44: shardstream.v1.LeaseFailure.reasons:type_name -> shardstream.v1.LeaseFailure
+	14, // 45: shardstream.v1.LeaseFailure.copied:type_name -> shardstream.v1.Table
+	5,  // 46: shardstream.v1.LeaseFailure.key_mismatch:type_name -> shardstream.v1.LeaseFailure.KeyMismatch
+	26, // 47: shardstream.v1.LeaseEntry.changes:type_name -> shardstream.v1.LeaseChange
+	14, // 48: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
+	14, // 49: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
+	6,  // 50: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_lease_proto_init() }
@@ -2552,7 +2617,7 @@ func file_shardstream_v1_lease_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_lease_proto_rawDesc), len(file_shardstream_v1_lease_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,

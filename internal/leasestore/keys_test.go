@@ -1,0 +1,34 @@
+package leasestore
+
+import (
+	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
+)
+
+func TestBatchRewordsOnlyAMismatchOfTheTableKey(t *testing.T) {
+	s := sampleStore(t, DefaultLimits)
+	for text, c := range map[string]struct {
+		request any
+		want    pb.LeaseFailure_KeyMismatch
+	}{
+		wrongKey:       {del("t", 1), tableMismatch},
+		missingKey:     {put("t", obj{}), tableMismatch},
+		wrongKeyType:   {put("t", obj{"k": 1}), tableMismatch},
+		wrongIndexKey:  {edit("a", nil, act("SET", "o", 1)), indexMismatch},
+		"empty string": {put("t", obj{"k": ""}), noMismatch},
+	} {
+		f := refused(t, s, c.request, text)
+		if f.KeyMismatch != c.want {
+			t.Errorf("%q has %v, want %v", f.Message, f.KeyMismatch, c.want)
+		}
+		for name, received := range map[string]*pb.LeaseFailure{
+			"another text":    {Message: "any text", KeyMismatch: f.KeyMismatch},
+			"an older broker": {Message: f.Message},
+		} {
+			if got := InBatch(received).Message; (got == wrongKey) != (c.want == tableMismatch) {
+				t.Errorf("%s: a batch reports %q as %q", name, f.Message, got)
+			}
+		}
+	}
+}

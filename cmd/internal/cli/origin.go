@@ -21,27 +21,28 @@ const (
 
 // Origin is the place that has set a flag.
 type Origin struct {
-	Rank Rank
-	Text string // such as "from AWS_ENDPOINT_URL"
+	Rank     Rank
+	Text     string // such as "from AWS_ENDPOINT_URL"
+	Variable string // the environment variable, if Rank is ByVariable
 }
 
 // OriginOf returns the place that has set the flag with this name. It knows no profiles.
 func OriginOf(command *kong.Context, name string) Origin {
 	for _, p := range command.Path {
 		if p.Flag != nil && p.Flag.Name == name && p.Resolved {
-			return Origin{ByFile, "from the config file"}
+			return Origin{Rank: ByFile, Text: "from the config file"}
 		} else if p.Flag != nil && p.Flag.Name == name {
-			return Origin{ByFlag, "from --" + name}
+			return Origin{Rank: ByFlag, Text: "from --" + name}
 		}
 	}
 	for _, f := range command.Flags() {
 		for _, variable := range f.Envs {
 			if f.Name == name && os.Getenv(variable) != "" {
-				return Origin{ByVariable, "from " + variable}
+				return Origin{Rank: ByVariable, Text: "from " + variable, Variable: variable}
 			}
 		}
 	}
-	return Origin{ByDefault, "the default"}
+	return Origin{Rank: ByDefault, Text: "the default"}
 }
 
 // IsOnCommandLine reports whether the arguments have the flag.

@@ -154,7 +154,7 @@ func checkTypedValues(ctx *kong.Context, file *configFile) error {
 				for _, problem := range r.errors {
 					r.warnings = append(r.warnings, problem+"; this address is skipped")
 				}
-			} else if len(r.errors) > 0 && v.Flag != nil && strings.HasPrefix(OriginOf(ctx, v.Name).Text, "from AWS_ENDPOINT_URL") {
+			} else if len(r.errors) > 0 && v.Flag != nil && strings.HasPrefix(OriginOf(ctx, v.Name).Variable, "AWS_ENDPOINT_URL") {
 				m.postponed = errors.New(r.errors[0])
 			} else if len(r.errors) > 0 {
 				return file.addOrigin(ctx, errors.New(r.errors[0]))

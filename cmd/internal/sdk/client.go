@@ -142,11 +142,16 @@ func Permanent(code string) bool {
 	return false
 }
 
+// codedError is the AWS error of a call or of one record, on one line.
+type codedError struct{ code, message string }
+
+func (e codedError) Error() string { return e.code + ": " + e.message }
+
 // PlainError reduces an SDK error to one line: the AWS code and message, or the network's
 // error.
 func PlainError(err error) error {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
-		return fmt.Errorf("%s: %s", api.ErrorCode(), api.ErrorMessage())
+		return codedError{api.ErrorCode(), api.ErrorMessage()}
 	}
 	if u, ok := errors.AsType[*unreachable](err); ok {
 		return u

@@ -314,9 +314,10 @@ func (p *Put) timeIsUp(ctx context.Context, cause error) error {
 
 // warnOfRetry reports a failure now and then. Throttling only sets the pace of a large put.
 func (p *Put) warnOfRetry(err error) {
-	if !strings.HasPrefix(err.Error(), "ProvisionedThroughputExceededException") {
-		p.warnings.Do(func() { p.Warn(retrying(err)) })
+	if coded, ok := errors.AsType[codedError](err); ok && coded.code == "ProvisionedThroughputExceededException" {
+		return
 	}
+	p.warnings.Do(func() { p.Warn(retrying(err)) })
 }
 
 func (p *Put) request(batch []queued) *kinesis.PutRecordsInput {
@@ -351,7 +352,7 @@ func (p *Put) failedOf(batch []queued, results []types.PutRecordsResultEntry) (f
 		if code := aws.ToString(results[i].ErrorCode); code != "" {
 			broken[batch[i].Key] = true
 			failed = append(failed, batch[i])
-			err = fmt.Errorf("%s: %s", code, aws.ToString(results[i].ErrorMessage))
+			err = codedError{code, aws.ToString(results[i].ErrorMessage)}
 			continue
 		}
 		put.put++

@@ -99,7 +99,7 @@ func Reveal(err error) string {
 	}
 	done, rest := "", fmt.Sprint(err)
 	for _, cause := range causes {
-		if cause == nil || !strings.Contains(cause.Error(), Withheld) {
+		if cause == nil {
 			continue
 		}
 		if before, after, found := strings.Cut(rest, cause.Error()); found {

@@ -88,7 +88,7 @@ func ReasonOf(err error) string {
 		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(text, mark) })
 	}
 	switch {
-	case has("TLS handshake"):
+	case mtls.MentionsHandshake(text):
 	case has("remote error: tls"):
 		return "it refuses the certificate of --certs; its log has the reason"
 	case has("preface: EOF", "connection reset", "broken pipe"):

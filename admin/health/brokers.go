@@ -22,7 +22,7 @@ func (x *examiner) nodes() {
 		case !n.Answers() && b.Maintenance: // reported below
 		case !n.Answers() && b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, x.orRetire("start it again when its maintenance is over", b), "%s was stopped on purpose", name)
-		case hasExpired(n.Problem): // see expiredPeers
+		case mtls.MentionsExpiry(n.Problem): // see expiredPeers
 		case !n.Answers():
 			x.find(Warning, x.orRetire("start it, or look at its log and its network", b), "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
 		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
@@ -110,14 +110,11 @@ func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
 	}
 }
 
-// hasExpired reports whether a call to a broker has failed because of that broker's certificate.
-func hasExpired(problem string) bool { return strings.Contains(problem, " expired at ") }
-
 // expiredPeers reports brokers that run, but can't be asked. This finding comes first, because the
 // later ones take these brokers for dead.
 func (x *examiner) expiredPeers() {
 	for _, node := range sortedKeys(x.v.Nodes) {
-		if problem := x.v.Nodes[node].Problem; hasExpired(problem) {
+		if problem := x.v.Nodes[node].Problem; mtls.MentionsExpiry(problem) {
 			x.find(Critical, "renew it, and do not restart the broker; then run this command again, because the findings below take the broker for dead",
 				"broker %s runs, but refuses new connections: %s", node, problem)
 		}

@@ -76,7 +76,7 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 			}
 			if status.Code(errs[i]) == codes.Unimplemented {
 				obstacles = append(obstacles, "the broker at "+addresses[i]+" runs an older release: start it with this release")
-			} else if errs[i] != nil && hasExpired(errs[i].Error()) {
+			} else if errs[i] != nil && mtls.MentionsExpiry(errs[i].Error()) {
 				obstacles = append(obstacles, admin.BrokerError(addresses[i], errs[i]).Error())
 			}
 			if a != nil && !slices.ContainsFunc(disks, func(d *Disk) bool { return d.Node == a.NodeId }) {

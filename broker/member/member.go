@@ -364,7 +364,8 @@ func (g *Group) admit(n *memberlist.Node) error {
 	if ours == "" || facts.ClusterID == "" || ours == facts.ClusterID {
 		return nil
 	}
-	err = fmt.Errorf("node %s at %s belongs to cluster %s, this node %s to cluster %s", facts.NodeID, n.Address(), facts.ClusterID, g.facts.NodeID, ours)
+	err = fmt.Errorf("node %s at %s "+otherClusterPhrase+" %s, this node %s to cluster %s",
+		facts.NodeID, n.Address(), facts.ClusterID, g.facts.NodeID, ours)
 	if now := time.Now(); now.Sub(g.refused[n.Name]) > time.Minute {
 		if len(g.refused) > 1000 {
 			clear(g.refused)

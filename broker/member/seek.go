@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"shardstream/internal/mtls"
 )
 
 const (
@@ -151,17 +153,20 @@ var (
 	errForeign  = fmt.Errorf("%w: another cluster", errRefused)
 )
 
+// otherClusterPhrase is part of admit's refusal. memberlist's Join returns only the text of that error.
+const otherClusterPhrase = "belongs to cluster"
+
 // explain rewrites a memberlist join error for operators.
 func explain(address string, err error) error {
 	text := err.Error()
 	switch {
-	case strings.Contains(text, "TLS handshake") && !strings.Contains(text, "deadline"), strings.Contains(text, "tls: "):
+	case mtls.MentionsHandshake(text) && !strings.Contains(text, "deadline"), strings.Contains(text, "tls: "):
 		_, reason, _ := strings.Cut(text, "failed to join "+address+": ")
 		return fmt.Errorf("%w: %s", errRefused, strings.TrimSpace(reason))
 	case strings.Contains(text, "invalid msgType"), strings.Contains(text, "EOF"), strings.Contains(text, "connection reset"),
 		strings.Contains(text, "msgpack"), strings.Contains(text, "decode"):
 		return fmt.Errorf("%s: %w", address, errNoGossip)
-	case strings.Contains(text, "belongs to cluster"):
+	case strings.Contains(text, otherClusterPhrase):
 		_, reason, _ := strings.Cut(text, "failed to join "+address+": ")
 		return fmt.Errorf("%w: %s", errForeign, strings.TrimSpace(reason))
 	case strings.Contains(text, "not encrypted"), strings.Contains(text, "encrypt"), strings.Contains(text, "decrypt"):

@@ -70,7 +70,7 @@ func (id *Identity) Dialer(dial DialFunc) DialFunc {
 		} else if errors.Is(err, io.EOF) {
 			err = errors.New("it closed the connection: check that the broker runs with --certs")
 		}
-		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
+		return nil, fmt.Errorf(handshakePhrase+" with %s: %w", address, err)
 	}
 }
 

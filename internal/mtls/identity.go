@@ -209,7 +209,8 @@ func (b *bundle) verify(chain []*x509.Certificate, roles []Role, now time.Time) 
 func CheckDates(cert *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(cert.NotAfter):
-		return fmt.Errorf("expired at %s: renew it ('shardstream certs renew'), or correct this machine's clock", cert.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf(expiryPhrase+"%s: renew it ('shardstream certs renew'), or correct this machine's clock",
+			cert.NotAfter.Format(time.RFC3339))
 	case now.Before(cert.NotBefore):
 		return fmt.Errorf("is not valid before %s: correct this machine's clock", cert.NotBefore.Format(time.RFC3339))
 	}

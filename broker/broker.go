@@ -23,6 +23,7 @@ import (
 	"shardstream/broker/ballast"
 	"shardstream/broker/controller"
 	"shardstream/broker/datadir"
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/founding"
 	"shardstream/broker/gray"
 	"shardstream/broker/leases"
@@ -54,7 +55,7 @@ type Broker struct {
 	logger     *slog.Logger
 	identity   identity
 	records    *recordlog.Log
-	syncs      *syncTimes
+	syncs      *diskhealth.SyncTimes
 	meta       *raftfsm.Node
 	clock      *link.Clock
 	conns      *link.Conns
@@ -79,7 +80,7 @@ type Broker struct {
 	comparer *comparer
 
 	load     load.Meter // runs only on a node with peers
-	watchdog *watchdog
+	watchdog *diskhealth.Watchdog
 	stopping atomic.Bool   // set when the hand-over begins; beats report it
 	ready    chan struct{} // closed when the node serves
 	opened   time.Time     // when ready was closed
@@ -118,7 +119,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 		cfg: cfg, logger: cfg.Logger, clock: link.NewClock(), conns: link.NewConns(cfg.dial), ready: make(chan struct{}),
 		stop: cancel, stopped: make(chan struct{}), failed: make(chan error, 1),
 	}
-	b.syncs = newSyncTimes()
+	b.syncs = diskhealth.NewSyncTimes()
 	b.clock.Lone = cfg.Lone
 	if cfg.wall != nil {
 		b.clock.Wall = cfg.wall
@@ -230,7 +231,7 @@ func (b *Broker) openRecords() (err error) {
 	b.records, err = recordlog.Open(recordlog.Config{
 		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
 		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
+		OnSync: b.syncs.ObserveJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
 		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
 		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
 		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,
@@ -305,7 +306,10 @@ func (b *Broker) addresses() (grpcAddress, raftAddress, gossipAddress string) {
 }
 
 func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) error {
-	b.watchdog = &watchdog{fail: b.fail, stalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) }}
+	b.watchdog = &diskhealth.Watchdog{
+		Fail:       b.fail,
+		StalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) },
+	}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
 		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: min(b.cfg.MemoryLimit/8, shards.DefaultReadMemory),
@@ -316,7 +320,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 			Control: b.control, Incarnation: incarnation, ReportsDisk: true,
 			Health: func() link.Health {
 				return link.Health{
-					Stalled: b.watchdog.stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
+					Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
 					Slow: b.host.Gray().IsSlow(b.identity.NodeID),
 				}
 			},
@@ -341,7 +345,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
 	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
-	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.stalled
+	b.cluster.answered, b.cluster.incarnation, b.cluster.stalled = cfg.Answered, incarnation, b.watchdog.Stalled
 	if b.group != nil {
 		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
 		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }
@@ -364,10 +368,10 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
-		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.seconds, b.comparer.gauge())
+		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.gauge())
 		b.running.Go(func() { lags.Run(running) })
 	}
-	b.running.Go(func() { b.watchdog.run(running) })
+	b.running.Go(func() { b.watchdog.Run(running) })
 	if !b.cfg.Ephemeral {
 		b.running.Go(func() { ballast.Keep(running, b.cfg.DataDir, b.cfg.DiskReserve, b.logger) })
 	}

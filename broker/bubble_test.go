@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"shardstream/broker/controller"
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -251,12 +252,12 @@ func TestBubbleDiskHangs_I15(t *testing.T) {
 				given := c.await("the node leads no shard", func() bool {
 					return len(leads(c.state(), l.stream.Id, n.name)) == 0
 				})
-				if most := stallNoticed + 2*watchdogEvery + 500*time.Millisecond; given > most {
+				if most := diskhealth.StallNoticed + 2*diskhealth.CheckEvery + 500*time.Millisecond; given > most {
 					t.Errorf("the node gave away its leaderships after %v, want %v", given, most)
 				}
-				l.expectWritesWithin(fault, stallNoticed+afterSilence)
+				l.expectWritesWithin(fault, diskhealth.StallNoticed+afterSilence)
 				c.await("the node ends", func() bool { return n.died() != nil })
-				if after := time.Since(fault); after < stallFatal || after > stallFatal+2*watchdogEvery+50*time.Millisecond {
+				if after := time.Since(fault); after < diskhealth.StallFatal || after > diskhealth.StallFatal+2*diskhealth.CheckEvery+50*time.Millisecond {
 					t.Errorf("the node ended after %v", after)
 				}
 				n.kill()

@@ -15,6 +15,7 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/broker/controller"
+	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog"
@@ -46,7 +47,7 @@ type clusterService struct {
 	control    *link.Control
 	records    *recordlog.Log
 	host       *shards.Host
-	syncs      *syncTimes
+	syncs      *diskhealth.SyncTimes
 	gossipKeys *member.Keys // nil if gossip is not encrypted
 	// answered returns how long ago the raft leader answered a beat; nil on a lone node.
 	answered    func() time.Duration
@@ -323,7 +324,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
-		FsyncNs: s.syncs.median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
+		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(),

@@ -18,7 +18,7 @@ import (
 func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	c := raftfsm.Config{
 		Dir: b.raftDir(), NodeID: string(b.identity.NodeID), DiskID: b.identity.DiskID, Logger: b.cfg.Logger, OnFatal: b.fail,
-		OnSync: b.syncs.observeRaft,
+		OnSync: b.syncs.ObserveRaft,
 	}
 	if b.cfg.Lone {
 		c.Bootstrap, c.LoneVoter, c.Ephemeral = true, true, b.cfg.Ephemeral

@@ -1,4 +1,4 @@
-package broker
+package diskhealth
 
 import (
 	"testing"
@@ -22,7 +22,7 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 			now := time.Unix(1000, 0)
 			began, failed := now, false
 			calling := true
-			w := &watchdog{fail: func(error) { failed = true }, stalledFor: func() time.Duration {
+			w := &Watchdog{Fail: func(error) { failed = true }, StalledFor: func() time.Duration {
 				if !calling {
 					return 0
 				}
@@ -33,15 +33,15 @@ func TestWatchdogIgnoresPausesOfTheProcess(t *testing.T) {
 			w.check(now)
 			stalled := false
 			for end := now.Add(c.hangs); now.Before(end); {
-				now = now.Add(watchdogEvery)
+				now = now.Add(CheckEvery)
 				w.check(now)
-				stalled = stalled || w.stalled()
+				stalled = stalled || w.Stalled()
 			}
 			calling = false
-			now = now.Add(watchdogEvery)
+			now = now.Add(CheckEvery)
 			w.check(now)
-			if stalled != c.stalled || failed != c.failed || w.stalled() {
-				t.Errorf("stalled %v, failed %v, afterwards %v", stalled, failed, w.stalled())
+			if stalled != c.stalled || failed != c.failed || w.Stalled() {
+				t.Errorf("stalled %v, failed %v, afterwards %v", stalled, failed, w.Stalled())
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package broker
+package diskhealth
 
 import (
 	"slices"
@@ -12,12 +12,12 @@ const (
 	recentSyncs = 32
 	// syncMemory is the age at which a sync no longer counts as recent.
 	syncMemory = 5 * time.Minute
-	// fewestSyncs keeps a single slow sync of an idle node from becoming its median.
-	fewestSyncs = 5
+	// FewestSyncs keeps a single slow sync of an idle node from becoming its median.
+	FewestSyncs = 5
 )
 
-// syncTimes records how long the disk takes to make a write durable.
-type syncTimes struct {
+// SyncTimes records how long the disk takes to make a write durable.
+type SyncTimes struct {
 	seconds       *prometheus.HistogramVec
 	journal, raft prometheus.Observer
 
@@ -31,19 +31,24 @@ type timedSync struct {
 	took  time.Duration
 }
 
-func newSyncTimes() *syncTimes {
+// NewSyncTimes returns an empty record of syncs.
+func NewSyncTimes() *SyncTimes {
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "shardstream_fsync_seconds",
 		Help:    "Time that the disk takes to make a write durable, by file: journal (records) or raft (metadata).",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10},
 	}, []string{"file"})
-	return &syncTimes{seconds: seconds, journal: seconds.WithLabelValues("journal"), raft: seconds.WithLabelValues("raft")}
+	return &SyncTimes{seconds: seconds, journal: seconds.WithLabelValues("journal"), raft: seconds.WithLabelValues("raft")}
 }
 
-func (s *syncTimes) observeRaft(took time.Duration) { s.raft.Observe(took.Seconds()) }
+// Histogram returns the metric of all syncs.
+func (s *SyncTimes) Histogram() prometheus.Collector { return s.seconds }
 
-// observeJournal runs on the path of every put, and must not allocate.
-func (s *syncTimes) observeJournal(took time.Duration) {
+// ObserveRaft records a sync of the metadata.
+func (s *SyncTimes) ObserveRaft(took time.Duration) { s.raft.Observe(took.Seconds()) }
+
+// ObserveJournal records a sync of the journal. It runs on the path of every put, and must not allocate.
+func (s *SyncTimes) ObserveJournal(took time.Duration) {
 	s.journal.Observe(took.Seconds())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,9 +56,9 @@ func (s *syncTimes) observeJournal(took time.Duration) {
 	s.next = (s.next + 1) % recentSyncs
 }
 
-// median returns the median of the journal's recent syncs, or 0 if there are too few. A pause of the
+// Median returns the median of the journal's recent syncs, or 0 if there are too few. A pause of the
 // process lengthens one sync, so a mean would blame the disk for the pause.
-func (s *syncTimes) median() time.Duration {
+func (s *SyncTimes) Median() time.Duration {
 	s.mu.Lock()
 	recent := s.recent
 	s.mu.Unlock()
@@ -63,7 +68,7 @@ func (s *syncTimes) median() time.Duration {
 			times = append(times, r.took)
 		}
 	}
-	if len(times) < fewestSyncs {
+	if len(times) < FewestSyncs {
 		return 0
 	}
 	slices.Sort(times)

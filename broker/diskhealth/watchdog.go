@@ -1,0 +1,60 @@
+// Package diskhealth measures how long a node's disk takes: the times of its syncs, and calls that hang.
+package diskhealth
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"shardstream/internal/wait"
+	"shardstream/stream"
+)
+
+const (
+	// StallNoticed is how long a call to the disk may take before the node reports a stall
+	// and gives away its leaderships.
+	StallNoticed = time.Second
+	// StallFatal is how long a call to the disk may take before the process ends. Then the other
+	// nodes know for certain that this node is down.
+	StallFatal = 10 * time.Second
+	// CheckEvery is the interval between two checks.
+	CheckEvery = 250 * time.Millisecond
+)
+
+// Watchdog measures how long calls to the disk take. A disk that hangs returns no error, so only
+// the elapsed time reveals the fault.
+//
+// If the process was paused, its calls look as old as the pause. So the watchdog only counts time
+// in which it was running itself.
+type Watchdog struct {
+	StalledFor func() time.Duration // the age of the oldest call that has not returned
+	Fail       func(error)          // ends the process
+
+	isStalled   atomic.Bool
+	lastCheck   time.Time
+	stalledTime time.Duration // how long the disk has hung, without pauses of this process
+}
+
+// Stalled reports whether the disk hangs now.
+func (w *Watchdog) Stalled() bool { return w.isStalled.Load() }
+
+// Run checks the disk until ctx ends.
+func (w *Watchdog) Run(ctx context.Context) {
+	for wait.For(ctx, CheckEvery) == nil {
+		w.check(time.Now())
+	}
+}
+
+func (w *Watchdog) check(now time.Time) {
+	d := w.StalledFor()
+	if d > StallNoticed {
+		w.stalledTime += min(now.Sub(w.lastCheck), 2*CheckEvery)
+	} else {
+		w.stalledTime = 0
+	}
+	w.lastCheck = now
+	w.isStalled.Store(w.stalledTime > CheckEvery)
+	if d > StallFatal && w.stalledTime > StallFatal-StallNoticed-2*CheckEvery {
+		w.Fail(stream.Errorf(stream.Internal, "broker.watchdog", "the disk has not answered for %s", d.Round(time.Second)))
+	}
+}

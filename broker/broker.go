@@ -30,6 +30,7 @@ import (
 	"shardstream/broker/link"
 	"shardstream/broker/load"
 	"shardstream/broker/member"
+	"shardstream/broker/metacheck"
 	"shardstream/broker/queues"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
@@ -77,7 +78,7 @@ type Broker struct {
 	founding *founding.Node
 	recalls  *recalls
 	session  *link.Session
-	comparer *comparer
+	comparer *metacheck.Comparer
 
 	load     load.Meter // runs only on a node with peers
 	watchdog *diskhealth.Watchdog
@@ -329,8 +330,8 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 			LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
 		})
 		cfg.Answered = b.session.SinceAnswered
-		b.comparer = newComparer(b.meta, b.control, b.cfg.Version, b.logger)
-		b.controller.DigestAt, b.cluster.comparer = b.comparer.digestAt, b.comparer
+		b.comparer = metacheck.NewComparer(b.meta, b.control, b.cfg.Version, b.logger)
+		b.controller.DigestAt, b.cluster.comparer = b.comparer.DigestAt, b.comparer
 	}
 	var err error
 	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
@@ -359,7 +360,7 @@ func (b *Broker) serve(running context.Context) {
 	if b.group != nil {
 		var distrust context.CancelFunc
 		trusted, distrust = context.WithCancel(running)
-		b.running.Go(func() { b.comparer.run(running, distrust) })
+		b.running.Go(func() { b.comparer.Run(running, distrust) })
 		b.running.Go(func() { b.session.Run(trusted) })
 		b.running.Go(func() { b.load.Run(running, b.cfg.load) })
 		b.running.Go(func() { b.detectSlowBrokers(trusted) })
@@ -368,7 +369,7 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
-		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.gauge())
+		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.Gauge())
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.Run(running) })

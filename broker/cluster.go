@@ -18,6 +18,7 @@ import (
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/broker/metacheck"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/relay"
 	"shardstream/broker/shards"
@@ -68,7 +69,7 @@ type clusterService struct {
 	leaders    func() *pb.LeadersStatus // nil on a lone node
 	lags       lag.Exporter
 	relay      relay.Service
-	comparer   *comparer // nil on a lone node
+	comparer   *metacheck.Comparer // nil on a lone node
 
 	acknowledgeTwo bool
 	heldSinceMs    int64
@@ -324,7 +325,7 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		Version: s.version, StartedMs: s.startedMs, Raft: s.raftStatus(),
 		DiskFree: stats.DiskFree, DiskFull: stats.DiskFull, OutOfFiles: s.records.OutOfFiles(), Leaders: uint32(s.host.Leading()),
 		ClockAheadMs: s.control.Clock.Skew().Milliseconds(), DiskStalled: s.stalled(),
-		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.last(),
+		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
 		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(),

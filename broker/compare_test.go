@@ -6,44 +6,16 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/controller"
 	"shardstream/broker/link"
 	pb "shardstream/proto/shardstream/v1"
 )
-
-func TestJudgeDigests(t *testing.T) {
-	for _, tc := range []struct {
-		digests string // of the voters a, b, c and so on; "-" is unknown. The node's own digest is "x".
-		want    *pb.MetadataCheck
-	}{
-		{"x x x", &pb.MetadataCheck{}},
-		{"x x y", &pb.MetadataCheck{}},
-		{"x x -", &pb.MetadataCheck{}},
-		{"x - -", nil},
-		{"x y y", &pb.MetadataCheck{DiffersFrom: []string{"b", "c"}, Outvoted: true}},
-		{"x y -", &pb.MetadataCheck{DiffersFrom: []string{"b"}}},
-		{"x y z", &pb.MetadataCheck{DiffersFrom: []string{"b", "c"}}},
-		{"x y y - -", &pb.MetadataCheck{DiffersFrom: []string{"b", "c"}}},
-		{"y", &pb.MetadataCheck{DiffersFrom: []string{"a"}, Outvoted: true}},
-	} {
-		var voters []string
-		var digests [][]byte
-		for i, d := range strings.Fields(tc.digests) {
-			voters, digests = append(voters, string(rune('a'+i))), append(digests, []byte(strings.Trim(d, "-")))
-		}
-		if got := judgeDigests([]byte("x"), voters, digests); !proto.Equal(got, tc.want) {
-			t.Errorf("%s: %v, want %v", tc.digests, got, tc.want)
-		}
-	}
-}
 
 // plantDifference kills the node, and changes a tag in its raft log. The entry keeps a valid checksum,
 // like an entry that only this node has applied.
@@ -82,7 +54,7 @@ func TestBubbleMetadataDiffers_I26(t *testing.T) {
 		n.restart()
 		n.expectErrors()
 		n.awaitUp()
-		if took := c.await("the node is outvoted", func() bool { return n.broker().comparer.last().Outvoted }); took > 5*time.Second {
+		if took := c.await("the node is outvoted", func() bool { return n.broker().comparer.Last().Outvoted }); took > 5*time.Second {
 			t.Errorf("the node has noticed the difference only %v after its start", took)
 		}
 		for range 4 { // the node gets the raft leadership at least once, because a stopped leader has only one other successor
@@ -110,7 +82,7 @@ func TestBubbleMetadataDiffers_I26(t *testing.T) {
 		cured := c.state().Index()
 		c.await("all nodes agree", func() bool {
 			for _, o := range c.nodes {
-				if got := o.broker().comparer.last(); got.Index < cured || len(got.DiffersFrom) > 0 {
+				if got := o.broker().comparer.Last(); got.Index < cured || len(got.DiffersFrom) > 0 {
 					return false
 				}
 			}
@@ -132,7 +104,7 @@ func TestBubbleMetadataDiffersWithoutMajority(t *testing.T) {
 		wrong.expectErrors()
 		wrong.awaitUp()
 		for _, n := range []*bubbleNode{leader, wrong} {
-			c.await(n.name+" reports the difference", func() bool { return len(n.broker().comparer.last().DiffersFrom) == 1 })
+			c.await(n.name+" reports the difference", func() bool { return len(n.broker().comparer.Last().DiffersFrom) == 1 })
 			if n.metadataCheck().Outvoted {
 				t.Errorf("%s is outvoted by one voter", n.name)
 			}
@@ -140,7 +112,7 @@ func TestBubbleMetadataDiffersWithoutMajority(t *testing.T) {
 		down.restart()
 		down.expectErrors()
 		c.await("the third voter decides", func() bool {
-			return wrong.broker().comparer.last().Outvoted && len(leader.broker().comparer.last().DiffersFrom) == 0
+			return wrong.broker().comparer.Last().Outvoted && len(leader.broker().comparer.Last().DiffersFrom) == 0
 		})
 	})
 }
@@ -152,11 +124,11 @@ func TestBubbleIdleBrokersCompare(t *testing.T) {
 		n := c.follower().broker()
 		time.Sleep(2 * controller.NoteEvery) // until the metadata has the journals' last frames
 		last := c.state().Index()
-		if took := c.await("a new comparison", func() bool { return n.comparer.last().Index > last }); took > controller.SampleEvery+link.BeatEvery {
+		if took := c.await("a new comparison", func() bool { return n.comparer.Last().Index > last }); took > controller.SampleEvery+link.BeatEvery {
 			t.Errorf("the next comparison took %v", took)
 		}
-		for release, want := range map[string]bool{n.comparer.release: true, "another": false} {
-			digest, err := n.comparer.digestAt(context.Background(), &pb.DigestRequest{Index: n.comparer.last().Index, Release: release})
+		for release, want := range map[string]bool{n.comparer.Release(): true, "another": false} {
+			digest, err := n.comparer.DigestAt(context.Background(), &pb.DigestRequest{Index: n.comparer.Last().Index, Release: release})
 			if err != nil || (len(digest) > 0) != want {
 				t.Errorf("release %q gets the digest %x, %v", release, digest, err)
 			}

@@ -35,3 +35,12 @@ func (b *Broker) RestartFacts() restart.Facts {
 	stale := b.session != nil && b.session.SinceAnswered() > link.ReadLease // read first: it vouches only for states read later
 	return restart.Facts{Node: string(b.identity.NodeID), State: b.meta.State(), Servers: b.meta.Servers(), Stale: stale, NowMs: b.clock.ClusterMs()}
 }
+
+// CheckMetadata returns an error if the voters have outvoted this node's metadata. A gateway in this
+// process has that metadata too, so it should get no requests.
+func (b *Broker) CheckMetadata() error {
+	if b.comparer.Last().GetOutvoted() {
+		return errors.New("this broker's metadata differs from the cluster's: run 'shardstream cluster status'")
+	}
+	return nil
+}

@@ -1,9 +1,9 @@
-package broker
+// Package metacheck finds out whether a broker's metadata differs from that of raft's voters (I26).
+package metacheck
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -28,9 +28,9 @@ const (
 	comparePause = time.Second
 )
 
-// comparer compares this node's metadata with that of raft's voters, at the same index (I26). Raft
+// Comparer compares this node's metadata with that of raft's voters, at the same index (I26). Raft
 // promises equal metadata, so a difference is a defect of the program or of a machine.
-type comparer struct {
+type Comparer struct {
 	meta    *raftfsm.Node
 	control *link.Control
 	// release names the program. Another release may encode the same metadata differently.
@@ -39,31 +39,35 @@ type comparer struct {
 	result  atomic.Pointer[pb.MetadataCheck]
 }
 
-func newComparer(meta *raftfsm.Node, control *link.Control, version string, logger *slog.Logger) *comparer {
-	c := &comparer{meta: meta, control: control, release: fmt.Sprintf("%s, level %d", version, metadata.FeatureLevel), logger: logger}
+// NewComparer returns the Comparer of a node that runs a version of the program.
+func NewComparer(meta *raftfsm.Node, control *link.Control, version string, logger *slog.Logger) *Comparer {
+	c := &Comparer{meta: meta, control: control, release: fmt.Sprintf("%s, level %d", version, metadata.FeatureLevel), logger: logger}
 	c.result.Store(&pb.MetadataCheck{})
 	return c
 }
 
-// last returns the result of the last comparison. It returns nil for a lone node, which has no comparer.
-func (c *comparer) last() *pb.MetadataCheck {
+// Release returns the name with which this node asks for digests.
+func (c *Comparer) Release() string { return c.release }
+
+// Last returns the result of the last comparison. It returns nil for a lone node, which has no comparer.
+func (c *Comparer) Last() *pb.MetadataCheck {
 	if c == nil {
 		return nil
 	}
 	return c.result.Load()
 }
 
-// run compares each new sample until ctx ends. If this node is outvoted, run calls distrust, which
+// Run compares each new sample until ctx ends. If this node is outvoted, Run calls distrust, which
 // must end the node's beats and its controller. The raft leader then fences the node, its read lease
 // ends, and gateways watch another broker. That lasts as long as the process.
-func (c *comparer) run(ctx context.Context, distrust func()) {
+func (c *Comparer) Run(ctx context.Context, distrust func()) {
 	defer distrust()
 	for {
 		samples, next := c.meta.Samples()
 		if len(samples) > 0 {
 			c.compare(ctx, samples[len(samples)-1])
 		}
-		if c.last().Outvoted {
+		if c.Last().Outvoted {
 			break
 		}
 		_ = wait.For(ctx, comparePause)
@@ -79,7 +83,7 @@ func (c *comparer) run(ctx context.Context, distrust func()) {
 
 // compare asks the voters for their digests of a sample, and stores the result. If too few voters have
 // a digest, the previous result stays.
-func (c *comparer) compare(ctx context.Context, sample *raftfsm.Sample) {
+func (c *Comparer) compare(ctx context.Context, sample *raftfsm.Sample) {
 	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
 	defer cancel()
 	var nodes []string // a node has two voters while raft replaces the voter of its previous disk
@@ -108,7 +112,7 @@ func (c *comparer) compare(ctx context.Context, sample *raftfsm.Sample) {
 }
 
 // ask returns a node's digest of the sample's index, or nil if the node has none or does not answer.
-func (c *comparer) ask(ctx context.Context, node string, sample *raftfsm.Sample) []byte {
+func (c *Comparer) ask(ctx context.Context, node string, sample *raftfsm.Sample) []byte {
 	if node == c.control.Node {
 		return sample.Digest()
 	}
@@ -144,8 +148,8 @@ func judgeDigests(own []byte, voters []string, digests [][]byte) *pb.MetadataChe
 	return result
 }
 
-// digestAt returns this node's digest for another node, as soon as this node has reached the index.
-func (c *comparer) digestAt(ctx context.Context, req *pb.DigestRequest) ([]byte, error) {
+// DigestAt returns this node's digest for another node, as soon as this node has reached the index.
+func (c *Comparer) DigestAt(ctx context.Context, req *pb.DigestRequest) ([]byte, error) {
 	if req.Release != c.release {
 		return nil, nil
 	}
@@ -163,7 +167,7 @@ func (c *comparer) digestAt(ctx context.Context, req *pb.DigestRequest) ([]byte,
 
 // refuseLeadership hands over the raft leadership whenever this node has it, until ctx ends. A raft
 // leader sends its metadata to new brokers.
-func (c *comparer) refuseLeadership(ctx context.Context) {
+func (c *Comparer) refuseLeadership(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := c.meta.LeaderChanged()
 		if err := c.meta.TransferLeadership(ctx); err != nil {
@@ -178,18 +182,14 @@ func (c *comparer) refuseLeadership(ctx context.Context) {
 	}
 }
 
-// gauge returns the metric of the last comparison. It is 0 on a lone node.
-func (c *comparer) gauge() prometheus.Collector {
+// Gauge returns the metric of the last comparison. It is 0 on a lone node.
+func (c *Comparer) Gauge() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "shardstream_metadata_differs", Help: "1 while this node's metadata differs from that of other voters at the same raft index.",
-	}, func() float64 { return float64(toInt(len(c.last().GetDiffersFrom()) > 0)) })
-}
-
-// CheckMetadata returns an error if the voters have outvoted this node's metadata. A gateway in this
-// process has that metadata too, so it should get no requests.
-func (b *Broker) CheckMetadata() error {
-	if b.comparer.last().GetOutvoted() {
-		return errors.New("this broker's metadata differs from the cluster's: run 'shardstream cluster status'")
-	}
-	return nil
+	}, func() float64 {
+		if len(c.Last().GetDiffersFrom()) > 0 {
+			return 1
+		}
+		return 0
+	})
 }

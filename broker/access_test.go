@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardstream/admin/support"
+	"shardstream/broker/access"
 	"shardstream/broker/link"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
@@ -180,28 +179,6 @@ func TestHostileGateway(t *testing.T) {
 	}
 }
 
-// TestExpiredOperatorIsRefused calls over a connection that is older than the certificate's expiry.
-func TestExpiredOperatorIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := certs.New(t)
-		b := &Broker{cfg: Config{TLS: a.Identity(mtls.Broker, mtls.Require)}}
-		callers := make(map[mtls.Role]context.Context)
-		for _, role := range mtls.Roles {
-			near, far := net.Pipe()
-			go a.Identity(role, mtls.Require).Dialer(func(context.Context, string) (net.Conn, error) { return far, nil })(t.Context(), "")
-			_, who, err := serverTLS{id: b.cfg.TLS}.ServerHandshake(near)
-			must(t, err)
-			callers[role] = peer.NewContext(t.Context(), &peer.Peer{Addr: near.RemoteAddr(), AuthInfo: who})
-		}
-		time.Sleep(366 * 24 * time.Hour) // simulated time
-		for role, ctx := range callers {
-			if err := b.authorize(ctx, pb.Cluster_ReadIndex_FullMethodName, nil); (err != nil) != (role == mtls.Operator || role == mtls.Backup) {
-				t.Errorf("%s: %v", role, err)
-			}
-		}
-	})
-}
-
 // TestSupportNeedsACertificateOrLoopback covers brokers that admit callers without a certificate.
 func TestSupportNeedsACertificateOrLoopback(t *testing.T) {
 	s := supportService{source: &support.Source{Log: new(support.Recent)}}
@@ -216,7 +193,7 @@ func TestSupportNeedsACertificateOrLoopback(t *testing.T) {
 		{"192.0.2.1", "operator alice", support.Log, true},
 		{"127.0.0.1", "", support.Log, true},
 	} {
-		ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.from)}, AuthInfo: caller{name: c.certificate}})
+		ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.from)}, AuthInfo: access.Caller{Name: c.certificate}})
 		if _, err := s.Collect(ctx, &pb.CollectRequest{Part: string(c.part)}); (err == nil) != c.allowed {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
+	"shardstream/broker/access"
 	"shardstream/broker/controller"
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
@@ -114,8 +115,8 @@ func (s *clusterService) WatchMetadata(req *pb.WatchMetadataRequest, out grpc.Se
 		if secrets := s.sessionSecrets(state); withKeys && !slices.EqualFunc(secrets, sent, bytes.Equal) {
 			e.SessionKeys, sent = sessionKeys(secrets), secrets
 		}
-		if !mayRead(ctx) {
-			withholdInEvent(e)
+		if !access.MayRead(ctx) {
+			access.WithholdInEvent(e)
 		}
 		e.ClusterMs, e.Leaderless = s.control.Clock.ClusterMs(), s.leaderless()
 		return out.Send(e)

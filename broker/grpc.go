@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	grpcmetadata "google.golang.org/grpc/metadata"
 
+	"shardstream/broker/access"
 	"shardstream/broker/shards"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
@@ -20,8 +20,9 @@ import (
 )
 
 func (b *Broker) serveGRPC(l net.Listener) {
+	guard := access.Guard{TLS: b.cfg.TLS, Logger: b.logger}
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
-		grpc.Creds(serverTLS{insecure.NewCredentials(), b.cfg.TLS}),
+		grpc.Creds(guard.Credentials()),
 		grpc.MaxRecvMsgSize(rpc.MaxMessage), grpc.MaxSendMsgSize(rpc.MaxMessage),
 		grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		// If a peer's machine is gone, nothing else closes its connections.
@@ -29,7 +30,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
 		grpc.ConnectionTimeout(5*time.Second),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := b.authorize(ctx, info.FullMethod, req); err != nil {
+			if err := guard.Authorize(ctx, info.FullMethod, req); err != nil {
 				return nil, err
 			}
 			if !servedWhileStarting[info.FullMethod] {
@@ -43,7 +44,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			return b.serveCall(ctx, info.FullMethod, req, handler)
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := b.authorize(ss.Context(), info.FullMethod, nil); err != nil {
+			if err := guard.Authorize(ss.Context(), info.FullMethod, nil); err != nil {
 				return err
 			}
 			if err := b.admit(ss.Context()); err != nil {
@@ -52,7 +53,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 			return rpc.ToStatus(handler(srv, ss))
 		}),
 	)...)
-	pb.RegisterDataServer(b.grpc, withholdingData{b.data})
+	pb.RegisterDataServer(b.grpc, access.WithholdingData{Data: b.data})
 	pb.RegisterAppendsServer(b.grpc, shards.Appends{Data: b.data})
 	pb.RegisterClusterServer(b.grpc, b.cluster)
 	pb.RegisterSalvageServer(b.grpc, shards.Salvage{Host: func() *shards.Host { return b.host }})

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/broker/founding"
+	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -37,7 +38,7 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, brokers...)
+	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, mtls.Broker)
 	c.Advertise, c.AddressOf, c.Dial = withPort(host, b.cfg.RaftListener), addressOf(b.group.Members), b.cfg.dial
 	for _, f := range place.Bootstrap {
 		c.Founders = append(c.Founders, raftfsm.Server{ID: raftfsm.ServerID(f.NodeId, f.DiskId), NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})

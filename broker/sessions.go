@@ -4,10 +4,10 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	"slices"
 
 	"google.golang.org/grpc/peer"
 
+	"shardstream/broker/access"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 )
@@ -39,5 +39,5 @@ func sessionKeys(secrets [][]byte) (keys [][]byte) {
 // mayHaveSessionKeys reports whether the caller could read and write all records anyway.
 func (s *clusterService) mayHaveSessionKeys(ctx context.Context) bool {
 	from, remote := peer.FromContext(ctx)
-	return !remote || s.tls.Mode() != mtls.Require || slices.Contains(gateways, from.AuthInfo.(caller).role)
+	return !remote || s.tls.Mode() != mtls.Require || from.AuthInfo.(access.Caller).IsGateway()
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"shardstream/admin/support"
+	"shardstream/broker/access"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -23,10 +24,10 @@ func (s supportService) Collect(ctx context.Context, req *pb.CollectRequest) (*p
 	if s.source == nil {
 		return nil, stream.Errorf(stream.Invalid, op, "this process offers no support bundle")
 	}
-	// authorize has admitted an operator, or a caller without a certificate if TLS is not required.
+	// The guard has admitted an operator, or a caller without a certificate if TLS is not required.
 	from, _ := peer.FromContext(ctx)
 	address, _ := from.Addr.(*net.TCPAddr)
-	trusted := from.AuthInfo.(caller).name != "" || address != nil && address.IP.IsLoopback()
+	trusted := from.AuthInfo.(access.Caller).Name != "" || address != nil && address.IP.IsLoopback()
 	packed, err := s.source.Collect(ctx, support.Part(req.Part), time.Duration(req.DurationMs)*time.Millisecond, trusted)
 	if err != nil {
 		return nil, stream.Errorf(stream.Invalid, op, "%w", err)

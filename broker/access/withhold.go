@@ -1,4 +1,4 @@
-package broker
+package access
 
 import (
 	"context"
@@ -17,29 +17,30 @@ import (
 // The stored errors of mappings and channels can quote records. This file keeps them from callers
 // whose certificate may not read records (I31).
 
-func mayRead(ctx context.Context) bool {
+// MayRead reports whether the caller of a gRPC method may read records.
+func MayRead(ctx context.Context) bool {
 	from, remote := peer.FromContext(ctx)
 	if !remote {
 		return true
 	}
-	who := from.AuthInfo.(caller)
-	return who.name == "" || slices.Contains(readers, who.role) // authorize decides on callers without a certificate
+	who := from.AuthInfo.(Caller)
+	return who.Name == "" || slices.Contains(readers, who.role) // Authorize decides on callers without a certificate
 }
 
-// withholdingData is the data service for callers from the network.
-type withholdingData struct{ *shards.Data }
+// WithholdingData is the data service for callers from the network.
+type WithholdingData struct{ *shards.Data }
 
-func (d withholdingData) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+func (d WithholdingData) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 	response, err := d.Data.Lease(ctx, req)
-	if err == nil && !mayRead(ctx) {
+	if err == nil && !MayRead(ctx) {
 		response = proto.CloneOf(response)
 		err = mappingstate.Edit(req, response, lag.Withhold)
 	}
 	return response, err
 }
 
-// withholdInEvent removes the errors of channels and backups. It changes no message that e shares with the metadata.
-func withholdInEvent(e *pb.MetadataEvent) {
+// WithholdInEvent removes the errors of channels and backups. It changes no message that e shares with the metadata.
+func WithholdInEvent(e *pb.MetadataEvent) {
 	e.Cluster, e.Streams = proto.CloneOf(e.Cluster), slices.Clone(e.Streams)
 	support.Withhold(e.Cluster)
 	for i, s := range e.Streams {

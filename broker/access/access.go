@@ -1,8 +1,10 @@
-package broker
+// Package access decides which gRPC calls the role of a certificate may make (I23), and which stored texts it may see (I31).
+package access
 
 import (
 	"context"
 	"crypto/x509"
+	"log/slog"
 	"net"
 	"path"
 	"slices"
@@ -10,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -30,7 +33,7 @@ var (
 	members   = []mtls.Role{mtls.Broker, mtls.Gateway, mtls.Operator}
 )
 
-// callers lists the roles that may call a gRPC method, or all methods of a service. authorize
+// callers lists the roles that may call a gRPC method, or all methods of a service. Authorize
 // refuses methods that this table lacks (I23).
 var callers = map[string][]mtls.Role{
 	"/" + pb.Replication_ServiceDesc.ServiceName:  brokers,
@@ -47,8 +50,8 @@ var callers = map[string][]mtls.Role{
 	pb.Data_Backlog_FullMethodName:                members,
 	pb.Data_Progress_FullMethodName:               members,
 	pb.Data_CheckArchive_FullMethodName:           members,
-	pb.Data_Lease_FullMethodName:                  members,  // but see authorize
-	pb.Cluster_Propose_FullMethodName:             gateways, // but see authorize
+	pb.Data_Lease_FullMethodName:                  members,  // but see Authorize
+	pb.Cluster_Propose_FullMethodName:             gateways, // but see Authorize
 	pb.Cluster_WatchMetadata_FullMethodName:       mtls.Roles,
 	pb.Cluster_ReadIndex_FullMethodName:           mtls.Roles,
 	pb.Cluster_NodeStatus_FullMethodName:          members,
@@ -59,21 +62,27 @@ var callers = map[string][]mtls.Role{
 	pb.ClusterRecovery_Refound_FullMethodName:     operators,
 }
 
-// authorize refuses a call that the role of the caller's certificate does not allow. It logs each
+// Guard checks the calls to one broker.
+type Guard struct {
+	TLS    *mtls.Identity // nil without certificates
+	Logger *slog.Logger
+}
+
+// Authorize refuses a call that the role of the caller's certificate does not allow. It logs each
 // refusal and each change by an operator. request is nil for a streaming call.
-func (b *Broker) authorize(ctx context.Context, method string, request any) error {
+func (g Guard) Authorize(ctx context.Context, method string, request any) error {
 	from, _ := peer.FromContext(ctx)
-	who := from.AuthInfo.(caller)
-	if who.name == "" && b.cfg.TLS.Mode() != mtls.Require {
+	who := from.AuthInfo.(Caller)
+	if who.Name == "" && g.TLS.Mode() != mtls.Require {
 		if r, _ := request.(*pb.ProposeRequest); r.GetCommand().GetTrimStream() != nil || r.GetCommand().GetSetMaxSize() != nil {
-			b.logger.Info("a caller without a certificate gives up records", "from", from.Addr.String(), "request", request)
+			g.Logger.Info("a caller without a certificate gives up records", "from", from.Addr.String(), "request", request)
 		}
 		return nil
 	}
 	// Brokers and gateways keep their connections after a renewal, so their expiry here can be old.
 	if (who.role == mtls.Operator || who.role == mtls.Backup) && time.Now().After(who.expiry) {
-		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "it has expired")
-		return status.Errorf(codes.PermissionDenied, "the certificate of %s has expired: renew it ('shardstream certs renew')", who.name)
+		g.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.Name, "reason", "it has expired")
+		return status.Errorf(codes.PermissionDenied, "the certificate of %s has expired: renew it ('shardstream certs renew')", who.Name)
 	}
 	roles, listed := callers[method]
 	if !listed {
@@ -95,20 +104,20 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 		roles = gateways
 	}
 	if !slices.Contains(roles, who.role) {
-		b.cfg.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.name, "reason", "its role may not call "+method)
-		return status.Errorf(codes.PermissionDenied, "this call needs a certificate with the role %v, but the caller is %s", roles, who.name)
+		g.TLS.NoteRefusal("from", from.Addr.String(), "certificate", who.Name, "reason", "its role may not call "+method)
+		return status.Errorf(codes.PermissionDenied, "this call needs a certificate with the role %v, but the caller is %s", roles, who.Name)
 	}
 	if writes := lease.GetWrite().GetWrites(); who.role == mtls.Operator && len(writes) > 0 {
 		tables := make(map[string]int)
 		for _, w := range writes {
 			tables[w.Table]++
 		}
-		b.logger.Info("an operator writes leases", "from", from.Addr.String(), "certificate", who.name, "items", tables)
+		g.Logger.Info("an operator writes leases", "from", from.Addr.String(), "certificate", who.Name, "items", tables)
 	}
 	if collect, ok := request.(*pb.CollectRequest); ok {
-		b.logger.Info("an operator collects a support bundle", "from", from.Addr.String(), "certificate", who.name, "part", collect.Part)
+		g.Logger.Info("an operator collects a support bundle", "from", from.Addr.String(), "certificate", who.Name, "part", collect.Part)
 	} else if slices.Equal(roles, operators) {
-		b.logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.name, "request", request)
+		g.Logger.Info("an operator sends a command", "from", from.Addr.String(), "certificate", who.Name, "request", request)
 	}
 	return nil
 }
@@ -118,14 +127,22 @@ func isForOwners(c *pb.Command) bool {
 	return c.GetSetCompression() != nil || c.GetTrimStream() != nil || c.GetSetMaxSize() != nil
 }
 
-// caller identifies the client of a gRPC connection. It is empty for a client without TLS.
-type caller struct {
-	name   string // role and common name, such as "operator alice"
+// Caller identifies the client of a gRPC connection. It is empty for a client without TLS.
+type Caller struct {
+	Name   string // role and common name, such as "operator alice"
 	role   mtls.Role
 	expiry time.Time
 }
 
-func (caller) AuthType() string { return "mtls" }
+func (Caller) AuthType() string { return "mtls" }
+
+// IsGateway reports whether the caller's process can contain a gateway.
+func (c Caller) IsGateway() bool { return slices.Contains(gateways, c.role) }
+
+// Credentials returns the transport credentials of the gRPC server. They make a Caller the AuthInfo of each connection.
+func (g Guard) Credentials() credentials.TransportCredentials {
+	return serverTLS{insecure.NewCredentials(), g.TLS}
+}
 
 // serverTLS makes gRPC's server run the handshake of package mtls.
 type serverTLS struct {
@@ -140,8 +157,8 @@ func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.A
 		cert, err = c.Peer()
 	}
 	if cert == nil {
-		return conn, caller{}, err
+		return conn, Caller{}, err
 	}
 	role := mtls.RoleOf(cert)
-	return conn, caller{string(role) + " " + cert.Subject.CommonName, role, cert.NotAfter}, nil
+	return conn, Caller{string(role) + " " + cert.Subject.CommonName, role, cert.NotAfter}, nil
 }

@@ -21,6 +21,7 @@ import (
 
 	"shardstream/broker/archive/spill"
 	"shardstream/broker/ballast"
+	"shardstream/broker/collectors"
 	"shardstream/broker/controller"
 	"shardstream/broker/datadir"
 	"shardstream/broker/diskhealth"
@@ -369,7 +370,12 @@ func (b *Broker) serve(running context.Context) {
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags
 		lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
-		b.cfg.Registerer.MustRegister(collector{b}, channelCollector{b}, backupCollector{b}, b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.Gauge())
+		b.cfg.Registerer.MustRegister(
+			collector{b},
+			collectors.Channels{Node: b.identity.NodeID, State: b.meta.State, Clock: b.clock, Progress: b.data.Progress},
+			collectors.Backups{State: b.meta.State, Clock: b.clock},
+			b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.Gauge(),
+		)
 		b.running.Go(func() { lags.Run(running) })
 	}
 	b.running.Go(func() { b.watchdog.Run(running) })

@@ -1,8 +1,9 @@
-package broker
+package collectors
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/broker/link"
 	"shardstream/metadata"
 )
 
@@ -13,25 +14,35 @@ var (
 	backupMaxAge = prometheus.NewDesc("shardstream_backup_max_age_seconds", "The age at which a location's backup is too old (--alert-after). Absent if there is no limit.", []string{"location"}, nil)
 )
 
-// backupCollector exports what the metadata knows of the cluster's backups.
-type backupCollector struct{ b *Broker }
+// Backups exports what the metadata knows of the cluster's backups.
+type Backups struct {
+	State func() *metadata.State
+	Clock *link.Clock
+}
 
-func (backupCollector) Describe(out chan<- *prometheus.Desc) {
+func (Backups) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{backupFailed, backupShared, backupAge, backupMaxAge} {
 		out <- d
 	}
 }
 
-func (c backupCollector) Collect(out chan<- prometheus.Metric) {
-	for _, n := range c.b.meta.State().Cluster().GetBackups() {
+func (c Backups) Collect(out chan<- prometheus.Metric) {
+	for _, n := range c.State().Cluster().GetBackups() {
 		gauge := func(d *prometheus.Desc, value float64) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, n.Location)
 		}
-		gauge(backupFailed, float64(toInt(n.Outcome.GetProblem() != "")))
-		gauge(backupShared, float64(toInt(n.Outcome.GetRival() != "")))
-		gauge(backupAge, metadata.BackupAge(n, c.b.clock.ClusterMs()).Seconds())
+		gauge(backupFailed, oneIf(n.Outcome.GetProblem() != ""))
+		gauge(backupShared, oneIf(n.Outcome.GetRival() != ""))
+		gauge(backupAge, metadata.BackupAge(n, c.Clock.ClusterMs()).Seconds())
 		if ms := n.Outcome.GetMaxAgeMs(); ms > 0 {
 			gauge(backupMaxAge, float64(ms)/1000)
 		}
 	}
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
 }

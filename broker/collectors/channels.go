@@ -1,4 +1,6 @@
-package broker
+// Package collectors exports the metrics of channels and backups. Their work happens in other processes,
+// so brokers report what the metadata knows of them.
+package collectors
 
 import (
 	"context"
@@ -7,8 +9,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // channelScrapeTimeout limits the time to measure the lag of all channels.
@@ -33,11 +37,17 @@ var (
 	descChannelPending     = channelDesc("shardstream_channel_pending_records", "Undelivered records in the shards that this node leads.")
 )
 
-// channelCollector exports the metrics of channels. Brokers do that, so that the lag is also visible
+// Channels exports the metrics of channels. Brokers do that, so that the lag is also visible
 // while no gateway delivers.
-type channelCollector struct{ b *Broker }
+type Channels struct {
+	Node  stream.NodeID
+	State func() *metadata.State
+	Clock *link.Clock
+	// Progress measures the shards that this node leads.
+	Progress func(context.Context, *pb.ProgressRequest) (*pb.ProgressResponse, error)
+}
 
-func (channelCollector) Describe(out chan<- *prometheus.Desc) {
+func (Channels) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descChannelStatus, descChannelFailures, descChannelWarning, descChannelRecords, descChannelBytesIn, descChannelBytesOut,
 		descChannelDeadLetters, descChannelExpired, descChannelRetention, descChannelUsed, descChannelOldest, descChannelPending,
@@ -46,11 +56,11 @@ func (channelCollector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
+func (cc Channels) Collect(out chan<- prometheus.Metric) {
 	const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
 	ctx, cancel := context.WithTimeout(context.Background(), channelScrapeTimeout)
 	defer cancel()
-	state := cc.b.meta.State()
+	state := cc.State()
 	for _, s := range state.Streams() {
 		for _, c := range s.Channels {
 			send := func(d *prometheus.Desc, kind prometheus.ValueType, n uint64, labels ...string) {
@@ -68,7 +78,7 @@ func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
 			if pending, oldestMs, known := cc.lag(ctx, c, state.Shards(s.Id)); known {
 				send(descChannelPending, gauge, pending)
 				send(descChannelOldest, gauge, uint64(oldestMs/1000))
-				used := metadata.RetentionUsed(state.Cluster(), s, oldestMs, cc.b.clock.ArrivalMs())
+				used := metadata.RetentionUsed(state.Cluster(), s, oldestMs, cc.Clock.ArrivalMs())
 				out <- prometheus.MustNewConstMetric(descChannelUsed, gauge, used, s.Name, c.Name)
 			}
 		}
@@ -76,14 +86,14 @@ func (cc channelCollector) Collect(out chan<- prometheus.Metric) {
 }
 
 // lag measures a channel in the shards that this node leads. known is false if no such shard is readable.
-func (cc channelCollector) lag(ctx context.Context, c *pb.Channel, shards []*pb.Shard) (pending uint64, oldestMs int64, known bool) {
+func (cc Channels) lag(ctx context.Context, c *pb.Channel, shards []*pb.Shard) (pending uint64, oldestMs int64, known bool) {
 	request := &pb.ProgressRequest{LazyStart: true}
 	for _, sh := range shards {
-		if metadata.LeaderNode(sh) == string(cc.b.NodeID()) && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
+		if metadata.LeaderNode(sh) == string(cc.Node) && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
 			request.Shards = append(request.Shards, &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offsets: []uint64{metadata.ChannelStart(c, sh)}})
 		}
 	}
-	response, _ := cc.b.data.Progress(ctx, request) // after an error, the lag is unknown
+	response, _ := cc.Progress(ctx, request) // after an error, the lag is unknown
 	for _, p := range response.GetShards() {
 		for _, r := range p.Readers {
 			known = true

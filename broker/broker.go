@@ -27,6 +27,7 @@ import (
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/founding"
 	"shardstream/broker/gray"
+	"shardstream/broker/identity"
 	"shardstream/broker/leases"
 	"shardstream/broker/link"
 	"shardstream/broker/load"
@@ -55,7 +56,7 @@ const (
 type Broker struct {
 	cfg        Config
 	logger     *slog.Logger
-	identity   identity
+	identity   identity.Identity
 	records    *recordlog.Log
 	syncs      *diskhealth.SyncTimes
 	meta       *raftfsm.Node
@@ -111,7 +112,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 			return nil, err
 		}
 	}
-	if err := makeDirDurably(cfg.DataDir); err != nil {
+	if err := datadir.MakeDir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("can't make the data directory: %w", err)
 	}
 	ctx, abort := context.WithCancelCause(ctx)
@@ -145,7 +146,7 @@ func Open(ctx context.Context, cfg Config) (b *Broker, err error) {
 	if b.dir, err = datadir.Lock(cfg.DataDir); err != nil {
 		return b, err
 	}
-	if b.identity, err = loadIdentity(cfg.DataDir, cfg.NodeID, cfg.DefaultNodeID, cfg.Lone); err != nil {
+	if b.identity, err = identity.Load(cfg.DataDir, cfg.NodeID, cfg.DefaultNodeID, cfg.Lone); err != nil {
 		return b, err
 	}
 	if err := makePrivate(cfg.DataDir); err != nil {

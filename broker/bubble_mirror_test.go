@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/broker/identity"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -101,7 +102,7 @@ func TestBubbleMirroredShardTakesOnlyItsNextRecords_M3_M6(t *testing.T) {
 		m := c.mirror()
 		m.copy(0, 6)
 		for _, n := range c.nodes {
-			if id, err := loadIdentity(n.dir, "", "", false); err != nil || id.FormatVersion != formatVersion {
+			if id, err := identity.Load(n.dir, "", "", false); err != nil || id.FormatVersion != identity.NewestFormat {
 				c.t.Errorf("an earlier release would open the batches of %s: %+v, %v", n.name, id, err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/datadir"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -62,7 +63,7 @@ func TestBubbleKilledWhileRefounding(t *testing.T) {
 			t.Fatal(n.died())
 		}
 		restore := n.copyData()
-		defer onDurableStep.Store(nil)
+		defer datadir.OnDurableStep.Store(nil)
 		for last, killed := 1, true; killed; last++ {
 			restore()
 			restore = n.copyData()
@@ -75,7 +76,7 @@ func TestBubbleKilledWhileRefounding(t *testing.T) {
 				}
 				return nil
 			}
-			onDurableStep.Store(&kill)
+			datadir.OnDurableStep.Store(&kill)
 			n.restart()
 			n.expectErrors()
 			c.await("the node is killed or up", func() bool { return n.died() != nil || n.broker() != nil })

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"shardstream/broker/controller"
+	"shardstream/broker/datadir"
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
 	"shardstream/metadata"
@@ -341,7 +342,7 @@ var errKilledThere = errors.New("killed at this step")
 // next start must succeed. prepare runs before each restart, while the node is up. prepare returns
 // a function that may change the disk when the node is down.
 func (n *bubbleNode) restartInSteps(prepare func() (change func()), check func()) {
-	defer onDurableStep.Store(nil)
+	defer datadir.OnDurableStep.Store(nil)
 	for last := 1; ; last += form.Size(4, 1) {
 		change := prepare()
 		n.killAndWait()
@@ -357,11 +358,11 @@ func (n *bubbleNode) restartInSteps(prepare func() (change func()), check func()
 			}
 			return errKilledThere
 		}
-		onDurableStep.Store(&kill)
+		datadir.OnDurableStep.Store(&kill)
 		n.restart()
 		n.expectErrors()
 		n.cluster.await("the node is killed or up", func() bool { return where.Load() != nil || n.broker() != nil })
-		onDurableStep.Store(nil)
+		datadir.OnDurableStep.Store(nil)
 		if where.Load() == nil {
 			n.cluster.t.Logf("%d steps", last-1)
 			if last < 4 {
@@ -437,16 +438,16 @@ func TestBubbleKilledWhileFounding(t *testing.T) {
 						n := c.node(name)
 						n.kill()
 						go func() {
-							onDurableStep.Store(nil)
+							datadir.OnDurableStep.Store(nil)
 							n.restart()
 							n.expectErrors()
 						}()
 					}
 					return errKilledThere
 				}
-				onDurableStep.Store(&kill)
+				datadir.OnDurableStep.Store(&kill)
 			})
-			onDurableStep.Store(nil)
+			datadir.OnDurableStep.Store(nil)
 			if t.Failed() {
 				t.Fatalf("%s was killed at step %d", name, last)
 			}
@@ -498,8 +499,8 @@ func TestBubbleNoLeaderDuringRegistration(t *testing.T) {
 			}
 			return nil
 		}
-		onDurableStep.Store(&step)
-		defer onDurableStep.Store(nil)
+		datadir.OnDurableStep.Store(&step)
+		defer datadir.OnDurableStep.Store(nil)
 		bringUp(n)
 		c.awaitHealthy()
 	})
@@ -538,8 +539,8 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 			}
 			return nil
 		}
-		onDurableStep.Store(&full)
-		defer onDurableStep.Store(nil)
+		datadir.OnDurableStep.Store(&full)
+		defer datadir.OnDurableStep.Store(nil)
 		n := c.follower()
 		n.kill()
 		bringUp(n)
@@ -549,7 +550,7 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 				t.Errorf("%s ended: %v", o.name, err)
 			}
 		}
-		onDurableStep.Store(nil)
+		datadir.OnDurableStep.Store(nil)
 		time.Sleep(2 * recallEvery)
 		for _, o := range c.nodes {
 			r, err := loadRecalls(o.dir)

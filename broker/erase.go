@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"shardstream/broker/datadir"
+	"shardstream/broker/identity"
 	"shardstream/internal/durable"
 )
 
@@ -17,11 +19,11 @@ import (
 func (b *Broker) erase() error {
 	dir := b.cfg.DataDir
 	if b.cfg.Erase {
-		b.identity = identity{
+		b.identity = identity.Identity{
 			ClusterID: uuid.NewString(), NodeID: b.identity.NodeID, DiskID: uuid.NewString(), FormatVersion: b.identity.FormatVersion,
 			Erasing: true, Account: b.cfg.Account,
 		}
-		if err := b.identity.save(dir); err != nil {
+		if err := b.identity.Save(dir); err != nil {
 			return err
 		}
 	}
@@ -30,7 +32,7 @@ func (b *Broker) erase() error {
 	}
 	for _, name := range []string{"raft", "journal", "shards", "removed"} {
 		path := filepath.Join(dir, name)
-		if err := errors.Join(EmptyDir(path), durableStep(path)); err != nil {
+		if err := errors.Join(EmptyDir(path), datadir.DurableStep(path)); err != nil {
 			return err
 		}
 	}
@@ -41,7 +43,7 @@ func (b *Broker) erase() error {
 	if err := durable.SyncDir(dir); err != nil {
 		return err
 	}
-	return b.identity.save(dir)
+	return b.identity.Save(dir)
 }
 
 // EmptyDir durably removes the contents of a directory, which may be absent. The directory itself

@@ -3,11 +3,13 @@ package broker
 import (
 	"strings"
 	"testing"
+
+	"shardstream/broker/datadir"
 )
 
 // TestEraseSurvivesAKill ends an erasing start at each of its durable steps.
 func TestEraseSurvivesAKill(t *testing.T) {
-	defer onDurableStep.Store(nil)
+	defer datadir.OnDurableStep.Store(nil)
 	dir, lazy := t.TempDir(), func(c *Config) { c.LazyJournal = true }
 	b := open(t, dir, lazy)
 	for last, killed := 1, true; killed; last++ {
@@ -19,7 +21,7 @@ func TestEraseSurvivesAKill(t *testing.T) {
 		closeBroker(t, b)
 
 		steps := 0
-		onDurableStep.Store(new(func(path string) error {
+		datadir.OnDurableStep.Store(new(func(path string) error {
 			if strings.HasPrefix(path, dir) {
 				if steps++; steps == last {
 					return errKilledThere
@@ -28,7 +30,7 @@ func TestEraseSurvivesAKill(t *testing.T) {
 			return nil
 		}))
 		erased, err := Open(t.Context(), Config{DataDir: dir, Lone: true, Erase: true, Account: "111122223333", LazyJournal: true, DiskReserve: 1})
-		onDurableStep.Store(nil)
+		datadir.OnDurableStep.Store(nil)
 		if killed = steps >= last; !killed {
 			must(t, err)
 			closeBroker(t, erased)

@@ -4,18 +4,11 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"shardstream/broker/identity"
 )
 
-// The formats of a data directory. A program refuses a newer format before it opens the record log.
-const (
-	// plainFormat lets a broker go back to a release without compression.
-	plainFormat = 1
-	// formatVersion may have compressed batches. Earlier releases would take those for damage, and cut
-	// them off, before the metadata tells them that they are too old.
-	formatVersion = 2
-)
-
-// formatRaiser returns a function that gives the data directory formatVersion. The record log calls it before
+// formatRaiser returns a function that gives the data directory identity.NewestFormat. The record log calls it before
 // each compressed batch, because a follower can get one before its metadata shows the last broker's update.
 func (b *Broker) formatRaiser() func() error {
 	var mu sync.Mutex
@@ -26,9 +19,9 @@ func (b *Broker) formatRaiser() func() error {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if id := b.identity; !raised.Load() && id.FormatVersion < formatVersion { // a copy, because other goroutines read it
-			id.FormatVersion = formatVersion
-			if err := id.save(b.cfg.DataDir); err != nil {
+		if id := b.identity; !raised.Load() && id.FormatVersion < identity.NewestFormat { // a copy, because other goroutines read it
+			id.FormatVersion = identity.NewestFormat
+			if err := id.Save(b.cfg.DataDir); err != nil {
 				return fmt.Errorf("can't save the data directory's new format: %w", err)
 			}
 		}

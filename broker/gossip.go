@@ -8,7 +8,9 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/broker/datadir"
 	"shardstream/broker/founding"
+	"shardstream/broker/identity"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
 	"shardstream/internal/wait"
@@ -19,7 +21,7 @@ import (
 
 // startGossip starts gossip and returns the founding.Node, which finds the node's cluster.
 // hasRaft reports whether the disk has raft state. The caller closes the group.
-func startGossip(cfg Config, c *link.Conns, id *identity, hasRaft bool) (*member.Group, *founding.Node, error) {
+func startGossip(cfg Config, c *link.Conns, id *identity.Identity, hasRaft bool) (*member.Group, *founding.Node, error) {
 	host, ip, err := advertised(cfg)
 	if err != nil {
 		return nil, nil, err
@@ -40,8 +42,8 @@ func startGossip(cfg Config, c *link.Conns, id *identity, hasRaft bool) (*member
 		return nil, nil, err
 	}
 	f, err := founding.Open(founding.Config{
-		Self: facts, Dir: cfg.DataDir, Cluster: id.ClusterID, HasRaft: hasRaft, Gossip: group, Conns: c, WriteFile: writeFileDurably,
-		SaveCluster: func(cluster string) error { return id.setCluster(cfg.DataDir, cluster) }, Logger: cfg.Logger,
+		Self: facts, Dir: cfg.DataDir, Cluster: id.ClusterID, HasRaft: hasRaft, Gossip: group, Conns: c, WriteFile: datadir.WriteFile,
+		SaveCluster: func(cluster string) error { return id.SetCluster(cfg.DataDir, cluster) }, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, nil, errors.Join(err, group.Close())

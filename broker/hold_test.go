@@ -8,6 +8,7 @@ import (
 
 	"shardstream/admin/health"
 	"shardstream/broker/controller"
+	"shardstream/broker/identity"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -29,7 +30,7 @@ func TestHoldOfALoneNode(t *testing.T) {
 		if _, err := b.control.Propose(t.Context(), finishAt(metadata.FeatureLevel+1)); err == nil {
 			t.Error("the node accepts a level that it does not know")
 		}
-		if got := metadata.LevelOf(b.meta.State().Brokers()); got != start.want || b.identity.FormatVersion != plainFormat {
+		if got := metadata.LevelOf(b.meta.State().Brokers()); got != start.want || b.identity.FormatVersion != identity.PlainFormat {
 			t.Errorf("start %d: level %d and format %d, want level %d", i, got, b.identity.FormatVersion, start.want)
 		}
 		if start.finish {

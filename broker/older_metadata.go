@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"shardstream/broker/datadir"
 	"shardstream/stream"
 )
 
@@ -50,7 +51,7 @@ func (b *Broker) checkMetadataAge(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Dir(note), 0o755); err != nil {
 		return err
 	}
-	if err := writeFileDurably(note, fmt.Appendf(nil, "raft/ did not know these copies: %v\n", unknown)); err != nil {
+	if err := datadir.WriteFile(note, fmt.Appendf(nil, "raft/ did not know these copies: %v\n", unknown)); err != nil {
 		return err
 	}
 	return b.records.SetAside(unknown)

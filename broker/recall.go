@@ -17,6 +17,8 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/broker/controller"
+	"shardstream/broker/datadir"
+	"shardstream/broker/identity"
 	"shardstream/broker/member"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/internal/durable"
@@ -185,7 +187,7 @@ func (r *recalls) learn(now map[string]recalled) error {
 	if err != nil {
 		return err
 	}
-	if err := writeFileDurably(filepath.Join(r.dir, recallFile), append(text, '\n')); err != nil {
+	if err := datadir.WriteFileWithoutBallast(filepath.Join(r.dir, recallFile), append(text, '\n')); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -369,9 +371,9 @@ func (b *Broker) startAnew() error {
 	return b.renewAs(renewed)
 }
 
-func (b *Broker) renewAs(renewed identity) error {
+func (b *Broker) renewAs(renewed identity.Identity) error {
 	renewed.Renewed = true
-	if err := renewed.save(b.cfg.DataDir); err != nil {
+	if err := renewed.Save(b.cfg.DataDir); err != nil {
 		return err
 	}
 	b.identity = renewed
@@ -381,14 +383,14 @@ func (b *Broker) renewAs(renewed identity) error {
 // finishRenewal removes the files that belong to the disk's previous id.
 func (b *Broker) finishRenewal() error {
 	trash := filepath.Join(b.cfg.DataDir, "trash")
-	if err := makeDirDurably(trash); err != nil {
+	if err := datadir.MakeDir(trash); err != nil {
 		return err
 	}
 	aside := filepath.Join(trash, "raft-"+time.Now().UTC().Format("20060102T150405.000"))
 	if err := os.Rename(b.raftDir(), aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := durableStep(aside); err != nil {
+	if err := datadir.DurableStep(aside); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(b.cfg.DataDir, incarnationFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -399,7 +401,7 @@ func (b *Broker) finishRenewal() error {
 	}
 	done := b.identity
 	done.Renewed = false
-	if err := done.save(b.cfg.DataDir); err != nil {
+	if err := done.Save(b.cfg.DataDir); err != nil {
 		return err
 	}
 	b.identity = done

@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/broker/datadir"
+	"shardstream/broker/identity"
 	"shardstream/broker/member"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
@@ -104,7 +105,7 @@ func (s *recoveryService) Refound(ctx context.Context, req *pb.RefoundRequest) (
 	}
 	text, err := json.Marshal(refoundOrder{req.SuccessorId, req.Founder})
 	if err == nil {
-		err = writeFileDurably(filepath.Join(s.dir, refoundFile), append(text, '\n'))
+		err = datadir.WriteFile(filepath.Join(s.dir, refoundFile), append(text, '\n'))
 	}
 	if err != nil {
 		return nil, err
@@ -148,14 +149,14 @@ func (b *Broker) refound() error {
 			return err
 		}
 	}
-	if err := errors.Join(durable.SyncDir(dir), durableStep(newRaft)); err != nil {
+	if err := errors.Join(durable.SyncDir(dir), datadir.DurableStep(newRaft)); err != nil {
 		return err
 	}
 	b.logger.Warn("this node continues in a recovered cluster", "cluster", order.ClusterID, "founder", order.Founder)
 	return errors.Join(os.Remove(path), durable.SyncDir(dir))
 }
 
-func (b *Broker) seedSuccessor(dir string, next identity) error {
+func (b *Broker) seedSuccessor(dir string, next identity.Identity) error {
 	state, err := raftfsm.Replay(b.raftDir())
 	if err != nil {
 		return err
@@ -174,7 +175,7 @@ func (b *Broker) seedSuccessor(dir string, next identity) error {
 // first state to fill, which writes the node's records. The directory must be empty or absent, and
 // no node starts on it unless Restore has succeeded.
 func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fill func(*metadata.State) error) error {
-	if err := makeDirDurably(dir); err != nil {
+	if err := datadir.MakeDir(dir); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)
@@ -196,14 +197,14 @@ func Restore(dir, node string, state *metadata.State, r metadata.Refounding, fil
 	if err := fill(state); err != nil {
 		return err
 	}
-	id := identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: plainFormat, Successor: true}
+	id := identity.Identity{ClusterID: r.ClusterID, NodeID: stream.NodeID(node), DiskID: uuid.NewString(), FormatVersion: identity.PlainFormat, Successor: true}
 	if state.AllHave(metadata.FeatureCompression) {
-		id.FormatVersion = formatVersion
+		id.FormatVersion = identity.NewestFormat
 	}
 	if node == r.Founder {
 		if err := raftfsm.Seed(filepath.Join(dir, "raft"), raftfsm.ServerID(node, id.DiskID), state); err != nil {
 			return err
 		}
 	}
-	return id.save(dir)
+	return id.Save(dir)
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"shardstream/broker/datadir"
 	"shardstream/broker/link"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -34,7 +35,7 @@ func (b *Broker) initCluster(ctx context.Context) error {
 			}
 			if state.Cluster().GetOriginId() != "" && !b.identity.Successor { // this node has joined a successor
 				b.identity.Successor = true
-				return b.identity.save(b.cfg.DataDir)
+				return b.identity.Save(b.cfg.DataDir)
 			}
 			return nil
 		}
@@ -200,7 +201,7 @@ func (m incarnationMark) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeFileDurably(filepath.Join(dir, incarnationFile), append(text, '\n')); err != nil {
+	if err := datadir.WriteFile(filepath.Join(dir, incarnationFile), append(text, '\n')); err != nil {
 		return fmt.Errorf("can't write the node's incarnation: %w", err)
 	}
 	return nil

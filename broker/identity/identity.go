@@ -1,0 +1,138 @@
+// Package identity reads and writes identity.json, which names the cluster, the node and the disk of a data directory.
+package identity
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/google/uuid"
+
+	"shardstream/broker/datadir"
+	"shardstream/broker/recordlog"
+	"shardstream/stream"
+)
+
+// The formats of a data directory. A program refuses a newer format before it opens the record log.
+const (
+	// PlainFormat lets a broker go back to a release without compression.
+	PlainFormat = 1
+	// NewestFormat may have compressed batches. Earlier releases would take those for damage, and cut
+	// them off, before the metadata tells them that they are too old.
+	NewestFormat = 2
+)
+
+// Identity is the content of identity.json.
+type Identity struct {
+	ClusterID     string        `json:"cluster_id"`
+	NodeID        stream.NodeID `json:"node_id"`
+	DiskID        string        `json:"disk_id"`
+	FormatVersion int           `json:"format_version"`
+	Checksum      string        `json:"checksum"` // CRC32C of the fields above
+	// Renewed means that the disk has a new id, but raft/ and incarnation.json still belong to the
+	// previous id. The node must remove them before it does anything else.
+	Renewed bool `json:"renewed,omitempty"`
+	// Erasing means that the files of the metadata and the record log belong to the cluster before a reset.
+	Erasing bool `json:"erasing,omitempty"`
+	// Account is the account of the cluster that a reset creates. A start needs it if a crash has interrupted the reset.
+	Account string `json:"account,omitempty"`
+	// Successor means that the cluster is the result of a recovery or a restore. Disks of the previous
+	// cluster may then answer at the addresses of --join.
+	Successor bool `json:"successor,omitempty"`
+}
+
+func (id Identity) checksum() string {
+	text := fmt.Sprintf("%s\n%s\n%s\n%d\n", id.ClusterID, id.NodeID, id.DiskID, id.FormatVersion)
+	return fmt.Sprintf("%08x", crc32.Checksum([]byte(text), crc32.MakeTable(crc32.Castagnoli)))
+}
+
+// Load reads identity.json. In an empty directory, it creates the file. The node id
+// in the file has priority over fallback, because a container's hostname can change. But it
+// must match explicit, if that is set.
+func Load(dir string, explicit, fallback stream.NodeID, lone bool) (id Identity, err error) {
+	path := filepath.Join(dir, "identity.json")
+	text, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return create(dir, path, explicit, fallback, lone)
+	case err != nil:
+		return id, fmt.Errorf("can't read the data directory's identity: %w", err)
+	}
+	if err := json.Unmarshal(text, &id); err != nil {
+		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: %w; restore it from a backup of this directory", path, err)
+	}
+	if id.FormatVersion > NewestFormat {
+		return id, fmt.Errorf("data directory %s has format %d, but this shardstream only knows formats up to %d: run the newer version", dir, id.FormatVersion, NewestFormat)
+	}
+	if id.Checksum != id.checksum() {
+		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: checksum %s, stored %s; restore it from a backup of this directory", path, id.checksum(), id.Checksum)
+	}
+	if explicit != "" && explicit != id.NodeID && asNumber(explicit) != id.NodeID {
+		return id, fmt.Errorf("data directory %s belongs to node %q, not to %q: leave --node-id out or use another --data-dir", dir, id.NodeID, explicit)
+	}
+	return id, nil
+}
+
+func create(dir, path string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
+	// If there is data without identity.json, the file was lost. This disk must not become
+	// a new, empty node. An empty folder is a mount point or a link to a new disk.
+	noData := []string{"lost+found", datadir.OwnerName, recordlog.PairedName}
+	for _, sub := range []string{"journal", "raft", "shards"} {
+		entries, err := os.ReadDir(filepath.Join(dir, sub))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return Identity{}, fmt.Errorf("can't check that the data directory is empty: %w", err)
+		}
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !slices.Contains(noData, e.Name()) }) {
+			return Identity{}, fmt.Errorf("data directory %s holds data but no identity.json: restore that file, or use an empty directory", dir)
+		}
+	}
+	id := Identity{NodeID: fallback, DiskID: uuid.NewString(), FormatVersion: PlainFormat}
+	if lone { // a node with peers gets its cluster id later
+		id.ClusterID = uuid.NewString()
+	}
+	if explicit != "" {
+		id.NodeID = explicit
+	}
+	if err := id.Save(dir); err != nil {
+		return id, fmt.Errorf("can't write the data directory's identity: %w", err)
+	}
+	return id, nil
+}
+
+// Save writes identity.json and updates the checksum.
+func (id *Identity) Save(dir string) error {
+	id.Checksum = id.checksum()
+	text, err := json.MarshalIndent(id, "", "  ")
+	if err != nil {
+		return err
+	}
+	return datadir.WriteFile(filepath.Join(dir, "identity.json"), append(text, '\n'))
+}
+
+// SetCluster saves the id of the node's cluster, which never changes again.
+func (id *Identity) SetCluster(dir, cluster string) error {
+	changed := *id
+	changed.ClusterID = cluster
+	if err := changed.Save(dir); err != nil {
+		return err
+	}
+	*id = changed
+	return nil
+}
+
+// asNumber returns the name that releases before 1.0.0 stored for an unquoted node-id in a config file: 1 for 01.
+func asNumber(name stream.NodeID) stream.NodeID {
+	if n, err := strconv.ParseInt(string(name), 0, 64); err == nil {
+		return stream.NodeID(fmt.Sprint(n))
+	}
+	if f, err := strconv.ParseFloat(string(name), 64); err == nil {
+		return stream.NodeID(fmt.Sprint(f))
+	}
+	return name
+}

@@ -34,6 +34,7 @@ import (
 	"shardstream/broker/member"
 	"shardstream/broker/metacheck"
 	"shardstream/broker/queues"
+	"shardstream/broker/recall"
 	"shardstream/broker/recordlog"
 	"shardstream/broker/shards"
 	"shardstream/broker/sizelimit"
@@ -78,7 +79,7 @@ type Broker struct {
 	// These are nil on a lone node.
 	group    *member.Group
 	founding *founding.Node
-	recalls  *recalls
+	recalls  *recall.Memory
 	session  *link.Session
 	comparer *metacheck.Comparer
 
@@ -209,7 +210,7 @@ func (b *Broker) openStores(ctx context.Context) (raftConfig raftfsm.Config, err
 		opening.Wait()
 		return raftConfig, errors.Join(logErr, metaErr)
 	}
-	if b.recalls, err = loadRecalls(b.cfg.DataDir); errors.Is(err, stream.Corrupt) {
+	if b.recalls, err = recall.Load(b.cfg.DataDir); errors.Is(err, stream.Corrupt) {
 		b.logger.Warn("peers.json is damaged; the node reads its content from the metadata again", "damage", err)
 	} else if err != nil {
 		return raftConfig, err
@@ -225,7 +226,7 @@ func (b *Broker) openStores(ctx context.Context) (raftConfig raftfsm.Config, err
 
 func (b *Broker) openRecords() (err error) {
 	cfg := b.cfg
-	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.known(), func(node string) bool { return node != string(b.identity.NodeID) })
+	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.Known(), func(node string) bool { return node != string(b.identity.NodeID) })
 	mark, err := loadIncarnation(cfg.DataDir)
 	if err != nil && !errors.Is(err, stream.Corrupt) { // findPlace and register handle damage
 		return err
@@ -366,7 +367,7 @@ func (b *Broker) serve(running context.Context) {
 		b.running.Go(func() { b.session.Run(trusted) })
 		b.running.Go(func() { b.load.Run(running, b.cfg.load) })
 		b.running.Go(func() { b.detectSlowBrokers(trusted) })
-		b.running.Go(func() { b.recalls.run(running, b.meta, b.fail) })
+		b.running.Go(func() { b.recalls.Run(running, b.meta, b.fail) })
 	}
 	if b.cfg.Registerer != nil {
 		lags := &b.cluster.lags

@@ -21,6 +21,7 @@ import (
 	"shardstream/broker/datadir"
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
+	"shardstream/broker/recall"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -518,7 +519,7 @@ func TestBubbleKilledWhileStartingAnew_I18(t *testing.T) {
 		n.restartInSteps(func() func() {
 			synctest.Wait() // so that no file changes while it is copied
 			restore := n.copyData()
-			time.Sleep(2*recallEvery + time.Second) // until the peers know the journal's new position
+			time.Sleep(2*recall.SaveEvery + time.Second) // until the peers know the journal's new position
 			return restore
 		}, func() { c.awaitHealthy() })
 		for _, v := range l.finish(time.Minute) {
@@ -534,7 +535,7 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 		c.load(2).slow.Store(true)
 		c.awaitHealthy()
 		full := func(path string) error {
-			if filepath.Base(path) == recallFile {
+			if filepath.Base(path) == recall.FileName {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -544,17 +545,17 @@ func TestBubbleNoRoomToRemember(t *testing.T) {
 		n := c.follower()
 		n.kill()
 		bringUp(n)
-		time.Sleep(2 * recallEvery)
+		time.Sleep(2 * recall.SaveEvery)
 		for _, o := range c.nodes {
 			if err := o.died(); err != nil {
 				t.Errorf("%s ended: %v", o.name, err)
 			}
 		}
 		datadir.OnDurableStep.Store(nil)
-		time.Sleep(2 * recallEvery)
+		time.Sleep(2 * recall.SaveEvery)
 		for _, o := range c.nodes {
-			r, err := loadRecalls(o.dir)
-			if got, want := r.get(n.name).Incarnation, c.state().Broker(n.name).Incarnation; err != nil || got != want {
+			r, err := recall.Load(o.dir)
+			if got, want := r.Get(n.name).Incarnation, c.state().Broker(n.name).Incarnation; err != nil || got != want {
 				t.Errorf("%s remembers incarnation %d of %s, which has %d: %v", o.name, got, n.name, want, err)
 			}
 		}
@@ -597,7 +598,7 @@ func TestBubbleRaftDirectoryFromACopy_I18(t *testing.T) {
 // TestBubbleDamagedFile checks that a node starts although peers.json or incarnation.json
 // is damaged, because the other brokers know its content.
 func TestBubbleDamagedFile(t *testing.T) {
-	for _, file := range []string{recallFile, incarnationFile} {
+	for _, file := range []string{recall.FileName, incarnationFile} {
 		t.Run(file, func(t *testing.T) {
 			inBubbleCluster(t, 3, func(c *bubbleCluster) {
 				c.load(2).slow.Store(true)
@@ -610,11 +611,11 @@ func TestBubbleDamagedFile(t *testing.T) {
 				n.expectErrors()
 				n.awaitUp()
 				c.awaitHealthy()
-				time.Sleep(recallEvery + time.Second)
+				time.Sleep(recall.SaveEvery + time.Second)
 				if text, err := os.ReadFile(path); err != nil || !json.Valid(text) {
 					t.Errorf("%s is still damaged: %q, %v", file, text, err)
 				}
-				if _, err := n.broker().recalls.answer(c.raftLeader().name); err != nil {
+				if _, err := n.broker().recalls.Respond(c.raftLeader().name); err != nil {
 					t.Errorf("the node does not answer what it remembers: %v", err)
 				}
 			})
@@ -637,7 +638,7 @@ func TestBubbleOnlyVoterFromACopy_I18(t *testing.T) {
 		bringUp(only)
 		c.awaitHealthy()
 		c.ensureStream("later", 2)
-		time.Sleep(2*recallEvery + time.Second) // until the other broker knows the journal's new position
+		time.Sleep(2*recall.SaveEvery + time.Second) // until the other broker knows the journal's new position
 		only.killAndWait()
 		restore()
 		only.restart()
@@ -663,7 +664,7 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 		c.awaitHealthy()
 		c.await("one voter is left", func() bool { return strings.Contains(c.raftServers(), "[") })
 		only := c.raftLeader()
-		time.Sleep(recallEvery + time.Second) // until the node has saved that it is the only voter
+		time.Sleep(recall.SaveEvery + time.Second) // until the node has saved that it is the only voter
 		only.killAndWait()
 		restore := only.copyData()
 		bringUp(only)
@@ -675,7 +676,7 @@ func testPreviousOnlyVoter(t *testing.T, noPeers bool) {
 		only.killAndWait()
 		restore()
 		if noPeers {
-			must(t, os.Remove(filepath.Join(only.dir, recallFile)))
+			must(t, os.Remove(filepath.Join(only.dir, recall.FileName)))
 		}
 		only.restartAsNewServer(before)
 	}, spares(1))

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/broker/recall"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -328,7 +329,7 @@ func TestBubbleDisksAreReplacedInAHurry(t *testing.T) {
 func TestBubbleReturnAfterVotersWereReplaced(t *testing.T) {
 	inBubbleCluster(t, 4, func(c *bubbleCluster) {
 		c.awaitHealthy()
-		time.Sleep(2 * recallEvery)
+		time.Sleep(2 * recall.SaveEvery)
 		away := c.nodes[3]
 		away.kill()
 		for _, n := range c.nodes[4:] {

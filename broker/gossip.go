@@ -13,6 +13,7 @@ import (
 	"shardstream/broker/identity"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/broker/recall"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -128,7 +129,7 @@ func (b *Broker) endWhenRemoved(ctx context.Context, group *member.Group) {
 			continue
 		}
 		for _, m := range group.Members() {
-			if answer := b.recall(ctx, m); answer.GetRemoved() {
+			if answer := recall.Ask(ctx, b.conns, &b.identity, m); answer.GetRemoved() {
 				err := stream.Errorf(stream.Stale, "broker", "node %s was removed from the cluster: to add it again, start it with an empty data directory", b.identity.NodeID)
 				b.fail(err)
 				return

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"shardstream/broker/founding"
+	"shardstream/broker/recall"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -68,7 +69,7 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 		if newest := b.recovery.disk.Incarnation; newest < registered.Confirmed { // only raft/ was restored from an old copy
 			registered = incarnationMark{Confirmed: newest}
 		} else {
-			b.recalls.correctVoters(nodesOf(b.recovery.disk.Voters))
+			b.recalls.CorrectVoters(nodesOf(b.recovery.disk.Voters))
 		}
 	case registered != incarnationMark{}:
 		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
@@ -87,31 +88,26 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	b.recovery.group.Store(group)
 	gate := &promiseGate{}
 	gate.Store(b.founding)
-	b.controller.Founding, b.controller.Remembered = gate, b.recalls.answer
+	b.controller.Founding, b.controller.Remembered = gate, b.recalls.Respond
 	if damage != nil {
-		b.recalls.damaged.Store(true)
+		b.recalls.SetDamaged(true)
 	}
 	b.serveGRPC(b.cfg.GRPCListener)
 	// A restore leaves one voter. That node asks its peers, because an operator may have repeated the
 	// restore of a cluster that already runs.
 	restored := slices.Equal(b.recovery.disk.Voters, []string{raftfsm.ServerID(string(b.identity.NodeID), b.identity.DiskID)})
 	switch {
-	case damage != nil && !b.recalls.hasOtherVoters(string(b.identity.NodeID)):
+	case damage != nil && !b.recalls.HasOtherVoters(string(b.identity.NodeID)):
 		return fmt.Errorf("can't open the metadata, and no other node is known to have it: %w", damage)
 	case damage != nil:
 		b.logger.Error("the metadata on this disk is damaged; when a majority of the voters answers, the node joins as a new, empty disk, and gets all data again",
 			"damage", damage)
 	case !resumes || b.identity.ClusterID == "":
 		return nil
-	case neverRegistered && !b.recalls.hasOtherVoters(string(b.identity.NodeID)) && !restored:
+	case neverRegistered && !b.recalls.HasOtherVoters(string(b.identity.NodeID)) && !restored:
 		return nil // the peers can remember only a previous disk
 	}
-	var copied bool
-	if b.recalls.hasOtherVoters(string(b.identity.NodeID)) {
-		copied, err = b.askPeers(ctx, b.group, registered, damage != nil)
-	} else {
-		copied, err = b.askAnybody(ctx, b.group, registered)
-	}
+	copied, err := b.isOldCopy(ctx, registered, damage != nil)
 	if err == nil && !neverRegistered {
 		err = b.refuseMovedTwin(ctx)
 	}
@@ -130,8 +126,22 @@ func (b *Broker) contactPeers(ctx context.Context) (err error) {
 	gate.Store(b.founding)
 	b.recovery.group.Store(b.group)
 	b.recovery.oldCopy.Store(false)
-	b.recalls.damaged.Store(false)
+	b.recalls.SetDamaged(false)
 	return nil
+}
+
+// isOldCopy asks the peers whether they remember a newer state of this disk.
+func (b *Broker) isOldCopy(ctx context.Context, registered incarnationMark, corrupt bool) (bool, error) {
+	_, frame := b.records.Position()
+	inquiry := recall.Inquiry{
+		Disk: recall.Disk{
+			Dir: b.cfg.DataDir, Identity: b.identity, Confirmed: registered.Confirmed, Attempted: registered.Attempted,
+			Frame: frame, CorruptMetadata: corrupt,
+		},
+		Memory: b.recalls, Group: b.group, Conns: b.conns, Logger: b.logger,
+		OnOldCopy: func() { b.recovery.oldCopy.Store(true) },
+	}
+	return inquiry.IsOldCopy(ctx)
 }
 
 // promiseGate passes requests to the current founding.Node, because contactPeers may

@@ -18,6 +18,7 @@ import (
 	"shardstream/broker/datadir"
 	"shardstream/broker/identity"
 	"shardstream/broker/member"
+	"shardstream/broker/recall"
 	"shardstream/internal/durable"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -49,7 +50,7 @@ type refoundOrder struct {
 type recoveryService struct {
 	pb.UnimplementedClusterRecoveryServer
 	dir     string
-	recalls *recalls
+	recalls *recall.Memory
 	disk    raftfsm.Contents // at the start; zero if raft/ is empty or damaged
 	fail    func(error)
 
@@ -74,7 +75,7 @@ func (s *recoveryService) Inspect(context.Context, *pb.InspectRequest) (*pb.Insp
 	return &pb.InspectResponse{
 		NodeId: string(self.NodeID), DiskId: self.DiskID, ClusterId: self.ClusterID, LeaderNode: leader,
 		LastTerm: disk.LastTerm, LastIndex: disk.LastIndex, MetadataMs: disk.TimeMs, OldCopy: s.oldCopy.Load(),
-		Brokers: s.recalls.known(), Voters: nodesOf(disk.Voters), Members: memberMessages(group.Members()),
+		Brokers: s.recalls.Known(), Voters: nodesOf(disk.Voters), Members: memberMessages(group.Members()),
 		Votes: slices.Contains(disk.Voters, raftfsm.ServerID(string(self.NodeID), self.DiskID)),
 	}, nil
 }
@@ -143,7 +144,7 @@ func (b *Broker) refound() error {
 		}
 	}
 	for _, err := range []error{
-		os.Remove(filepath.Join(dir, recallFile)), os.Remove(filepath.Join(dir, "promise.json")), os.Rename(newRaft, b.raftDir()),
+		os.Remove(filepath.Join(dir, recall.FileName)), os.Remove(filepath.Join(dir, "promise.json")), os.Rename(newRaft, b.raftDir()),
 	} {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"shardstream/broker/recall"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -47,7 +48,7 @@ func TestLateMountOfTheJournal_I27(t *testing.T) {
 
 func TestBubbleUnreadableJournal_I27(t *testing.T) {
 	inLoadedCluster(t, 3, func(c *bubbleCluster, l *bubbleLoad) {
-		time.Sleep(recallEvery + time.Second) // until the node has saved that it has peers
+		time.Sleep(recall.SaveEvery + time.Second) // until the node has saved that it has peers
 		n := c.follower()
 		n.killAndWait()
 		n.disk.FailIf(func(op, name string) error {

@@ -1,4 +1,4 @@
-package broker
+package recall
 
 import (
 	"testing"
@@ -10,24 +10,25 @@ import (
 )
 
 func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
-	mark := incarnationMark{Confirmed: 4, Attempted: 4}
+	disk := Disk{Confirmed: 4, Attempted: 4}
 	for _, c := range []struct {
 		name   string
 		answer *pb.RecallResponse
-		mark   incarnationMark
+		disk   Disk
 		frame  uint64
 		want   bool
 	}{
-		{"the other node remembers nothing", &pb.RecallResponse{}, mark, 10, false},
-		{"it remembers the current state", &pb.RecallResponse{DiskId: "d", Incarnation: 4, JournalFrame: 10}, mark, 10, false},
-		{"it remembers an older state", &pb.RecallResponse{DiskId: "d", Incarnation: 3, JournalFrame: 900}, mark, 10, false},
-		{"a later incarnation", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 1}, mark, 10, true},
-		{"the same incarnation, a later frame", &pb.RecallResponse{DiskId: "d", Incarnation: 4, JournalFrame: 11}, mark, 10, true},
-		{"the incarnation of the last attempt", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 10}, incarnationMark{Confirmed: 4, Attempted: 5}, 10, false},
-		{"another disk, registered later", &pb.RecallResponse{DiskId: "e", Incarnation: 5}, mark, 10, true},
-		{"another disk, registered earlier", &pb.RecallResponse{DiskId: "e", Incarnation: 3}, mark, 10, false},
+		{"the other node remembers nothing", &pb.RecallResponse{}, disk, 10, false},
+		{"it remembers the current state", &pb.RecallResponse{DiskId: "d", Incarnation: 4, JournalFrame: 10}, disk, 10, false},
+		{"it remembers an older state", &pb.RecallResponse{DiskId: "d", Incarnation: 3, JournalFrame: 900}, disk, 10, false},
+		{"a later incarnation", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 1}, disk, 10, true},
+		{"the same incarnation, a later frame", &pb.RecallResponse{DiskId: "d", Incarnation: 4, JournalFrame: 11}, disk, 10, true},
+		{"the incarnation of the last attempt", &pb.RecallResponse{DiskId: "d", Incarnation: 5, JournalFrame: 10}, Disk{Confirmed: 4, Attempted: 5}, 10, false},
+		{"another disk, registered later", &pb.RecallResponse{DiskId: "e", Incarnation: 5}, disk, 10, true},
+		{"another disk, registered earlier", &pb.RecallResponse{DiskId: "e", Incarnation: 3}, disk, 10, false},
 	} {
-		if got := rolledBack(c.answer, "d", c.mark, c.frame); got != c.want {
+		c.disk.Identity.DiskID, c.disk.Frame = "d", c.frame
+		if got := rolledBack(c.answer, c.disk); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -36,11 +37,11 @@ func TestOldCopiesOfADiskAreRecognised_I8_I18(t *testing.T) {
 // TestDamagedNodesDoNotAnswer checks that a node with damaged metadata refuses Recall. Otherwise,
 // two such nodes could form a majority although neither has the metadata.
 func TestDamagedNodesDoNotAnswer(t *testing.T) {
-	r, err := loadRecalls(t.TempDir())
+	r, err := Load(t.TempDir())
 	must(t, err)
 	for _, damaged := range []bool{true, false} {
 		r.damaged.Store(damaged)
-		if _, err := r.answer("a"); damaged != (stream.KindOf(err) == stream.Unavailable) || !damaged && err != nil {
+		if _, err := r.Respond("a"); damaged != (stream.KindOf(err) == stream.Unavailable) || !damaged && err != nil {
 			t.Errorf("damaged %v: %v", damaged, err)
 		}
 	}
@@ -48,7 +49,7 @@ func TestDamagedNodesDoNotAnswer(t *testing.T) {
 
 func TestRecallsAreSaved(t *testing.T) {
 	dir := t.TempDir()
-	r, err := loadRecalls(dir)
+	r, err := Load(dir)
 	must(t, err)
 	s := metadata.NewState()
 	for i, c := range []*pb.Command{
@@ -63,8 +64,15 @@ func TestRecallsAreSaved(t *testing.T) {
 	if r.hasNews(fromMetadata(s, []raftfsm.Server{{NodeID: "a", Voter: true}})) || !r.hasNews(more) || len(more) != 2 {
 		t.Fatalf("hasNews is wrong about %+v", more)
 	}
-	r, err = loadRecalls(dir)
-	if want := (recalled{Incarnation: 1, DiskID: "disk-of-a", Frame: 7, Voter: true}); err != nil || r.get("a") != want || len(r.voters()) != 1 {
-		t.Fatalf("%+v, %v", r.get("a"), err)
+	r, err = Load(dir)
+	if want := (Peer{Incarnation: 1, DiskID: "disk-of-a", Frame: 7, Voter: true}); err != nil || r.Get("a") != want || len(r.voters()) != 1 {
+		t.Fatalf("%+v, %v", r.Get("a"), err)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -49,82 +49,130 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 
 // contactPeers starts gossip and gRPC, and asks the peers whether this disk is an old copy. If the
 // disk is old or its metadata is damaged, and other voters exist, the node continues as a new disk.
-func (b *Broker) contactPeers(ctx context.Context) (err error) {
-	registered, damage := loadIncarnation(b.cfg.DataDir)
-	if damage != nil && !errors.Is(damage, stream.Corrupt) {
-		return damage
-	}
-	resumes, err := raftfsm.HasState(b.raftDir())
+func (b *Broker) contactPeers(ctx context.Context) error {
+	local, err := b.inspectLocalMetadata()
 	if err != nil {
-		return fmt.Errorf("can't open the metadata: %w", err)
-	}
-	neverRegistered := registered == incarnationMark{} && damage == nil // the first start was interrupted
-	switch {
-	case damage != nil:
-	case resumes:
-		b.recovery.disk, damage = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
-		if damage != nil && !errors.Is(damage, stream.Corrupt) {
-			return fmt.Errorf("can't open the metadata: %w", damage)
-		}
-		if newest := b.recovery.disk.Incarnation; newest < registered.Confirmed { // only raft/ was restored from an old copy
-			registered = incarnationMark{Confirmed: newest}
-		} else {
-			b.recalls.CorrectVoters(nodesOf(b.recovery.disk.Voters))
-		}
-	case registered != incarnationMark{}:
-		damage = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
+		return err
 	}
 	if err := b.refuseRegisteredTwin(ctx); err != nil {
 		return err
 	}
-	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, resumes); err != nil {
+	if err := b.joinGossip(local.hasRaft); err != nil {
 		return err
 	}
-	group := b.group
+	b.serveWhileStarting(local)
+	renew, err := b.mustRenewDisk(ctx, local)
+	if err != nil || !renew {
+		return err
+	}
+	return b.rejoinAsNewDisk()
+}
+
+// localMetadata is what a start finds in raft/ and incarnation.json.
+type localMetadata struct {
+	registered      incarnationMark // the last registration that both know
+	hasRaft         bool
+	neverRegistered bool  // this is the first start, or that start was interrupted
+	corruption      error // nil if both are intact
+}
+
+// inspectLocalMetadata reads and verifies the metadata on this disk. Corruption is a finding, and not an error.
+func (b *Broker) inspectLocalMetadata() (local localMetadata, err error) {
+	local.registered, local.corruption = loadIncarnation(b.cfg.DataDir)
+	if local.corruption != nil && !errors.Is(local.corruption, stream.Corrupt) {
+		return local, local.corruption
+	}
+	if local.hasRaft, err = raftfsm.HasState(b.raftDir()); err != nil {
+		return local, fmt.Errorf("can't open the metadata: %w", err)
+	}
+	if local.corruption != nil {
+		return local, nil
+	}
+	local.neverRegistered = local.registered == incarnationMark{}
+	if !local.hasRaft {
+		if !local.neverRegistered {
+			local.corruption = stream.Errorf(stream.Corrupt, "broker.Open", "%s is empty, although this node has registered", b.raftDir())
+		}
+		return local, nil
+	}
+	b.recovery.disk, local.corruption = raftfsm.Verify(b.raftDir(), string(b.identity.NodeID))
+	if local.corruption != nil && !errors.Is(local.corruption, stream.Corrupt) {
+		return local, fmt.Errorf("can't open the metadata: %w", local.corruption)
+	}
+	if newest := b.recovery.disk.Incarnation; newest < local.registered.Confirmed { // only raft/ was restored from an old copy
+		local.registered = incarnationMark{Confirmed: newest}
+	} else {
+		b.recalls.CorrectVoters(nodesOf(b.recovery.disk.Voters))
+	}
+	return local, nil
+}
+
+// joinGossip starts gossip under the disk's current id, and points the gRPC services at it.
+func (b *Broker) joinGossip(hasRaft bool) (err error) {
+	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, hasRaft); err != nil {
+		return err
+	}
+	b.promises.Store(b.founding)
+	b.recovery.group.Store(b.group)
+	return nil
+}
+
+// serveWhileStarting starts gRPC for the calls in servedWhileStarting, and watches for seeds of another cluster.
+func (b *Broker) serveWhileStarting(local localMetadata) {
 	if !b.identity.Successor {
+		group := b.group // rejoinAsNewDisk replaces b.group
 		b.running.Go(func() { b.endInForeignCluster(group) })
 	}
 	b.recovery.recalls = b.recalls
-	b.recovery.group.Store(group)
-	gate := &promiseGate{}
-	gate.Store(b.founding)
-	b.controller.Founding, b.controller.Remembered = gate, b.recalls.Respond
-	if damage != nil {
+	b.controller.Founding, b.controller.Remembered = &b.promises, b.recalls.Respond
+	if local.corruption != nil {
 		b.recalls.SetDamaged(true)
 	}
 	b.serveGRPC(b.cfg.GRPCListener)
+}
+
+// mustRenewDisk reports whether the node must continue as a new disk, because its metadata is corrupt or the disk
+// is an old copy. It fails if no other voter has the metadata, or if a twin runs.
+func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, error) {
+	self := string(b.identity.NodeID)
+	corrupt, hasOtherVoters := local.corruption != nil, b.recalls.HasOtherVoters(self)
 	// A restore leaves one voter. That node asks its peers, because an operator may have repeated the
 	// restore of a cluster that already runs.
-	restored := slices.Equal(b.recovery.disk.Voters, []string{raftfsm.ServerID(string(b.identity.NodeID), b.identity.DiskID)})
+	restored := slices.Equal(b.recovery.disk.Voters, []string{raftfsm.ServerID(self, b.identity.DiskID)})
 	switch {
-	case damage != nil && !b.recalls.HasOtherVoters(string(b.identity.NodeID)):
-		return fmt.Errorf("can't open the metadata, and no other node is known to have it: %w", damage)
-	case damage != nil:
+	case corrupt && !hasOtherVoters:
+		return false, fmt.Errorf("can't open the metadata, and no other node is known to have it: %w", local.corruption)
+	case corrupt:
 		b.logger.Error("the metadata on this disk is damaged; when a majority of the voters answers, the node joins as a new, empty disk, and gets all data again",
-			"damage", damage)
-	case !resumes || b.identity.ClusterID == "":
-		return nil
-	case neverRegistered && !b.recalls.HasOtherVoters(string(b.identity.NodeID)) && !restored:
-		return nil // the peers can remember only a previous disk
+			"damage", local.corruption)
+	case !local.hasRaft || b.identity.ClusterID == "":
+		return false, nil
+	case local.neverRegistered && !hasOtherVoters && !restored:
+		return false, nil // the peers can remember only a previous disk
 	}
-	copied, err := b.isOldCopy(ctx, registered, damage != nil)
-	if err == nil && !neverRegistered {
-		err = b.refuseMovedTwin(ctx)
+	copied, err := b.isOldCopy(ctx, local.registered, corrupt)
+	if err != nil {
+		return false, err
 	}
-	if err != nil || !copied && damage == nil {
-		return err
+	if !local.neverRegistered {
+		if err := b.refuseMovedTwin(ctx); err != nil {
+			return false, err
+		}
 	}
+	return copied || corrupt, nil
+}
+
+// rejoinAsNewDisk gives the disk a new id, and starts gossip again under that id.
+func (b *Broker) rejoinAsNewDisk() error {
 	if err := b.startAnew(); err != nil {
 		return fmt.Errorf("can't make this disk a new one: %w", err)
 	}
 	if err := b.group.Close(); err != nil {
 		return err
 	}
-	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, false); err != nil {
+	if err := b.joinGossip(false); err != nil {
 		return err
 	}
-	gate.Store(b.founding)
-	b.recovery.group.Store(b.group)
 	b.recovery.oldCopy.Store(false)
 	b.recalls.SetDamaged(false)
 	return nil
@@ -144,8 +192,8 @@ func (b *Broker) isOldCopy(ctx context.Context, registered incarnationMark, corr
 	return inquiry.IsOldCopy(ctx)
 }
 
-// promiseGate passes requests to the current founding.Node, because contactPeers may
-// replace it.
+// promiseGate passes requests to the current founding.Node, because rejoinAsNewDisk
+// replaces it.
 type promiseGate struct{ atomic.Pointer[founding.Node] }
 
 func (g *promiseGate) Promise(ctx context.Context, req *pb.PromiseRequest) (*pb.PromiseResponse, error) {

@@ -111,30 +111,41 @@ func (b *Broker) shutDown(ctx context.Context) error {
 		defer close(left)
 		b.leaveGossip(ctx)
 	}()
-	if b.grpc != nil {
-		// A connection to a vanished peer would block GracefulStop.
-		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-		defer cancel()
-		drained := make(chan struct{})
-		go func() { // ends with GracefulStop, which Stop cuts short
-			defer close(drained)
-			b.grpc.GracefulStop()
-		}()
-		select {
-		case <-drained:
-		case <-ctx.Done():
-			b.grpc.Stop()
-			<-drained
-		}
+	b.drainCalls(ctx)
+	b.awaitGoroutines()
+	b.conns.Close()
+	return b.release(left)
+}
+
+// drainCalls refuses new gRPC calls, and gives the running ones drainTimeout to finish.
+func (b *Broker) drainCalls(ctx context.Context) {
+	if b.grpc == nil {
+		return
 	}
+	// A connection to a vanished peer would block GracefulStop.
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	drained := make(chan struct{})
+	go func() { // ends with GracefulStop, which Stop cuts short
+		defer close(drained)
+		b.grpc.GracefulStop()
+	}()
+	select {
+	case <-drained:
+	case <-ctx.Done():
+		b.grpc.Stop()
+		<-drained
+	}
+}
+
+// awaitGoroutines waits until nothing uses the stores any more.
+func (b *Broker) awaitGoroutines() {
 	b.running.Wait()
 	if b.host != nil {
 		b.host.Wait()
 	}
 	b.cluster.watches.Wait()
 	b.controller.Wait()
-	b.conns.Close()
-	return b.release(left)
 }
 
 // leaveGossip tells the other nodes that this node stops on purpose, which takes more than half a

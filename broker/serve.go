@@ -1,0 +1,99 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"shardstream/broker/ballast"
+	"shardstream/broker/collectors"
+	"shardstream/broker/controller"
+	"shardstream/broker/gray"
+	"shardstream/broker/sizelimit"
+)
+
+// serve starts the background goroutines and marks the node ready.
+func (b *Broker) serve(running context.Context) {
+	trusted := running // ends if this node's metadata is wrong
+	if b.group != nil {
+		trusted = b.startPeerTasks(running)
+	}
+	if b.cfg.Registerer != nil {
+		b.exportMetrics(running)
+	}
+	b.startStorageTasks(running)
+	b.startLeaderTasks(trusted)
+	if b.cfg.Lone && b.cfg.GRPCListener != nil {
+		b.serveGRPC(b.cfg.GRPCListener)
+	}
+	b.opened = time.Now()
+	close(b.ready)
+}
+
+// startPeerTasks starts what only a node with peers runs. The returned context also ends if the voters
+// outvote this node's metadata (I26).
+func (b *Broker) startPeerTasks(running context.Context) context.Context {
+	trusted, distrust := context.WithCancel(running)
+	b.running.Go(func() { b.comparer.Run(running, distrust) })
+	b.running.Go(func() { b.session.Run(trusted) })
+	b.running.Go(func() { b.load.Run(running, b.cfg.load) })
+	b.running.Go(func() { b.detectSlowBrokers(trusted) })
+	b.running.Go(func() { b.recalls.Run(running, b.meta, b.fail) })
+	return trusted
+}
+
+// exportMetrics registers the node's collectors, and starts to measure the lag of consumers.
+func (b *Broker) exportMetrics(running context.Context) {
+	lags := &b.cluster.lags
+	lags.Leads, lags.Cluster = b.meta.IsLeader, b.lagCluster()
+	b.cfg.Registerer.MustRegister(
+		collector{b},
+		collectors.Channels{Node: b.identity.NodeID, State: b.meta.State, Clock: b.clock, Progress: b.data.Progress},
+		collectors.Backups{State: b.meta.State, Clock: b.clock},
+		b.queues, b.leases, b.host.Archive, lags, b.syncs.Histogram(), b.comparer.Gauge(),
+	)
+	b.running.Go(func() { lags.Run(running) })
+}
+
+// startStorageTasks starts the work on this node's disk, shards, queues and leases.
+func (b *Broker) startStorageTasks(running context.Context) {
+	b.running.Go(func() { b.watchdog.Run(running) })
+	if !b.cfg.Ephemeral {
+		b.running.Go(func() { ballast.Keep(running, b.cfg.DataDir, b.cfg.DiskReserve, b.logger) })
+	}
+	b.running.Go(func() { b.host.Run(running) })
+	b.running.Go(func() { b.queues.Run(running) })
+	b.running.Go(func() { b.leases.Run(running) })
+}
+
+// startLeaderTasks starts the work that decides for the cluster. It needs metadata that can be trusted.
+func (b *Broker) startLeaderTasks(trusted context.Context) {
+	b.running.Go(func() { b.sweepMappings(trusted) })
+	limits := &sizelimit.Keeper{Control: b.control, Cluster: b.lagCluster(), Logger: b.logger}
+	b.running.Go(func() { limits.Run(trusted) })
+	controls := controller.Config{
+		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
+		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance,
+	}
+	if b.session != nil {
+		controls.Lag = b.session.Lag
+	}
+	b.running.Go(func() {
+		b.controller.Lead(trusted, controls)
+	})
+}
+
+func (b *Broker) detectSlowBrokers(ctx context.Context) {
+	if b.cfg.KeepSlowBrokers {
+		return
+	}
+	resign := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, handOverPatience)
+		defer cancel()
+		if b.meta.IsLeader() {
+			_ = b.meta.TransferLeadership(ctx) // the detector calls again
+		}
+	}
+	b.host.Gray().Run(ctx, gray.Config{
+		Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Resign: resign, Logger: b.logger,
+	})
+}

@@ -1,0 +1,327 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"shardstream/broker/archive/spill"
+	"shardstream/broker/ballast"
+	"shardstream/broker/controller"
+	"shardstream/broker/datadir"
+	"shardstream/broker/diskhealth"
+	"shardstream/broker/gray"
+	"shardstream/broker/identity"
+	"shardstream/broker/leases"
+	"shardstream/broker/link"
+	"shardstream/broker/metacheck"
+	"shardstream/broker/queues"
+	"shardstream/broker/recall"
+	"shardstream/broker/recordlog"
+	"shardstream/broker/shards"
+	"shardstream/internal/openfiles"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/raftfsm"
+	"shardstream/stream"
+)
+
+// Open starts a node. It returns when the node serves all shards that it should serve. ctx
+// limits only the start.
+//
+// Each step needs those before it: the lock and the identity, the record log, the cluster, the
+// metadata, the registration, and the shards. A node with peers finds its cluster by gossip and
+// gRPC. Until Open returns, its gRPC server only answers the calls in servedWhileStarting.
+func Open(ctx context.Context, cfg Config) (*Broker, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	if !cfg.Lone {
+		if err := cfg.validateCluster(); err != nil {
+			return nil, err
+		}
+	}
+	if err := datadir.MakeDir(cfg.DataDir); err != nil {
+		return nil, fmt.Errorf("can't make the data directory: %w", err)
+	}
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	running, stop := context.WithCancel(context.Background())
+	b := newBroker(cfg, abort, stop)
+	if err := b.start(ctx, running); err != nil {
+		select {
+		case err = <-b.failed: // the cause of the start's error
+		default:
+		}
+		b.shutDown(context.Background())
+		return nil, err
+	}
+	return b, nil
+}
+
+// newBroker returns a node that has opened and started nothing yet.
+func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFunc) *Broker {
+	b := &Broker{
+		cfg: cfg, logger: cfg.Logger, clock: link.NewClock(), conns: link.NewConns(cfg.dial), syncs: diskhealth.NewSyncTimes(),
+		ready: make(chan struct{}), abort: abort, stop: stop, stopped: make(chan struct{}), failed: make(chan error, 1),
+	}
+	b.clock.Lone = cfg.Lone
+	if cfg.wall != nil {
+		b.clock.Wall = cfg.wall
+	}
+	b.data = &shards.Data{Stopped: b.stopped}
+	b.push = &shards.Replication{}
+	b.cluster = &clusterService{
+		stopped: b.stopped, tls: cfg.TLS, version: cfg.Version, startedMs: time.Now().UnixMilli(),
+		acknowledgeTwo: cfg.AcknowledgeTwo, gossipKeys: cfg.GossipKeys,
+	}
+	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
+	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted}
+	return b
+}
+
+// start runs the steps of Open. ctx limits the start, and running ends when the node stops.
+func (b *Broker) start(ctx, running context.Context) error {
+	if err := b.claimDataDir(); err != nil {
+		return err
+	}
+	if err := b.finishPendingChanges(); err != nil {
+		return err
+	}
+	if err := b.openStores(ctx); err != nil {
+		return err
+	}
+	if err := b.watchDataDir(running); err != nil {
+		return err
+	}
+	if err := b.awaitMetadata(ctx, running); err != nil {
+		return err
+	}
+	if err := b.checkMetadataAge(ctx); err != nil {
+		return err
+	}
+	b.reportForgottenShards()
+	incarnation, err := b.register(ctx)
+	if err != nil {
+		return fmt.Errorf("can't register this node in the metadata: %w", err)
+	}
+	if err := b.openShards(ctx, running, incarnation); err != nil {
+		return err
+	}
+	b.serve(running)
+	b.logger.Info("broker is up", "node", b.identity.NodeID, "cluster", b.identity.ClusterID, "incarnation", incarnation)
+	return nil
+}
+
+// claimDataDir locks the data directory, reads or creates its identity, and closes it to other users.
+func (b *Broker) claimDataDir() (err error) {
+	cfg := b.cfg
+	if b.dir, err = datadir.Lock(cfg.DataDir); err != nil {
+		return err
+	}
+	if b.identity, err = identity.Load(cfg.DataDir, cfg.NodeID, cfg.DefaultNodeID, cfg.Lone); err != nil {
+		return err
+	}
+	if err := makePrivate(cfg.DataDir); err != nil {
+		b.logger.Warn("other users of this machine may be able to read the records: chmod 700 the data directory", "error", err)
+	}
+	return nil
+}
+
+// finishPendingChanges carries out a reset, a renewal of the disk or a move to a successor, if one is due or
+// was interrupted. They replace files, so they run before any store is open.
+func (b *Broker) finishPendingChanges() error {
+	if err := b.erase(); err != nil {
+		return fmt.Errorf("can't empty the data directory for a reset: %w", err)
+	}
+	if b.identity.Renewed {
+		if err := b.finishRenewal(); err != nil {
+			return fmt.Errorf("can't finish the start on a new disk id: %w", err)
+		}
+	}
+	if err := b.refound(); err != nil {
+		return fmt.Errorf("can't move this node to the recovered cluster: %w", err)
+	}
+	return nil
+}
+
+// watchDataDir stops the node if the files of the open stores leave their place (I28).
+func (b *Broker) watchDataDir(running context.Context) error {
+	if err := b.dir.Settle(); err != nil {
+		return err
+	}
+	b.running.Go(func() { b.dir.Watch(running, b.fail) })
+	return nil
+}
+
+func (b *Broker) reportForgottenShards() {
+	b.cluster.forgotten = b.forgottenNote
+	if note := b.forgottenNote(); note != "" {
+		b.logger.Error("this node has lost shards, because its metadata was older than its records; see `shardstream cluster status`", "list", note)
+	}
+}
+
+// openStores opens the record log and the metadata. A lone node opens them concurrently, to start
+// faster. A node with peers must contact its peers in between.
+func (b *Broker) openStores(ctx context.Context) (err error) {
+	if b.cfg.Lone {
+		raftConfig, err := b.findPlace(ctx)
+		if err != nil {
+			return err
+		}
+		var logErr, metaErr error
+		var opening sync.WaitGroup
+		opening.Go(func() { logErr = b.openRecords() })
+		opening.Go(func() { metaErr = b.openMetadata(raftConfig) })
+		opening.Wait()
+		return errors.Join(logErr, metaErr)
+	}
+	if b.recalls, err = recall.Load(b.cfg.DataDir); errors.Is(err, stream.Corrupt) {
+		b.logger.Warn("peers.json is damaged; the node reads its content from the metadata again", "damage", err)
+	} else if err != nil {
+		return err
+	}
+	if err := b.openRecords(); err != nil {
+		return err
+	}
+	raftConfig, err := b.findPlace(ctx)
+	if err != nil {
+		return err
+	}
+	return b.openMetadata(raftConfig)
+}
+
+func (b *Broker) openRecords() (err error) {
+	cfg := b.cfg
+	replicated := !cfg.Lone && slices.ContainsFunc(b.recalls.Known(), func(node string) bool { return node != string(b.identity.NodeID) })
+	mark, err := loadIncarnation(cfg.DataDir)
+	if err != nil && !errors.Is(err, stream.Corrupt) { // findPlace and register handle damage
+		return err
+	}
+	b.cfg.Archive.DiskCache = spill.Open(cfg.DataDir, cfg.ArchiveDiskCache, cfg.DiskReserve, b.logger)
+	b.records, err = recordlog.Open(recordlog.Config{
+		Dir: cfg.DataDir, FS: cfg.recordsFS, JournalBudget: cfg.JournalBudget, TailCache: cfg.TailCache,
+		DiskReserve: cfg.DiskReserve, ScrubInterval: cfg.ScrubInterval, Logger: cfg.Logger, OnFatal: b.fail,
+		OnSync: b.syncs.ObserveJournal, BeforeCompressed: b.formatRaiser(), Lazy: cfg.LazyJournal, Borrowed: b.cfg.Archive.DiskCache.BytesOn,
+		MaxOpenFiles: min(1024, openfiles.Limit()/4), // a gateway in this process may take half of the limit
+		// With a new log, the registration would declare all replicas lost, and nobody has a copy.
+		Replicated: replicated, MustExist: !replicated && mark.Confirmed > 0,
+	})
+	if err != nil {
+		return fmt.Errorf("can't open the record log: %w", err)
+	}
+	b.reportRecovery()
+	return nil
+}
+
+func (b *Broker) openMetadata(raftConfig raftfsm.Config) (err error) {
+	raftConfig.Spend = ballast.For(b.cfg.DataDir, "raft").Spend
+	if b.meta, err = raftfsm.Open(raftConfig); err != nil {
+		return fmt.Errorf("can't open the metadata: %w", err)
+	}
+	b.recovery.meta.Store(b.meta)
+	b.clock.Metadata = func() (int64, bool) { return link.TimeOf(b.meta.State()) }
+	return nil
+}
+
+// awaitMetadata waits until raft has a leader and the cluster's metadata exists.
+func (b *Broker) awaitMetadata(ctx, running context.Context) error {
+	b.control = &link.Control{
+		Node: string(b.identity.NodeID), ClusterID: func() string { return b.identity.ClusterID }, Meta: b.meta, Clock: b.clock, Conns: b.conns,
+		Address: b.grpcAddressOf, Here: b.controller,
+	}
+	b.controller.Control = b.control
+	if b.group != nil {
+		b.controller.Servers = b.meta
+		b.running.Go(func() { b.endWhenRemoved(running, b.group) })
+	}
+	if b.founding != nil {
+		if err := b.founding.Formed(b.identity.ClusterID); err != nil {
+			return err
+		}
+	}
+	if err := b.meta.WaitLeader(ctx); err != nil {
+		return fmt.Errorf("raft has no leader: %w", err)
+	}
+	if err := b.initCluster(ctx); err != nil {
+		return err
+	}
+	if b.founding != nil {
+		return b.founding.Joined()
+	}
+	return nil
+}
+
+func (b *Broker) reportRecovery() {
+	r := b.records.Recovery()
+	if r.TornBytes > 0 {
+		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged, unless the disk damaged it", "bytes", r.TornBytes)
+	}
+	for _, d := range b.records.Damage() {
+		b.logger.Error("stored records are damaged, so their shard is offline; see `shardstream cluster recover`",
+			"shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
+	}
+}
+
+// openShards opens this node's replicas, and the services that need them.
+func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) error {
+	b.watchdog = &diskhealth.Watchdog{
+		Fail:       b.fail,
+		StalledFor: func() time.Duration { return max(b.records.Stalled(), b.meta.StoreStalled()) },
+	}
+	cfg := shards.Config{
+		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
+		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: min(b.cfg.MemoryLimit/8, shards.DefaultReadMemory),
+		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
+	}
+	if b.group != nil {
+		b.session = b.newSession(incarnation)
+		cfg.Answered = b.session.SinceAnswered
+		b.comparer = metacheck.NewComparer(b.meta, b.control, b.cfg.Version, b.logger)
+		b.controller.DigestAt, b.cluster.comparer = b.comparer.DigestAt, b.comparer
+	}
+	var err error
+	if b.host, err = shards.Open(ctx, running, cfg); err != nil {
+		return fmt.Errorf("can't serve the shards of this node: %w", err)
+	}
+	b.connectServices(running, incarnation)
+	return nil
+}
+
+// newSession returns the session that sends this node's beats to the raft leader.
+func (b *Broker) newSession(incarnation uint64) *link.Session {
+	return link.NewSession(link.SessionConfig{
+		Control: b.control, Incarnation: incarnation, ReportsDisk: true,
+		Health: func() link.Health {
+			return link.Health{
+				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
+				Slow: b.host.Gray().IsSlow(b.identity.NodeID),
+			}
+		},
+		Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
+		Load:          b.load.Report,
+		LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
+	})
+}
+
+// connectServices gives the gRPC services the parts that the start has opened. No call reaches them before the node is ready.
+func (b *Broker) connectServices(running context.Context, incarnation uint64) {
+	b.probes.Brokers, b.probes.Detector = gray.Brokers{Control: b.control}, b.host.Gray()
+	relay := &b.cluster.relay
+	relay.Brokers = func() []*pb.Broker { return b.meta.State().Brokers() }
+	relay.Dial, relay.Life, relay.Running = b.cfg.dialPlain, running, &b.running
+	b.queues = queues.New(b.host, b.control, b.logger)
+	b.leases = leases.New(b.host, b.control, b.logger)
+	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
+	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
+	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
+	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.Stalled
+	if b.group != nil {
+		b.cluster.answered = b.session.SinceAnswered
+		b.cluster.votersWait, b.cluster.leaders = b.controller.VotersWait, b.controller.Leaders
+		b.cluster.members = func() []*pb.Member { return memberMessages(b.group.Members()) }
+	}
+}

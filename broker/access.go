@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/controller"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/mtls"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -91,7 +91,7 @@ func (b *Broker) authorize(ctx context.Context, method string, request any) erro
 	case *pb.LeaseRequest_CreateTable, *pb.LeaseRequest_UpdateTable, *pb.LeaseRequest_DeleteTable:
 		roles = gateways
 	}
-	if mappingstate.Probes(lease) {
+	if checkpoints.Probes(lease) {
 		roles = gateways
 	}
 	if !slices.Contains(roles, who.role) {

@@ -29,10 +29,10 @@ func (b *Broker) sweepMappings(ctx context.Context) {
 func (b *Broker) sweepOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
-	return b.lagCluster()().Checkpoints().Sweep(ctx, neededByMappings(b.meta.State()))
+	return b.lagCluster()().Assignments().Sweep(ctx, neededByMappings(b.meta.State()))
 }
 
-// neededByMappings returns the argument of mappingstate.Store.Sweep.
+// neededByMappings returns the argument of assignments.Store.Sweep.
 func neededByMappings(state *metadata.State) func(mapping string, shard int) bool {
 	streams := make(map[string]uint64)
 	for _, s := range state.Streams() {

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -16,16 +17,16 @@ func TestBubbleSweepKeepsMappingsOfKeptStreams(t *testing.T) {
 		c.awaitHealthy()
 		b, ctx := c.nodes[0].broker(), c.t.Context()
 		createLeaseTable(c.t, []*Broker{b})
-		store := b.lagCluster()().Checkpoints()
+		store := b.lagCluster()().OwnStore()
 		must(c.t, store.Create(ctx))
 		for _, name := range []string{"live", "kept", "purged"} {
 			c.ensureStream(name, 1)
 			id := c.state().StreamByName(name).Id
 			m := &pb.Mapping{Id: name, Version: 1, Settings: &pb.MappingSettings{Function: "f"}}
 			propose(c.t, b, &pb.Command{Op: &pb.Command_PutMapping{PutMapping: &pb.PutMapping{StreamId: id, Mapping: m}}})
-			epoch, err := store.Take(ctx, name, "", "")
+			epoch, err := assignments.Store(store).Take(ctx, name, "", "")
 			must(c.t, err)
-			must(c.t, store.Save(ctx, name, epoch, &pb.MappingCheckpoint{Version: 1}))
+			must(c.t, checkpoints.Store(store).Save(ctx, name, epoch, &pb.MappingCheckpoint{Version: 1}))
 			if name != "live" {
 				propose(c.t, b, &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: id}}})
 			}
@@ -34,13 +35,13 @@ func TestBubbleSweepKeepsMappingsOfKeptStreams(t *testing.T) {
 			}
 		}
 		time.Sleep(3*sweepPause + time.Second)
-		assignments, err := store.Assignments(ctx)
+		assigned, err := assignments.Store(store).All(ctx)
 		must(c.t, err)
-		saved, err := store.Load(ctx, "")
+		saved, err := checkpoints.Store(store).Load(ctx, "")
 		must(c.t, err)
 		for name, want := range map[string]bool{"live": true, "kept": true, "purged": false} {
-			if assigned := assignments[name] != (mappingstate.Assignment{}); assigned != want || (saved[name] != nil) != want {
-				c.t.Errorf("the mapping of the %s stream has the assignment %v and the checkpoints %v", name, assignments[name], saved[name])
+			if exists := assigned[name] != (assignments.Assignment{}); exists != want || (saved[name] != nil) != want {
+				c.t.Errorf("the mapping of the %s stream has the assignment %v and the checkpoints %v", name, assigned[name], saved[name])
 			}
 		}
 	}, func(c *bubbleCluster) { c.keepDeleted = time.Hour })
@@ -52,7 +53,7 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 		c.awaitHealthy()
 		b, ctx := c.nodes[0].broker(), c.t.Context()
 		createLeaseTable(c.t, []*Broker{b})
-		store := b.lagCluster()().Checkpoints()
+		store := b.lagCluster()().OwnStore()
 		must(c.t, store.Create(ctx))
 		c.ensureStream("orders", 2)
 		id := c.state().StreamByName("orders").Id
@@ -63,21 +64,21 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 		}
 		for _, name := range []string{"live", "removed"} {
 			put(name, 1, pb.MappingTransition_MAPPING_TRANSITION_NONE)
-			epoch, err := store.Take(ctx, name, "", "")
+			epoch, err := assignments.Store(store).Take(ctx, name, "", "")
 			must(c.t, err)
 			for shard := range uint32(4) { // shard 3 stands for one that this broker does not know yet
-				must(c.t, store.Save(ctx, name, epoch, &pb.MappingCheckpoint{Shard: shard, Version: 1}))
+				must(c.t, checkpoints.Store(store).Save(ctx, name, epoch, &pb.MappingCheckpoint{Shard: shard, Version: 1}))
 			}
 		}
 		put("removed", 2, pb.MappingTransition_MAPPING_TRANSITION_DELETING)
 		expect := func(when, name string, want ...uint32) {
-			saved, err := store.Load(ctx, name)
+			saved, err := checkpoints.Store(store).Load(ctx, name)
 			must(c.t, err)
-			assignments, err := store.Assignments(ctx)
+			assigned, err := assignments.Store(store).All(ctx)
 			must(c.t, err)
-			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (assignments[name].Epoch != "") != (want != nil) {
+			if got := slices.Sorted(maps.Keys(saved[name])); !slices.Equal(got, want) || (assigned[name].Epoch != "") != (want != nil) {
 				c.t.Errorf("%s, the mapping %s has the assignment %v and checkpoints in the shards %v, want %v",
-					when, name, assignments[name], got, want)
+					when, name, assigned[name], got, want)
 			}
 		}
 		must(c.t, b.sweepOnce(ctx))
@@ -95,7 +96,7 @@ func TestBubbleSweepDeletesCheckpointsOfForgottenShardsAndRemovedMappings(t *tes
 		} {
 			state, _ = state.Apply(state.Index()+1, command)
 		}
-		must(c.t, store.Sweep(ctx, neededByMappings(state)))
+		must(c.t, assignments.Store(store).Sweep(ctx, neededByMappings(state)))
 		expect("after shard 0 is forgotten and shard 1 has expired", "live", 1, 2, 3)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/admin/support"
 	"shardstream/broker/shards"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -33,7 +33,7 @@ func (d withholdingData) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.L
 	response, err := d.Data.Lease(ctx, req)
 	if err == nil && !mayRead(ctx) {
 		response = proto.CloneOf(response)
-		err = mappingstate.Edit(req, response, lag.Withhold)
+		err = checkpoints.Edit(req, response, lag.Withhold)
 	}
 	return response, err
 }

@@ -11,8 +11,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/link"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/mtls"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/certs"
@@ -27,15 +29,15 @@ func TestStoredErrorsReachOnlyReaders_I31(t *testing.T) {
 		StreamId: streamNamed(t, b, "orders", 1).Id, Channel: &pb.Channel{Id: "id", Name: "lake", Settings: settings, Reason: mark},
 	}}})
 	createLeaseTable(t, []*Broker{b})
-	own := mappingstate.Store(b.data.Lease)
+	own := ownstore.Store(b.data.Lease)
 	must(t, own.Create(ctx))
-	epoch, err := own.Take(ctx, "m", "", "")
+	epoch, err := assignments.Store(own).Take(ctx, "m", "", "")
 	must(t, err)
-	must(t, own.Save(ctx, "m", epoch, &pb.MappingCheckpoint{
+	must(t, checkpoints.Store(own).Save(ctx, "m", epoch, &pb.MappingCheckpoint{
 		Error: &pb.ChannelError{Text: mark, Cause: "status 500"}, LastFailureRecord: `{"responseContext":"` + mark + `"}`,
 	}))
 
-	table, value := mappingstate.Prefix+"checkpoints", &pb.Expression{Path: &pb.Path{Steps: []*pb.PathStep{{Name: "value"}}}}
+	table, value := ownstore.Prefix+"checkpoints", &pb.Expression{Path: &pb.Path{Steps: []*pb.PathStep{{Name: "value"}}}}
 	guess := &pb.Expression{Kind: pb.Expression_KIND_CONTAINS, Arguments: []*pb.Expression{value}}
 	probes := []*pb.LeaseRequest{{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: table, Filter: guess}}}}
 	for _, w := range []*pb.WriteItem{
@@ -60,12 +62,12 @@ func TestStoredErrorsReachOnlyReaders_I31(t *testing.T) {
 		watch, err := pb.NewClusterClient(conn).WatchMetadata(ctx, &pb.WatchMetadataRequest{}, grpc.WaitForReady(true))
 		must(t, err)
 		check(watch.Recv())
-		store := mappingstate.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+		store := ownstore.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 			return pb.NewDataClient(conn).Lease(ctx, r)
 		})
-		check(store.Load(ctx, ""))
-		check(store.LoadShard(ctx, "m", 0))
-		must(t, store.Save(ctx, "m", epoch, &pb.MappingCheckpoint{Shard: 1})) // as a rewind does
+		check(checkpoints.Store(store).Load(ctx, ""))
+		check(checkpoints.Store(store).LoadShard(ctx, "m", 0))
+		must(t, checkpoints.Store(store).Save(ctx, "m", epoch, &pb.MappingCheckpoint{Shard: 1})) // as a rewind does
 		if role == mtls.Operator {
 			for _, probe := range probes {
 				if _, err := store(ctx, probe); status.Code(err) != codes.PermissionDenied {

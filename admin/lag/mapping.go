@@ -9,7 +9,9 @@ import (
 	"strconv"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -57,7 +59,7 @@ type MappingProgress struct {
 	// FailureRecords has the last record of the shards that have discarded a batch most recently, the newest first.
 	FailureRecords []FailureRecord `json:"failureRecords,omitempty"`
 
-	saved mappingstate.Shards // for Reveal; nil if no shard has failed
+	saved checkpoints.Shards // for Reveal; nil if no shard has failed
 }
 
 // FailureRecord describes a discarded batch.
@@ -67,8 +69,14 @@ type FailureRecord struct {
 	Record string `json:"record"` // JSON, without the payload
 }
 
-// Checkpoints returns the store of the mappings' assignments and checkpoints.
-func (c Cluster) Checkpoints() mappingstate.Store {
+// Assignments returns the store of the assignments of mappings and mirrors.
+func (c Cluster) Assignments() assignments.Store { return assignments.Store(c.OwnStore()) }
+
+// Checkpoints returns the store of the mappings' checkpoints.
+func (c Cluster) Checkpoints() checkpoints.Store { return checkpoints.Store(c.OwnStore()) }
+
+// OwnStore returns the part of the lease store in which gateways keep the state of mappings and mirrors.
+func (c Cluster) OwnStore() ownstore.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		ledger := c.Meta.StreamByName(metadata.LeaseLedger)
 		if ledger == nil {
@@ -100,7 +108,7 @@ type StreamMapping struct {
 }
 
 // LastResults returns the LastResult of each mapping. It reads no checkpoints of other mappings.
-func (c Cluster) LastResults(ctx context.Context, store mappingstate.Store, some []StreamMapping) (results []string) {
+func (c Cluster) LastResults(ctx context.Context, store ownstore.Store, some []StreamMapping) (results []string) {
 	var list []*mapping
 	for _, m := range some {
 		n := &Consumer{Name: m.Mapping.Id, Kind: Mapping, Stream: m.Stream.Name}
@@ -116,37 +124,37 @@ func (c Cluster) LastResults(ctx context.Context, store mappingstate.Store, some
 
 // locateMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
 // Unless oneByOne is set, the number of its calls does not depend on the number of mappings.
-func locateMappings(ctx context.Context, store mappingstate.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
+func locateMappings(ctx context.Context, store ownstore.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
 	if len(list) == 0 {
 		return nil
 	}
 	var nowMs int64
-	timed := mappingstate.Store(func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	timed := ownstore.Store(func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		r, err := store(ctx, request)
 		nowMs = r.GetNowMs()
 		return r, err
 	})
-	var all map[string]mappingstate.Shards
-	assignments, err := timed.Assignments(ctx)
+	var all map[string]checkpoints.Shards
+	assigned, err := assignments.Store(timed).All(ctx)
 	if err == nil && !oneByOne {
-		all, err = timed.Load(ctx, "")
+		all, err = checkpoints.Store(timed).Load(ctx, "")
 	}
 	for _, n := range list {
 		if err == nil && oneByOne {
-			all, err = timed.Load(ctx, n.Name)
+			all, err = checkpoints.Store(timed).Load(ctx, n.Name)
 		}
 		if n.Mapping = stateOf(n.stored); err != nil {
 			n.Problem = err.Error()
 			continue
 		}
 		n.nowMs = nowMs
-		n.locate(all[n.Name], assignments[n.Name])
+		n.locate(all[n.Name], assigned[n.Name])
 		located = append(located, n.Consumer)
 	}
 	return located
 }
 
-func (n *mapping) locate(saved mappingstate.Shards, assignment mappingstate.Assignment) {
+func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assignment) {
 	sum := saved.Summary()
 	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
@@ -209,10 +217,10 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	if m.Enabled {
 		return nil, Refusal{InUse: true, error: fmt.Errorf("the mapping is enabled: first run 'shardstream mapping pause %s'", m.Id)}
 	}
-	assignments, err := c.Checkpoints().Assignments(ctx)
+	assigned, err := c.Assignments().All(ctx)
 	if err != nil {
 		return nil, err
-	} else if assignments[m.Id].Owner != "" {
+	} else if assigned[m.Id].Owner != "" {
 		return nil, Refusal{InUse: true, error: errors.New(
 			"a gateway is still finishing the mapping's last calls: try again when they have answered or timed out")}
 	}
@@ -232,7 +240,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
 			move: &move{
-				m.Id, assignments[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
+				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
 				start, oldest[shard].nowMs,
 			},
 		})
@@ -243,21 +251,21 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 // rewindMapping changes the assignment's epoch before it loads the checkpoints, so that no previous holder can
 // write after that (E3). The assignment stays free.
 func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
-	store, id := c.Checkpoints(), steps[0].move.mapping
+	id := steps[0].move.mapping
 	source, m := c.Meta.Mapping(id)
 	if m == nil || m.Enabled {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
 	}
-	epoch, err := store.Take(ctx, id, steps[0].move.epoch, "")
-	if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
-		if err = store.Create(ctx); err == nil {
-			epoch, err = store.Take(ctx, id, steps[0].move.epoch, "")
+	epoch, err := c.Assignments().Take(ctx, id, steps[0].move.epoch, "")
+	if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
+		if err = c.OwnStore().Create(ctx); err == nil {
+			epoch, err = c.Assignments().Take(ctx, id, steps[0].move.epoch, "")
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
-	all, err := store.Load(ctx, id)
+	all, err := c.Checkpoints().Load(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -275,7 +283,7 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 		}
 		moved = append(moved, c)
 	}
-	if err := store.Save(ctx, id, epoch, moved...); err != nil {
+	if err := c.Checkpoints().Save(ctx, id, epoch, moved...); err != nil {
 		return fmt.Errorf("the rewind may be incomplete: %w; repeat it while the mapping is paused", err)
 	}
 	return nil

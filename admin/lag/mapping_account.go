@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/checkpoints"
 	words "shardstream/internal/text"
 	"shardstream/metadata"
 )
@@ -27,7 +27,7 @@ const (
 // evidence is what the lease store has of a mapping.
 type evidence struct {
 	refusal string // of the lease store
-	saved   mappingstate.Shards
+	saved   checkpoints.Shards
 	cause   string // of the last failure
 	nowMs   int64  // by the store's clock
 }

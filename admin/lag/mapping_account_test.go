@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/assignments"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -101,7 +101,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			}
 			s.must(s.Checkpoints().Save(ctx, "m", epoch, s.saved...))
 			if s.nowMs += 1000 * s.laterS; !s.orphaned {
-				s.must(s.Checkpoints().Beat(ctx, "g"))
+				s.must(s.Assignments().Beat(ctx, "g"))
 			}
 			n := s.measured("m")
 			var reasons []string
@@ -112,7 +112,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 			if strings.Join(reasons, " ") != c.reasons || !strings.Contains(said, c.what) || strings.Contains(said, "secret") {
 				t.Errorf("got %s, want %q with %q", said, c.reasons, c.what)
 			}
-			got := s.LastResults(ctx, s.Checkpoints(), []StreamMapping{{s.Meta.StreamByName("orders"), s.m}})
+			got := s.LastResults(ctx, s.OwnStore(), []StreamMapping{{s.Meta.StreamByName("orders"), s.m}})
 			if !strings.Contains(got[0], c.result) {
 				t.Errorf("the last result is %q, want %q", got, c.result)
 			}
@@ -144,7 +144,7 @@ func TestRewindKeepsExpiredRecordsInTheTotals(t *testing.T) {
 	m, _ := w.addMapping("m", at(3, 2))
 	m.Enabled = false
 	w.trim(5)
-	w.must(w.Checkpoints().Leave(t.Context(), "g"))
+	w.must(w.Assignments().Leave(t.Context(), "g"))
 	for range 2 {
 		steps, err := w.PlanRewind(t.Context(), Filter{Name: "m"}, ToTrimHorizon, 0)
 		w.must(err)
@@ -159,7 +159,7 @@ func TestRewindKeepsExpiredRecordsInTheTotals(t *testing.T) {
 func TestRefusedMappingHasStalledSeconds(t *testing.T) {
 	w := newWorld(t)
 	w.addMapping("m")
-	w.must(w.Checkpoints().Offer(t.Context(), "other", mappingstate.Offer{Refusals: map[string]string{"m": "no room"}}))
+	w.must(w.Assignments().Offer(t.Context(), "other", assignments.Offer{Refusals: map[string]string{"m": "no room"}}))
 	if n := w.measured("m"); n.Mapping.Progress.StalledSeconds != 100 || !strings.Contains(fmt.Sprint(n.Troubles), "no room") {
 		t.Errorf("got %+v with %v", n.Mapping.Progress, n.Troubles)
 	}

@@ -26,7 +26,7 @@ func TestRewindCreatesTablesOnlyIfTheyAreLost(t *testing.T) {
 		w, ctx, f := newWorld(t), t.Context(), Filter{Name: "m"}
 		m, _ := w.addMapping("m", at(0, 4))
 		m.Enabled = false
-		if w.must(w.Checkpoints().Leave(ctx, "g")); lost {
+		if w.must(w.Assignments().Leave(ctx, "g")); lost {
 			w.store = leasestore.NewStore(leasestore.DefaultLimits)
 		} else {
 			w.Data = func(context.Context, string) (pb.DataClient, error) { return asOperator{w}, nil }

@@ -6,7 +6,7 @@ func TestRewindCountsWhatItSkips(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	m, _ := w.addMapping("m", at(0, 4))
 	m.Enabled, m.Settings.Unpacks = false, true
-	w.must(w.Checkpoints().Leave(ctx, "g"))
+	w.must(w.Assignments().Leave(ctx, "g"))
 	waiting := w.measured("m").Lag.Records
 	for _, to := range []Target{ToLatest, ToLatest, ToTrimHorizon} {
 		steps, err := w.PlanRewind(ctx, Filter{Name: "m"}, to, 0)

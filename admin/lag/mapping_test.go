@@ -11,7 +11,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -23,17 +25,17 @@ func (w *world) must(err error) {
 
 // addMapping adds an enabled mapping to the stream orders. The gateway g holds its assignment, with the returned epoch.
 func (w *world) addMapping(id string, saved ...*pb.MappingCheckpoint) (m *pb.Mapping, epoch string) {
-	ctx, store, orders := w.t.Context(), w.Checkpoints(), w.Meta.StreamByName("orders")
+	ctx, store, orders := w.t.Context(), w.OwnStore(), w.Meta.StreamByName("orders")
 	m = &pb.Mapping{Id: id, Enabled: true, Settings: &pb.MappingSettings{Function: "charge"}}
 	orders.Mappings = append(orders.Mappings, m)
 	w.must(store.Create(ctx))
-	w.must(store.Beat(ctx, "g"))
-	epoch, err := store.Take(ctx, id, "", "g")
+	w.must(assignments.Store(store).Beat(ctx, "g"))
+	epoch, err := assignments.Store(store).Take(ctx, id, "", "g")
 	w.must(err)
 	for _, c := range saved {
 		c.ShardCreatedMs = orders.Shard(c.Shard).GetCreatedMs()
 	}
-	w.must(store.Save(ctx, id, epoch, saved...))
+	w.must(checkpoints.Store(store).Save(ctx, id, epoch, saved...))
 	return m, epoch
 }
 
@@ -91,7 +93,7 @@ func TestProgressOfMapping(t *testing.T) {
 		}
 	}
 	check("with an assignment", "boom")
-	w.nowMs += mappingstate.BeatLife.Milliseconds()
+	w.nowMs += assignments.BeatLife.Milliseconds()
 	m.ModifiedMs = time.Now().Add(time.Hour).UnixMilli()
 	check("just after a change", "boom")
 	m.ModifiedMs, want.Unattended = 0, true
@@ -136,7 +138,7 @@ func TestRewindOfMapping(t *testing.T) {
 		w.Meta.StreamByName("orders").Shard(3).Recoveries = []*pb.Recovery{{BehindEnd: true, ReplicaId: 1, Start: 5}}
 		m, epoch := w.addMapping("m", at(0, 10), failingAt(1, 4))
 		m.Enabled = false
-		w.must(w.Checkpoints().Leave(t.Context(), "g"))
+		w.must(w.Assignments().Leave(t.Context(), "g"))
 		steps, err := w.PlanRewind(t.Context(), f, to, 0)
 		w.must(err)
 		if s := steps[1]; *s.Before != 6 || s.From != "offset 4" {
@@ -146,7 +148,7 @@ func TestRewindOfMapping(t *testing.T) {
 		late.Version += 5
 		w.must(w.Checkpoints().Save(t.Context(), "m", epoch, late))
 		w.must(w.Rewind(t.Context(), steps))
-		if err := w.Checkpoints().Save(t.Context(), "m", epoch, at(3, 1)); !errors.Is(err, mappingstate.ErrLost) {
+		if err := w.Checkpoints().Save(t.Context(), "m", epoch, at(3, 1)); !errors.Is(err, ownstore.ErrLost) {
 			t.Errorf("a write of the previous holder: %v", err)
 		}
 		m.Enabled = true
@@ -167,16 +169,16 @@ func TestRunningMappingIsNotRewound(t *testing.T) {
 		}
 		m.Enabled = false
 	}
-	w.must(w.Checkpoints().Leave(ctx, "g"))
+	w.must(w.Assignments().Leave(ctx, "g"))
 	steps, err := w.PlanRewind(ctx, f, ToLatest, 0)
 	w.must(err)
 	if m.Enabled = true; w.Rewind(ctx, steps) == nil {
 		t.Error("rewound a mapping that was resumed after the plan")
 	}
 	m.Enabled = false
-	_, err = w.Checkpoints().Take(ctx, "m", epoch, "other")
+	_, err = w.Assignments().Take(ctx, "m", epoch, "other")
 	w.must(err)
-	if err := w.Rewind(ctx, steps); !errors.Is(err, mappingstate.ErrLost) {
+	if err := w.Rewind(ctx, steps); !errors.Is(err, ownstore.ErrLost) {
 		t.Errorf("after a new assignment: %v", err)
 	}
 	w.expect(f, ": 36 in")

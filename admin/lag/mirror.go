@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -84,7 +84,7 @@ func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
 	if len(streams) == 0 {
 		return nil
 	}
-	saved, err := c.Checkpoints().Mirrors(ctx)
+	saved, err := mirrorstate.Store(c.OwnStore()).Mirrors(ctx)
 	var all []*Mirror
 	for _, v := range streams {
 		all = append(all, MirrorOf(v.Stream, saved[v.Mirror.Id], err, max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())))
@@ -98,7 +98,7 @@ func sortedMirrors(meta *metadata.View) []*metadata.Stream {
 
 // MirrorOf combines a mirror's metadata with its saved status, or with the error of reading that. nowMs counts only
 // for a mirror without a status.
-func MirrorOf(s *pb.Stream, saved mappingstate.SavedMirror, err error, nowMs int64) *Mirror {
+func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
 	stored := s.Mirror
 	m := &Mirror{
 		Stream: s.Name, Source: stored.Source, Role: stored.RoleArn, State: mirrorState(s), Broken: stored.Broken,

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -59,7 +59,7 @@ func MirrorsFromTotals(meta *metadata.View, totals *pb.LagTotals) (all []*Mirror
 		}
 	}
 	for _, v := range sortedMirrors(meta) {
-		m, troubles := MirrorOf(v.Stream, mappingstate.SavedMirror{}, nil, 0), measured[v.Mirror.Id]
+		m, troubles := MirrorOf(v.Stream, mirrorstate.SavedMirror{}, nil, 0), measured[v.Mirror.Id]
 		if m.State != MirrorCopying {
 			troubles = slices.DeleteFunc(troubles, func(t Trouble) bool { return t.Reason != Expired })
 		}

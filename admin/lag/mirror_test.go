@@ -12,7 +12,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"google.golang.org/protobuf/encoding/prototext"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/mirrorstate"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -67,10 +68,10 @@ func TestStateOfMirror(t *testing.T) {
 		{"the creation needs no gateway", plain + ` status: STREAM_STATUS_CREATING`, "", 30 * s, nil, `CREATING by "", 30s []`},
 		{"a promotion ends a break", mirror + `broken: "b" promoting: true}`, well, 30 * s, nil, `PROMOTING by "", 30.5s []`},
 	} {
-		stored, status := new(pb.Stream), mappingstate.SavedMirror{}
+		stored, status := new(pb.Stream), mirrorstate.SavedMirror{}
 		err := prototext.Unmarshal([]byte(c.stream), stored)
 		if c.status != "" {
-			status = mappingstate.SavedMirror{MirrorStatus: new(pb.MirrorStatus), Age: c.age}
+			status = mirrorstate.SavedMirror{MirrorStatus: new(pb.MirrorStatus), Age: c.age}
 			err = errors.Join(err, prototext.Unmarshal([]byte(c.status), status.MirrorStatus))
 		}
 		if err != nil {
@@ -94,14 +95,14 @@ func TestStateOfMirror(t *testing.T) {
 
 // addMirror makes a stream a mirror, whose gateway has saved a status just now.
 func (w *world) addMirror(name string, m *pb.Mirror, status *pb.MirrorStatus) {
-	ctx, store := w.t.Context(), w.Checkpoints()
+	ctx, store := w.t.Context(), w.OwnStore()
 	m.Id, m.CreatedMs, status.Gateway, status.AtMs = "id of "+name, 1000, "g", w.nowMs
 	w.Meta.StreamByName(name).Mirror = m
 	w.must(store.Create(ctx))
-	w.must(store.Beat(ctx, "g"))
-	epoch, err := store.Take(ctx, m.Id, "", "g")
+	w.must(assignments.Store(store).Beat(ctx, "g"))
+	epoch, err := assignments.Store(store).Take(ctx, m.Id, "", "g")
 	w.must(err)
-	w.must(store.SaveMirror(ctx, m.Id, epoch, status))
+	w.must(mirrorstate.Store(store).SaveMirror(ctx, m.Id, epoch, status))
 }
 
 func TestMetricsOfMirrors(t *testing.T) {

@@ -7,7 +7,8 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -27,7 +28,7 @@ var (
 )
 
 // OwnStore returns the part of the lease store in which gateways keep the state of event source mappings and mirrors.
-func OwnStore(s *operation.Service) mappingstate.Store {
+func OwnStore(s *operation.Service) ownstore.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		c := s.OwnCall(ctx, "lambda:Checkpoint")
 		defer c.StopWaiting()
@@ -51,7 +52,7 @@ func executeForClient(c *operation.Call, request *pb.LeaseRequest, changed strin
 		if m, failure := c.Linearizable(); failure != nil || m.CopierOf(t.Mirror, t.Name) != nil {
 			return response, failure
 		}
-		if err := OwnStore(c.Service).Copy(t.Mirror, t.Name).Unlock(c.Context()); err != nil {
+		if err := mirrorstate.Store(OwnStore(c.Service)).Copy(t.Mirror, t.Name).Unlock(c.Context()); err != nil {
 			return nil, c.Fail(err, subject)
 		}
 	}

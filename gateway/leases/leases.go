@@ -14,8 +14,8 @@ import (
 	"shardstream/gateway/leases/dynamodb"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/membudget"
+	"shardstream/internal/ownstore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -147,7 +147,7 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
 	own := &pb.LeaseResponse{}
 	for _, t := range all {
-		if !strings.HasPrefix(t.Name, mappingstate.Prefix) && c.MayOnApplication(c.Op, t.Name) {
+		if !strings.HasPrefix(t.Name, ownstore.Prefix) && c.MayOnApplication(c.Op, t.Name) {
 			own.Tables = append(own.Tables, t)
 		}
 	}

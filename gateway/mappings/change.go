@@ -15,6 +15,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
 	"shardstream/internal/lazy"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -76,7 +77,7 @@ func create(c call) (any, *kinesis.Error) {
 	store, reserved := leases.OwnStore(c.Service), ""
 	err := store.Create(c.Context())
 	if err == nil && s.Unpacks { // a gateway of 1.0.0 would filter out the aggregates, or pass them on whole
-		reserved, err = store.Reserve(c.Context(), made.Id)
+		reserved, err = assignments.Store(store).Reserve(c.Context(), made.Id)
 	}
 	if err != nil {
 		return nil, &kinesis.Error{Status: http.StatusServiceUnavailable, Message: "The table for checkpoints can't be created: " + err.Error()}
@@ -84,7 +85,7 @@ func create(c call) (any, *kinesis.Error) {
 	c.AuditResources("event-source-mapping", []string{made.Id})
 	answer, failure := c.transit(made, pb.MappingTransition_MAPPING_TRANSITION_CREATING)
 	if reserved != "" && failure != nil && failure.Status < http.StatusInternalServerError {
-		_ = store.Drop(c.Context(), made.Id, reserved) // otherwise a sweep does
+		_ = assignments.Store(store).Drop(c.Context(), made.Id, reserved) // otherwise a sweep does
 	}
 	return answer, failure
 }

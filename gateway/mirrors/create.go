@@ -21,7 +21,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -193,7 +193,7 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
 func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) (failure *kinesis.Error) {
-	store, id := leases.OwnStore(c.Service), command.NewMirror.Mirror.Id
+	store, id := mirrorstate.Store(leases.OwnStore(c.Service)), command.NewMirror.Mirror.Id
 	inDoubt := false
 	defer func() {
 		for _, t := range tables {
@@ -205,7 +205,7 @@ func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s o
 	for _, t := range tables {
 		t.Tags = map[string]string{lag.StreamTag: s.Name}
 		switch err := createCopy(c, store, id, t); {
-		case errors.Is(err, mappingstate.ErrNotCopy):
+		case errors.Is(err, mirrorstate.ErrNotCopy):
 			return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it, unless another mirror copies it.", t.Name)
 		case err != nil:
 			return cannotMirror(c, http.StatusServiceUnavailable, fmt.Errorf("table %s: %w", t.Name, err))
@@ -224,7 +224,7 @@ func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s o
 }
 
 // createCopy replaces a table that a deleted mirror has left and no client has written to.
-func createCopy(c *operation.Call, store mappingstate.Store, mirror string, t *pb.Table) error {
+func createCopy(c *operation.Call, store mirrorstate.Store, mirror string, t *pb.Table) error {
 	local := store.Copy(mirror, t.Name)
 	old, err := local.Describe(c.Context())
 	if err != nil {

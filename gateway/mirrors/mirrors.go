@@ -13,7 +13,7 @@ import (
 	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -69,10 +69,10 @@ func Status(c *operation.Call, name string) (*lag.Mirror, *kinesis.Error) {
 }
 
 // describe also returns the saved statuses, by the mirrors' ids.
-func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirror, saved map[string]mappingstate.SavedMirror) {
+func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirror, saved map[string]mirrorstate.SavedMirror) {
 	var err error
 	if shown = []*lag.Mirror{}; len(streams) > 0 {
-		saved, err = leases.OwnStore(c.Service).Mirrors(c.Context())
+		saved, err = mirrorstate.Store(leases.OwnStore(c.Service)).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {
 		err = errors.New("the lease store does not answer")

@@ -10,6 +10,7 @@ import (
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/records"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -89,7 +90,7 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	if failure := unlock(c, t, in.Table); failure != nil {
 		return nil, failure
 	}
-	switch table, err := leases.OwnStore(c.Service).Copy(mirror.Id, in.Table).Describe(c.Context()); {
+	switch table, err := mirrorstate.Store(leases.OwnStore(c.Service)).Copy(mirror.Id, in.Table).Describe(c.Context()); {
 	case err != nil:
 		return nil, c.Fail(err, subjectOf(t))
 	case table == nil:
@@ -104,7 +105,7 @@ func subjectOf(t operation.Target) operation.Subject {
 }
 
 func unlock(c *operation.Call, t operation.Target, table string) *kinesis.Error {
-	if err := leases.OwnStore(c.Service).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
+	if err := mirrorstate.Store(leases.OwnStore(c.Service)).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
 		return c.Fail(err, subjectOf(t))
 	}
 	return nil

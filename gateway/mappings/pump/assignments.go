@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -48,7 +49,7 @@ type assignee struct {
 }
 
 type roster struct {
-	mappingstate.Roster
+	assignments.Roster
 	at time.Time
 }
 
@@ -86,7 +87,7 @@ func (p *pump) compete(ctx context.Context) {
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		for wait.For(calling, time.Second) == nil {
-			_ = p.Store.Beat(calling, p.Name) // keeps the assignments, and withdraws the offer
+			_ = assignments.Store(p.Store).Beat(calling, p.Name) // keeps the assignments, and withdraws the offer
 		}
 	})
 	p.running.Wait()
@@ -95,7 +96,7 @@ func (p *pump) compete(ctx context.Context) {
 	if !p.beatAt.IsZero() && !p.unannounced.Load() {
 		ctx, cancel := context.WithTimeout(leaving, time.Second)
 		defer cancel()
-		_ = p.Store.Leave(ctx, p.Name) // otherwise the beat lapses
+		_ = assignments.Store(p.Store).Leave(ctx, p.Name) // otherwise the beat lapses
 	}
 }
 
@@ -124,7 +125,7 @@ func (p *pump) assign(ctx context.Context, m *metadata.View) error {
 	for id, w := range p.workers {
 		held[id] = w.epoch.Load()
 	}
-	r, err := p.Store.Roster(ctx)
+	r, err := assignments.Store(p.Store).Roster(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (p *pump) assign(ctx context.Context, m *metadata.View) error {
 }
 
 // finishingStreams returns the ids of the streams in which a gateway still holds the assignment of a deleted mapping.
-func finishingStreams(m *metadata.View, r mappingstate.Roster) map[uint64]bool {
+func finishingStreams(m *metadata.View, r assignments.Roster) map[uint64]bool {
 	streams := make(map[uint64]bool)
 	for id, c := range r.Assignments {
 		if v := m.Stream(c.Stream); v != nil && c.Owner != "" && metadata.MappingByID(v.Stream, id) == nil {
@@ -160,26 +161,26 @@ func finishingStreams(m *metadata.View, r mappingstate.Roster) map[uint64]bool {
 }
 
 // tidy frees this gateway's assignments that have no worker, and deletes its notices that have none, and those that are outlived.
-func (p *pump) tidy(ctx context.Context, all map[string]enabled, r mappingstate.Roster) (err error) {
+func (p *pump) tidy(ctx context.Context, all map[string]enabled, r assignments.Roster) (err error) {
 	limited, cancel := context.WithTimeout(ctx, time.Second) // the next beat must not wait
 	defer cancel()
 	for id, c := range r.Assignments {
 		if c.Owner == p.Name && p.workers[id] == nil {
-			if _, failure := p.Store.Take(limited, id, c.Epoch, ""); !errors.Is(failure, mappingstate.ErrLost) {
+			if _, failure := assignments.Store(p.Store).Take(limited, id, c.Epoch, ""); !errors.Is(failure, ownstore.ErrLost) {
 				err = cmp.Or(err, failure)
 			}
 		}
 	}
 	for epoch, n := range r.Notices {
 		if _, kept := p.posting.Load(epoch); (n.Gateway == p.Name && !kept || p.outlived(n, all, r)) && ctx.Err() == nil {
-			err = cmp.Or(err, p.Store.Post(limited, epoch, mappingstate.Notice{}))
+			err = cmp.Or(err, assignments.Store(p.Store).Post(limited, epoch, assignments.Notice{}))
 		}
 	}
 	return err
 }
 
 // outlived reports whether a lower timeout has ended the wait for a notice. A later start with the old timeout must not wait again.
-func (p *pump) outlived(n mappingstate.Notice, all map[string]enabled, r mappingstate.Roster) bool {
+func (p *pump) outlived(n assignments.Notice, all map[string]enabled, r assignments.Roster) bool {
 	if _, alive := r.Gateways[n.Gateway]; alive {
 		return false
 	}
@@ -197,14 +198,14 @@ func (p *pump) beat(ctx context.Context, all map[string]enabled) error {
 	if began.Sub(p.beatAt) < beatEvery/2 {
 		return nil
 	}
-	if began.Sub(p.beatAt) >= mappingstate.BeatLife {
+	if began.Sub(p.beatAt) >= assignments.BeatLife {
 		p.steadySince = began
 	}
 	o := p.offer(all)
-	err := p.Store.Offer(ctx, p.Name, o)
-	if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it
+	err := assignments.Store(p.Store).Offer(ctx, p.Name, o)
+	if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it
 		if err = p.Store.Create(ctx); err == nil {
-			err = p.Store.Offer(ctx, p.Name, o)
+			err = assignments.Store(p.Store).Offer(ctx, p.Name, o)
 		}
 	}
 	if err == nil {
@@ -216,7 +217,7 @@ func (p *pump) beat(ctx context.Context, all map[string]enabled) error {
 }
 
 // storeFor returns the store for a mapping's worker. The next beats publish what that store refuses for lack of room.
-func (p *pump) storeFor(id string) mappingstate.Store {
+func (p *pump) storeFor(id string) ownstore.Store {
 	return func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		r, err := p.Store(ctx, request)
 		if f := r.GetFailure(); f.GetCode() == "ValidationException" {

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
 )
 
@@ -119,8 +120,8 @@ func (w *worker) handOver(epoch string) {
 // post stores the notice of the running calls. It fails only if the gateway must exit first.
 func (w *worker) post(epoch string) bool {
 	for failures := 0; w.leaving.Err() == nil; failures++ {
-		n := mappingstate.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
-		if err := w.Store.Post(w.leaving, epoch, n); err == nil || errors.Is(err, mappingstate.ErrNoTable) {
+		n := assignments.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
+		if err := assignments.Store(w.Store).Post(w.leaving, epoch, n); err == nil || errors.Is(err, ownstore.ErrNoTable) {
 			return true
 		}
 		pause(w.leaving, failures, firstRetry, time.Second)
@@ -134,9 +135,9 @@ func (w *worker) release(epoch string) {
 	ctx, cancel := context.WithTimeout(w.leaving, time.Second)
 	defer cancel()
 	if heir, _ := w.heir.Load().(string); w.deleted() {
-		_ = w.Store.Drop(ctx, w.id, epoch)
+		_ = assignments.Store(w.Store).Drop(ctx, w.id, epoch)
 	} else {
-		_, _ = w.Store.Take(ctx, w.id, epoch, heir)
+		_, _ = assignments.Store(w.Store).Take(ctx, w.id, epoch, heir)
 	}
 }
 

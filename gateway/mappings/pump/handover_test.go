@@ -12,7 +12,8 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/leasestore"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -115,7 +116,7 @@ func (f *fleet) invoke(ctx context.Context, g *member, quick *function.Function,
 }
 
 // timedStore is the lease store with the ages of its items.
-func (f *fleet) timedStore() mappingstate.Store {
+func (f *fleet) timedStore() ownstore.Store {
 	return func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, err := f.store()(ctx, r)
 		response.NowMs = time.Now().UnixMilli()
@@ -123,12 +124,12 @@ func (f *fleet) timedStore() mappingstate.Store {
 	}
 }
 
-func (f *fleet) assignments() map[string]mappingstate.Assignment {
-	assignments, err := f.timedStore().Assignments(f.T.Context())
+func (f *fleet) assignments() map[string]assignments.Assignment {
+	assigned, err := assignments.Store(f.timedStore()).All(f.T.Context())
 	if err != nil {
 		f.T.Error(err)
 	}
-	return assignments
+	return assigned
 }
 
 func (f *fleet) expectOwner(name string) {
@@ -154,7 +155,7 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 	f.takes = func(string) time.Duration { return time.Duration(f.Rand.IntN(2)*f.Rand.IntN(30)) * time.Second }
 	failedAt := time.Now()
 	f.fails = func(*pb.LeaseRequest) bool {
-		if time.Since(failedAt) < mappingstate.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
+		if time.Since(failedAt) < assignments.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
 			return false
 		}
 		failedAt = time.Now()
@@ -345,16 +346,16 @@ func TestGatewaysTakeSlowTurnsWhileNoneReachesTheFunction(t *testing.T) {
 
 // besideOlder lets time pass beside a gateway of release 1.0.0, which beats without an offer and takes a free assignment.
 func (f *fleet) besideOlder(d time.Duration) {
-	s := mappingstate.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	s := ownstore.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		item := r.GetWrite().Writes[0].Item
 		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return a.Name == "json" })
 		return f.store()(ctx, r)
 	})
 	for range d / beatEvery {
 		f.after(beatEvery, func() {
-			err := s.Beat(f.T.Context(), "older")
+			err := assignments.Store(s).Beat(f.T.Context(), "older")
 			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
-				_, err = s.Take(f.T.Context(), mappingID, c.Epoch, "older")
+				_, err = assignments.Store(s).Take(f.T.Context(), mappingID, c.Epoch, "older")
 			}
 			if err != nil {
 				f.T.Error(err)
@@ -414,10 +415,10 @@ func TestSweepKeepsANoticeUntilItsTimeout_E9(t *testing.T) {
 	scenario(t, defaults, nil, func(w *world) {
 		ctx, s := w.T.Context(), newFleet(w).timedStore()
 		errCreate := s.Create(ctx)
-		errPost := s.Post(ctx, "epoch", mappingstate.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
+		errPost := assignments.Store(s).Post(ctx, "epoch", assignments.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
 		w.after(15*time.Minute, func() {
-			errSweep := s.Sweep(ctx, func(string, int) bool { return false })
-			if r, err := s.Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {
+			errSweep := assignments.Store(s).Sweep(ctx, func(string, int) bool { return false })
+			if r, err := assignments.Store(s).Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {
 				t.Error(r, errCreate, errPost, errSweep, err)
 			}
 		})

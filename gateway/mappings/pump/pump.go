@@ -11,8 +11,8 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/membudget"
+	"shardstream/internal/ownstore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -33,7 +33,7 @@ type Config struct {
 		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
 	}
 	Pages    operation.PageReader
-	Store    mappingstate.Store
+	Store    ownstore.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
 	// ChargeRead is operation.Service.ChargeMapping. If it is nil, there are no quotas.
 	ChargeRead func(stream string, bytes int) (charged int, delay time.Duration)

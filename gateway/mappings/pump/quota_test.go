@@ -7,6 +7,7 @@ import (
 
 	"shardstream/gateway/access/quota"
 	"shardstream/gateway/mappings/function"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -33,7 +34,7 @@ func (w *world) startWithRate(rate int) (charged *int) {
 
 func (w *world) expectThrottled() {
 	w.T.Helper()
-	stored, err := w.store().Load(w.T.Context(), mappingID)
+	stored, err := checkpoints.Store(w.store()).Load(w.T.Context(), mappingID)
 	if c := stored[mappingID][0]; err != nil || time.Since(time.UnixMilli(c.GetThrottledMs())) > 15*time.Second {
 		w.T.Errorf("the checkpoint shows no recent wait: %v, %v", c, err)
 	}

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -39,7 +40,7 @@ func (w *world) expectSums(want ...int) {
 }
 
 func (w *world) storedCheckpoints() map[uint32]*pb.MappingCheckpoint {
-	stored, err := w.store().Load(w.T.Context(), mappingID)
+	stored, err := checkpoints.Store(w.store()).Load(w.T.Context(), mappingID)
 	if err != nil {
 		w.T.Error(err)
 	}
@@ -96,8 +97,8 @@ func TestReplayOutlastsTheWaitForAPreviousCall(t *testing.T) {
 		w.handler = counts
 		w.run(2*time.Minute, func() {}).stop()
 		w.Do(func() {
-			n := mappingstate.Notice{Gateway: "gone", Mapping: mappingID, Left: map[uint32]time.Duration{0: 5 * time.Minute}}
-			if err := w.store().Post(w.T.Context(), "epoch", n); err != nil {
+			n := assignments.Notice{Gateway: "gone", Mapping: mappingID, Left: map[uint32]time.Duration{0: 5 * time.Minute}}
+			if err := assignments.Store(w.store()).Post(w.T.Context(), "epoch", n); err != nil {
 				t.Error(err)
 			}
 		})

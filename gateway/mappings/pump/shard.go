@@ -12,7 +12,8 @@ import (
 
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -216,11 +217,11 @@ func (s *shard) save() (err error) {
 			c.Replay.Version++ // it stays as valid as it was
 		}
 		for failures := 0; ; failures++ {
-			err = s.Store.Save(s.finishing, s.id, *s.epoch.Load(), c)
-			if errors.Is(err, mappingstate.ErrNoTable) { // a recovery has lost it, and maybe the assignment
-				err = errors.Join(mappingstate.ErrLost, s.Store.Create(s.finishing))
+			err = checkpoints.Store(s.Store).Save(s.finishing, s.id, *s.epoch.Load(), c)
+			if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it, and maybe the assignment
+				err = errors.Join(ownstore.ErrLost, s.Store.Create(s.finishing))
 			}
-			if err == nil || errors.Is(err, mappingstate.ErrLost) || s.finishing.Err() != nil {
+			if err == nil || errors.Is(err, ownstore.ErrLost) || s.finishing.Err() != nil {
 				return
 			}
 			if pause(s.finishing, failures, firstRetry, longestRetry); failures == 10 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/assignments"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -34,8 +34,8 @@ func (b ban) holds() bool { return time.Since(b.renewed) < b.length }
 func targetOf(s *pb.MappingSettings) string { return s.Function + ":" + s.Qualifier }
 
 // offer returns what the gateway tells the others.
-func (p *pump) offer(all map[string]enabled) mappingstate.Offer {
-	o := mappingstate.Offer{MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
+func (p *pump) offer(all map[string]enabled) assignments.Offer {
+	o := assignments.Offer{MissedMs: make(map[string]int64), Refusals: make(map[string]string)}
 	functions := make(map[string]bool)
 	for _, e := range all {
 		if e.wanted && time.Since(p.steadySince) >= probation {
@@ -62,7 +62,7 @@ func (p *pump) offer(all map[string]enabled) mappingstate.Offer {
 
 // spread starts the moves of this gateway's mappings. All gateways work out the same moves for balance, so they
 // do not all pick one heir. Each such move narrows a difference of two or more mappings, so the moves end.
-func (p *pump) spread(all map[string]enabled, r mappingstate.Roster) {
+func (p *pump) spread(all map[string]enabled, r assignments.Roster) {
 	load := make(map[string]int)
 	for id := range all {
 		load[r.Assignments[id].Owner]++
@@ -118,7 +118,7 @@ func (p *pump) ban(target string) ban {
 
 // bestHeir returns the other gateway with the function and the fewest mappings, or "". If all have a ban, it returns
 // the gateway with the oldest.
-func bestHeir(gateways map[string]*mappingstate.Offer, load map[string]int, owner string, s *pb.MappingSettings) (heir string, banned bool) {
+func bestHeir(gateways map[string]*assignments.Offer, load map[string]int, owner string, s *pb.MappingSettings) (heir string, banned bool) {
 	var heirMs int64
 	for name, o := range gateways {
 		if name == owner || o == nil || !slices.Contains(o.Functions, s.Function) {
@@ -133,11 +133,11 @@ func bestHeir(gateways map[string]*mappingstate.Offer, load map[string]int, owne
 }
 
 // hasOlder reports whether a gateway runs release 1.0.0.
-func hasOlder(gateways map[string]*mappingstate.Offer) bool {
+func hasOlder(gateways map[string]*assignments.Offer) bool {
 	return slices.Contains(slices.Collect(maps.Values(gateways)), nil)
 }
 
-func (w *worker) holds(c mappingstate.Assignment) bool {
+func (w *worker) holds(c assignments.Assignment) bool {
 	epoch := w.epoch.Load()
 	return epoch != nil && *epoch == c.Epoch
 }

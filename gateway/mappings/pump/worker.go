@@ -11,7 +11,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -20,7 +22,7 @@ import (
 // worker holds the assignment of one mapping, and keeps a goroutine for each of its shards.
 type worker struct {
 	*pump
-	Store    mappingstate.Store // the pump's, but notes refusals
+	Store    ownstore.Store // the pump's, but notes refusals
 	streamID uint64
 	id       string
 	began    time.Time
@@ -51,8 +53,8 @@ func (w *worker) run(ctx context.Context, previous string) {
 	defer w.stop()
 	finishing, abort := context.WithCancel(w.calling)
 	defer abort()
-	epoch, err := w.Store.TakeIn(ctx, w.streamID, w.id, previous, w.Name)
-	if w.epoch.Store(&epoch); errors.Is(err, mappingstate.ErrLost) {
+	epoch, err := assignments.Store(w.Store).TakeIn(ctx, w.streamID, w.id, previous, w.Name)
+	if w.epoch.Store(&epoch); errors.Is(err, ownstore.ErrLost) {
 		w.ended.Store(true)
 		return
 	}
@@ -122,7 +124,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 	if err != nil {
 		return err
 	}
-	stored, err := w.Store.Load(ctx, w.id)
+	stored, err := checkpoints.Store(w.Store).Load(ctx, w.id)
 	if err != nil {
 		return err
 	}
@@ -198,7 +200,7 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 // reload returns the shard's stored checkpoint, or nil. It fails only if ctx ends.
 func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
 	for failures := 0; ctx.Err() == nil && acquire(ctx, s.ownReads) == nil; failures++ {
-		c, err := s.Store.LoadShard(ctx, s.id, s.number)
+		c, err := checkpoints.Store(s.Store).LoadShard(ctx, s.id, s.number)
 		if <-s.ownReads; err == nil {
 			return c, nil
 		}

@@ -16,7 +16,9 @@ import (
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -106,15 +108,15 @@ func (w *world) put(key int, data string) *record {
 }
 
 // store returns the lease store without faults and checks.
-func (w *world) store() mappingstate.Store {
+func (w *world) store() ownstore.Store {
 	return func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, _ := w.leases.Execute(r, time.Now().UnixMilli())
 		return response, nil
 	}
 }
 
-func (w *world) summary() mappingstate.Summary {
-	stored, err := w.store().Load(w.T.Context(), mappingID)
+func (w *world) summary() checkpoints.Summary {
+	stored, err := checkpoints.Store(w.store()).Load(w.T.Context(), mappingID)
 	if err != nil {
 		w.T.Error(err)
 	}
@@ -125,9 +127,9 @@ func (w *world) summary() mappingstate.Summary {
 func (w *world) rewind(c *pb.MappingCheckpoint) {
 	ctx, s := w.T.Context(), w.store()
 	errCreate := s.Create(ctx)
-	assignments, errAssignments := s.Assignments(ctx)
-	epoch, err := s.Take(ctx, mappingID, assignments[mappingID].Epoch, "")
-	if err := errors.Join(errCreate, errAssignments, err, s.Save(ctx, mappingID, epoch, c)); err != nil {
+	assigned, errAssignments := assignments.Store(s).All(ctx)
+	epoch, err := assignments.Store(s).Take(ctx, mappingID, assigned[mappingID].Epoch, "")
+	if err := errors.Join(errCreate, errAssignments, err, checkpoints.Store(s).Save(ctx, mappingID, epoch, c)); err != nil {
 		w.T.Error(err)
 	}
 	delete(w.cursors, c.Shard)

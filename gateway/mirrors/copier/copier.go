@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"shardstream/gateway/mirrors/source"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/membudget"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -47,7 +49,7 @@ type Config struct {
 		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
 	}
 	Propose func(context.Context, *pb.Command) (*pb.CommandResult, error)
-	Store   mappingstate.Store
+	Store   ownstore.Store
 	// Source makes no call. It fails if this gateway may not copy the mirror.
 	Source func(*pb.Mirror) (Source, error)
 	// Last returns the committed end of a shard, and the plain batch that ends there. That is nil if it has expired.
@@ -87,7 +89,7 @@ func Run(ctx context.Context, cfg Config) {
 	if hasBeat {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 		defer cancel()
-		_ = c.Store.Leave(ctx, c.Name) // otherwise the beat lapses
+		_ = assignments.Store(c.Store).Leave(ctx, c.Name) // otherwise the beat lapses
 	}
 }
 
@@ -107,7 +109,7 @@ func (c *copier) choose(view *metadata.View) map[string]*metadata.Stream {
 			c.workers.Go(func() {
 				ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 				defer cancel()
-				_, _ = c.Store.Take(ctx, id, m.epoch, "")
+				_, _ = assignments.Store(c.Store).Take(ctx, id, m.epoch, "")
 			})
 		}
 	}
@@ -116,19 +118,19 @@ func (c *copier) choose(view *metadata.View) map[string]*metadata.Stream {
 
 // compete renews this gateway's assignments, and takes the free ones.
 func (c *copier) compete(ctx context.Context, wanted map[string]*metadata.Stream) error {
-	err := c.Store.Beat(ctx, c.Name)
-	if errors.Is(err, mappingstate.ErrNoTable) {
-		err = errors.Join(c.Store.Create(ctx), c.Store.Beat(ctx, c.Name))
+	err := assignments.Store(c.Store).Beat(ctx, c.Name)
+	if errors.Is(err, ownstore.ErrNoTable) {
+		err = errors.Join(c.Store.Create(ctx), assignments.Store(c.Store).Beat(ctx, c.Name))
 	}
 	if err != nil {
 		return err
 	}
-	assignments, err := c.Store.Assignments(ctx)
+	assigned, err := assignments.Store(c.Store).All(ctx)
 	if err != nil {
 		return err
 	}
 	for id, v := range wanted {
-		a, m := assignments[id], c.held[id]
+		a, m := assigned[id], c.held[id]
 		if m != nil && m.epoch == a.Epoch && !m.isAhead() {
 			continue
 		}
@@ -144,13 +146,13 @@ func (c *copier) compete(ctx context.Context, wanted map[string]*metadata.Stream
 }
 
 func (c *copier) take(ctx context.Context, v *metadata.Stream, previous string) error {
-	epoch, err := c.Store.Take(ctx, v.Mirror.Id, previous, c.Name)
-	if errors.Is(err, mappingstate.ErrLost) {
+	epoch, err := assignments.Store(c.Store).Take(ctx, v.Mirror.Id, previous, c.Name)
+	if errors.Is(err, ownstore.ErrLost) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	saved, err := c.Store.Mirrors(ctx) // the previous owner can save no more
+	saved, err := mirrorstate.Store(c.Store).Mirrors(ctx) // the previous owner can save no more
 	if err != nil {
 		return err
 	}

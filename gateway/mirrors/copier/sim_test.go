@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -285,7 +286,7 @@ func (w *world) takeOver() {
 		if !w.unlocked && clientWrites() {
 			w.T.Error("M5: a client writes to a table that the mirror copies")
 		}
-		if err := w.store().Copy(mirrorID, leaseTable).Unlock(w.T.Context()); err != nil || !clientWrites() {
+		if err := mirrorstate.Store(w.store()).Copy(mirrorID, leaseTable).Unlock(w.T.Context()); err != nil || !clientWrites() {
 			w.T.Errorf("M5: a client can't write to a released table: %v", err)
 		}
 		w.unlocked = true

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -42,7 +43,7 @@ func (m *mirror) save(ctx context.Context) error {
 	m.status.Gateway, m.status.AtMs = m.Name, max(m.status.AtMs, m.NowMs())
 	status := proto.CloneOf(m.status)
 	m.mu.Unlock()
-	return m.Store.SaveMirror(ctx, m.stored.Id, m.epoch, status)
+	return mirrorstate.Store(m.Store).SaveMirror(ctx, m.stored.Id, m.epoch, status)
 }
 
 // isAhead reports whether the cluster's time was turned back. The mirror's times only rise, so they would vouch for

@@ -10,7 +10,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/foreign"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -63,14 +63,14 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	}); err != nil {
 		return 0, err
 	}
-	local := m.Store.Copy(m.stored.Id, name)
+	local := mirrorstate.Store(m.Store).Copy(m.stored.Id, name)
 	t, err := local.Describe(ctx)
 	v := m.Metadata.Load().Stream(m.id)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("cannot read it"+InCluster+"%w", err)
 	case t == nil || v == nil:
-		return 0, mappingstate.ErrNotCopy
+		return 0, mirrorstate.ErrNotCopy
 	case len(items) == 0 && t.Items > 0: // a running application always has a lease
 		return 0, errors.New("the source's table has become empty, so the mirror keeps its last copy")
 	}
@@ -82,7 +82,7 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	}); err != nil {
 		return 0, err
 	}
-	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mappingstate.ErrNotCopy) {
+	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mirrorstate.ErrNotCopy) {
 		err = fmt.Errorf("cannot write it"+InCluster+"%w", err)
 	}
 	return len(items), err

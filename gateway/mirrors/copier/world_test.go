@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"shardstream/internal/leasestore"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -71,7 +72,7 @@ func pick[T any](w *world, among ...T) T { return among[w.Rand.IntN(len(among))]
 func (w *world) createMirror(fromMs int64, pollMs uint32) {
 	described := w.source.summary()
 	w.first = FirstShards(w.source.list(), fromMs)
-	if err := w.store().Copy(mirrorID, leaseTable).Create(w.T.Context(), &pb.Table{Key: []*pb.KeyPart{{Name: "leaseKey", Type: pb.Value_TYPE_S}}}); err != nil {
+	if err := mirrorstate.Store(w.store()).Copy(mirrorID, leaseTable).Create(w.T.Context(), &pb.Table{Key: []*pb.KeyPart{{Name: "leaseKey", Type: pb.Value_TYPE_S}}}); err != nil {
 		w.T.Error(err)
 	}
 	w.Create(&pb.CreateStream{ShardCount: uint32(len(w.first)), RetentionHours: described.Settings.RetentionHours, NewMirror: &pb.NewMirror{
@@ -121,12 +122,12 @@ func (w *world) execute(r *pb.LeaseRequest) *pb.LeaseResponse {
 }
 
 // store returns the lease store without faults and checks.
-func (w *world) store() mappingstate.Store {
+func (w *world) store() ownstore.Store {
 	return func(_ context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) { return w.execute(r), nil }
 }
 
-func (w *world) saved() mappingstate.SavedMirror {
-	all, err := w.store().Mirrors(w.T.Context())
+func (w *world) saved() mirrorstate.SavedMirror {
+	all, err := mirrorstate.Store(w.store()).Mirrors(w.T.Context())
 	if err != nil {
 		w.T.Error(err)
 	}

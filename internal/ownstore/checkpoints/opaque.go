@@ -1,4 +1,4 @@
-package mappingstate
+package checkpoints
 
 import (
 	"slices"
@@ -6,20 +6,21 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file lets a broker serve checkpoints to a caller who must not see all of their content (I31).
 
 // Probes reports whether a request could learn something of a checkpoint's content in a way that Edit does not
-// cover: by a condition, a copy to another attribute, or the answer to a write. No request of a Store does.
+// cover: by a condition, a copy to another attribute, or the response to a write. No request of a Store does.
 func Probes(request *pb.LeaseRequest) bool {
-	if s := request.GetSearch(); s.GetTable() == tableOf("") {
+	if s := request.GetSearch(); s.GetTable() == ownstore.TableOf("") {
 		return namesValue(s.Filter) || namesValue(s.KeyCondition)
 	}
 	return slices.ContainsFunc(request.GetWrite().GetWrites(), func(w *pb.WriteItem) bool {
-		answers := w.Returns != pb.WriteItem_RETURN_NONE || w.OldOnFailure
-		return w.Table == tableOf("") && (answers || len(w.Updates) > 0 || namesValue(w.Condition))
+		returnsItem := w.Returns != pb.WriteItem_RETURN_NONE || w.OldOnFailure
+		return w.Table == ownstore.TableOf("") && (returnsItem || len(w.Updates) > 0 || namesValue(w.Condition))
 	})
 }
 
@@ -30,7 +31,7 @@ func namesValue(e *pb.Expression) bool {
 
 // Edit changes the checkpoints in the response to a read.
 func Edit(request *pb.LeaseRequest, response *pb.LeaseResponse, edit func(*pb.MappingCheckpoint)) (err error) {
-	if request.GetGet().GetTable() != tableOf("") && request.GetSearch().GetTable() != tableOf("") {
+	if request.GetGet().GetTable() != ownstore.TableOf("") && request.GetSearch().GetTable() != ownstore.TableOf("") {
 		return nil
 	}
 	for i, encoded := range response.GetItems() {

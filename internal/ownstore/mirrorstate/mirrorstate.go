@@ -1,4 +1,6 @@
-package mappingstate
+// Package mirrorstate keeps a mirror's status and its copies of lease tables in the lease store. Both need the mirror's
+// assignment for a write.
+package mirrorstate
 
 import (
 	"context"
@@ -9,17 +11,19 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file has a mirror's status, and its copies of lease tables. Both need the mirror's assignment for a write.
-
 const (
-	mirrorsGroup = "mirrors"
 	// copyBytes keeps a transaction below the store's limit, even with one more item of the largest size.
 	copyBytes = 512 << 10
 	codeOther = "ValidationException" // the store's code for a table that is not the mirror's
 )
+
+// Store is the view of an ownstore.Store that reads and writes the state of mirrors.
+type Store ownstore.Store
 
 // SavedMirror is a mirror's status with the time since it was saved.
 type SavedMirror struct {
@@ -27,33 +31,33 @@ type SavedMirror struct {
 	Age time.Duration
 }
 
-// SaveMirror stores a mirror's status. It fails with ErrLost unless the assignment has this epoch, or if
+// SaveMirror stores a mirror's status. It fails with ownstore.ErrLost unless the assignment has this epoch, or if
 // the stored status has more gaps, so that a late write hides none (M1).
 func (s Store) SaveMirror(ctx context.Context, mirror, epoch string, status *pb.MirrorStatus) error {
 	encoded, err := proto.Marshal(status)
 	if err != nil {
 		return err
 	}
-	return s.write(ctx, holds(mirror, epoch), putVersion(mirrorsGroup, mirror, status.Gaps, encoded))
+	return ownstore.Store(s).Write(ctx, assignments.Holds(mirror, epoch), ownstore.PutVersion(ownstore.MirrorsGroup, mirror, status.Gaps, encoded))
 }
 
 // Mirrors returns the status of each mirror that has saved one, by the mirror's id.
 func (s Store) Mirrors(ctx context.Context) (map[string]SavedMirror, error) {
-	items, err := s.read(ctx, mirrorsGroup)
+	items, err := ownstore.Store(s).Read(ctx, ownstore.MirrorsGroup)
 	all := make(map[string]SavedMirror)
 	for _, it := range items {
-		saved := SavedMirror{new(pb.MirrorStatus), it.age}
-		if err := proto.Unmarshal([]byte(it.get("value")), saved.MirrorStatus); err != nil {
+		saved := SavedMirror{new(pb.MirrorStatus), it.Age}
+		if err := proto.Unmarshal([]byte(it.Get("value")), saved.MirrorStatus); err != nil {
 			return nil, err
 		}
-		all[it.get("name")] = saved
+		all[it.Get("name")] = saved
 	}
 	return all, err
 }
 
 // Copy is a mirror's copy of a lease table. While it is locked, only that mirror can change it (M5).
 type Copy struct {
-	store         Store
+	store         ownstore.Store
 	mirror, table string
 }
 
@@ -67,7 +71,7 @@ func (s Store) Copy(mirror, table string) Copy {
 
 // Describe returns the table of the copy's name, whoever it belongs to, or nil.
 func (c Copy) Describe(ctx context.Context) (*pb.Table, error) {
-	r, err := c.store.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: c.table}}, codeNoTable)
+	r, err := c.store.Call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: c.table}}, ownstore.CodeNoTable)
 	if len(r.GetTables()) == 0 {
 		return nil, err
 	}
@@ -81,7 +85,7 @@ var ErrNotCopy = errors.New("a client has deleted or taken over the mirror's cop
 func (c Copy) Create(ctx context.Context, t *pb.Table) error {
 	t = proto.CloneOf(t)
 	t.Name, t.Mirror = c.table, c.mirror
-	if _, err := c.store.call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: t}}, "ResourceInUseException"); err != nil {
+	if _, err := c.store.Call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: t}}, "ResourceInUseException"); err != nil {
 		return err
 	}
 	_, err := c.own(ctx)
@@ -107,20 +111,20 @@ func (c Copy) Unlock(ctx context.Context) error {
 }
 
 func (c Copy) ifLocked(ctx context.Context, request *pb.LeaseRequest) error {
-	if _, err := c.store.call(ctx, request, codeOther); !errors.Is(err, ErrNoTable) {
+	if _, err := c.store.Call(ctx, request, codeOther); !errors.Is(err, ownstore.ErrNoTable) {
 		return err
 	}
 	return nil
 }
 
 // Replace gives the table exactly these items. It deletes last, so that a lease of a parent shard never goes before
-// those of its children have come. It fails with ErrLost unless the mirror's assignment has this epoch.
+// those of its children have come. It fails with ownstore.ErrLost unless the mirror's assignment has this epoch.
 func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error {
 	t, err := c.own(ctx)
 	if err != nil {
 		return err
 	}
-	stored, err := c.store.search(ctx, c.table, nil)
+	stored, err := c.store.Search(ctx, c.table, nil)
 	if err != nil {
 		return err
 	}
@@ -151,11 +155,11 @@ func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error
 		}
 	}
 	for len(writes) > 0 {
-		some := []*pb.WriteItem{holds(c.mirror, epoch)}
-		for size := 0; len(writes) > 0 && len(some) < writesAtOnce && size < copyBytes; writes = writes[1:] {
+		some := []*pb.WriteItem{assignments.Holds(c.mirror, epoch)}
+		for size := 0; len(writes) > 0 && len(some) < ownstore.MaxWrites && size < copyBytes; writes = writes[1:] {
 			some, size = append(some, writes[0]), size+proto.Size(writes[0])
 		}
-		if err := c.store.write(ctx, some...); err != nil {
+		if err := c.store.Write(ctx, some...); err != nil {
 			return err
 		}
 	}

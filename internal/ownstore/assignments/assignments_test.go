@@ -1,4 +1,4 @@
-package mappingstate
+package assignments
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -22,20 +23,20 @@ func TestOlderGatewayCannotTakeAReservedAssignment(t *testing.T) {
 		return epoch
 	}
 	takeAsOlder := func(mapping string) error {
-		assignments, err := s.Assignments(ctx)
-		was := compare(pb.Expression_KIND_EQ, text("epoch", must(assignments[mapping].Epoch, err)))
-		return s.write(ctx, put(assignmentsGroup, mapping, was, text("epoch", "next"), text("value", "older")))
+		assignments, err := s.All(ctx)
+		was := ownstore.Compare(pb.Expression_KIND_EQ, ownstore.Text("epoch", must(assignments[mapping].Epoch, err)))
+		return ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, mapping, was, ownstore.Text("epoch", "next"), ownstore.Text("value", "older")))
 	}
-	must("", s.Create(ctx))
+	must("", ownstore.Store(s).Create(ctx))
 	must(s.Take(ctx, "plain", "", ""))
 	must("", takeAsOlder("plain"))
 	epoch := must(s.Reserve(ctx, "m"))
 	for _, owner := range []string{"newer", "", "newer"} {
-		if err := takeAsOlder("m"); !errors.Is(err, ErrLost) {
+		if err := takeAsOlder("m"); !errors.Is(err, ownstore.ErrLost) {
 			t.Fatalf("got %v", err)
 		}
 		epoch = must(s.Take(ctx, "m", epoch, owner))
-		must("", s.Save(ctx, "m", epoch, &pb.MappingCheckpoint{}))
+		must("", ownstore.Store(s).Write(ctx, Holds("m", epoch)))
 	}
 	must("", s.Drop(ctx, "m", epoch))
 }

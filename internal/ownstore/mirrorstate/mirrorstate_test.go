@@ -1,4 +1,4 @@
-package mappingstate
+package mirrorstate
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/test/harness/testkit"
 )
@@ -39,9 +41,9 @@ func newSite(t *testing.T) *site {
 		response.NowMs = s.nowMs
 		return response, nil
 	}
-	testkit.Must(t, s.Create(t.Context()))
+	testkit.Must(t, ownstore.Store(s.Store).Create(t.Context()))
 	var err error
-	s.epoch, err = s.Take(t.Context(), "m", "", "gateway")
+	s.epoch, err = assignments.Store(s.Store).Take(t.Context(), "m", "", "gateway")
 	s.copy = s.Copy("m", "app")
 	testkit.Must(t, errors.Join(err, s.copy.Create(t.Context(), appTable)))
 	return s
@@ -49,15 +51,15 @@ func newSite(t *testing.T) *site {
 
 func leases(from, to int, value string) (items []*pb.Item) {
 	for i := from; i < to; i++ {
-		items = append(items, put("g", fmt.Sprintf("%03d", i), nil, text("value", value)).Item)
+		items = append(items, ownstore.Put("g", fmt.Sprintf("%03d", i), nil, ownstore.Text("value", value)).Item)
 	}
 	return items
 }
 
 func (s *site) has(t *testing.T, want []*pb.Item) {
 	t.Helper()
-	got, err := s.search(t.Context(), "app", nil)
-	if err != nil || !slices.EqualFunc(got, want, func(a item, b *pb.Item) bool { return proto.Equal(a.Item, b) }) {
+	got, err := ownstore.Store(s.Store).Search(t.Context(), "app", nil)
+	if err != nil || !slices.EqualFunc(got, want, func(a ownstore.Item, b *pb.Item) bool { return proto.Equal(a.Item, b) }) {
 		t.Errorf("the table's %d items are not the %d wanted: %v", len(got), len(want), err)
 	}
 }
@@ -93,7 +95,7 @@ func TestCopyChangesOnlyItsOwnTable_M5(t *testing.T) {
 	}
 	testkit.Must(t, s.copy.Create(ctx, appTable)) // a repeat
 	testkit.Must(t, s.copy.Replace(ctx, s.epoch, leases(0, 1, "copied")))
-	fails(ErrLost, s.copy.Replace(ctx, "an earlier epoch", nil))
+	fails(ownstore.ErrLost, s.copy.Replace(ctx, "an earlier epoch", nil))
 
 	other := s.Copy("other", "app")
 	fails(ErrNotCopy, other.Create(ctx, appTable))
@@ -113,7 +115,7 @@ func TestCopyChangesOnlyItsOwnTable_M5(t *testing.T) {
 func TestStatusLastsAsLongAsItsMirror(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	testkit.Must(t, s.SaveMirror(ctx, "m", s.epoch, &pb.MirrorStatus{Gaps: 3}))
-	if err := s.SaveMirror(ctx, "m", "an earlier epoch", &pb.MirrorStatus{}); !errors.Is(err, ErrLost) {
+	if err := s.SaveMirror(ctx, "m", "an earlier epoch", &pb.MirrorStatus{}); !errors.Is(err, ownstore.ErrLost) {
 		t.Errorf("got %v", err)
 	}
 	for _, step := range []struct {
@@ -121,7 +123,7 @@ func TestStatusLastsAsLongAsItsMirror(t *testing.T) {
 		exists, kept bool
 	}{{time.Minute, false, true}, {time.Hour, true, true}, {time.Hour, false, false}} {
 		s.nowMs = 1 + step.age.Milliseconds()
-		testkit.Must(t, s.Sweep(ctx, func(id string, shard int) bool { return step.exists && id == "m" && shard == -1 }))
+		testkit.Must(t, assignments.Store(s.Store).Sweep(ctx, func(id string, shard int) bool { return step.exists && id == "m" && shard == -1 }))
 		all, err := s.Mirrors(ctx)
 		if saved, kept := all["m"]; err != nil || kept != step.kept || kept && (saved.Gaps != 3 || saved.Age != step.age) {
 			t.Errorf("%+v: got %v, %v", step, all, err)

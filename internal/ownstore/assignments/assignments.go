@@ -1,0 +1,236 @@
+// Package assignments keeps in the lease store which gateway works on which mapping or mirror. It has the assignments,
+// the gateways' beats and the notices of running calls. One beat renews all assignments of a gateway.
+// Release 1.0.0 ignores offers and notices. gateway/assign has the loop that uses this package.
+package assignments
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"shardstream/internal/ownstore"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// BeatLife is how long a gateway's assignments outlast its last beat.
+	BeatLife = 10 * time.Second
+	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping or mirror.
+	sweepAge = 10 * time.Minute
+
+	beatPrefix = "gateway/"
+	// noticePrefix sorts after assignments and beats. So a read in pages that finds an assignment free also finds its last notice.
+	noticePrefix = "running/"
+)
+
+// Store is the view of an ownstore.Store that reads and writes assignments, beats and notices.
+type Store ownstore.Store
+
+// Offer is what a gateway tells the others with its beat.
+type Offer struct {
+	// Functions are those for which the gateway accepts mappings from others.
+	Functions []string `json:"functions,omitempty"`
+	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
+	MissedMs map[string]int64 `json:"missedMs,omitempty"`
+	// Refusals has the store's reason for each mapping whose assignment or checkpoint it refuses.
+	Refusals map[string]string `json:"refusals,omitempty"`
+}
+
+// Beat renews all assignments of a gateway, and offers nothing.
+func (s Store) Beat(ctx context.Context, gateway string) error { return s.Offer(ctx, gateway, Offer{}) }
+
+// Offer renews all assignments of a gateway.
+func (s Store) Offer(ctx context.Context, gateway string, o Offer) error {
+	return s.putJSON(ctx, beatPrefix+gateway, o)
+}
+
+func (s Store) putJSON(ctx context.Context, name string, v any) error {
+	encoded, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	// The random value renews the item's age, even if nothing else has changed.
+	return ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, name, nil, ownstore.Text("value", rand.Text()), ownstore.Text("json", string(encoded))))
+}
+
+// Leave frees all assignments of a gateway.
+func (s Store) Leave(ctx context.Context, gateway string) error {
+	return ownstore.Store(s).Write(ctx, ownstore.Remove(ownstore.AssignmentsGroup, beatPrefix+gateway))
+}
+
+// Notice lists the calls that still ran when a gateway gave up an assignment. Successors wait for them (E9).
+type Notice struct {
+	Gateway string `json:"gateway"`
+	Mapping string `json:"mapping"`
+	// Work names the source and the function, for a mapping that replaces a deleted one.
+	Work string `json:"work"`
+	// Left has, by shard, the time until the last call's timeout.
+	Left map[uint32]time.Duration `json:"left"`
+	// Age is the time since the notice was posted. All its calls are older.
+	Age time.Duration `json:"-"`
+}
+
+// Post stores the notice for the assignment with an epoch. It deletes a notice without calls.
+func (s Store) Post(ctx context.Context, epoch string, n Notice) error {
+	if len(n.Left) == 0 {
+		return ownstore.Store(s).Write(ctx, ownstore.Remove(ownstore.AssignmentsGroup, noticePrefix+epoch))
+	}
+	return s.putJSON(ctx, noticePrefix+epoch, n)
+}
+
+// noticeIn reports whether the item is a notice with calls that may still run, and returns those.
+func noticeIn(it ownstore.Item) (n Notice, ok bool) {
+	if !strings.HasPrefix(it.Get("name"), noticePrefix) || json.Unmarshal([]byte(it.Get("json")), &n) != nil {
+		return n, false
+	}
+	n.Age = it.Age
+	for shard := range n.Left {
+		if n.Left[shard] -= it.Age; n.Left[shard] <= 0 {
+			delete(n.Left, shard)
+		}
+	}
+	return n, len(n.Left) > 0
+}
+
+// Assignment is the permission to write a mapping's checkpoints, or a mirror's status and tables. The zero value stands
+// for a mapping or mirror that never had one.
+type Assignment struct {
+	Epoch   string // random, because a recovery of the store could make a counter repeat
+	Owner   string // a gateway that has a beat; empty if the assignment is free
+	Lapsed  bool   // the assignment is free only because its owner's beat is old
+	Stream  uint64 // the id of the mapping's stream, if the owner has noted it
+	Refusal string // why the store refuses the mapping's writes, or empty
+}
+
+// Roster shows who works on what.
+type Roster struct {
+	Assignments map[string]Assignment // by the id of the mapping or mirror
+	Gateways    map[string]*Offer     // those that have a beat; nil for release 1.0.0
+	Notices     map[string]Notice     // by epoch
+}
+
+// Roster reads all assignments, beats and notices.
+func (s Store) Roster(ctx context.Context) (Roster, error) {
+	items, err := ownstore.Store(s).Read(ctx, ownstore.AssignmentsGroup)
+	r := Roster{make(map[string]Assignment), make(map[string]*Offer), make(map[string]Notice)}
+	lapsed := make(map[string]bool)
+	for _, it := range items {
+		gateway, isBeat := strings.CutPrefix(it.Get("name"), beatPrefix)
+		switch n, isNotice := noticeIn(it); {
+		case isNotice:
+			r.Notices[strings.TrimPrefix(it.Get("name"), noticePrefix)] = n
+		case !isBeat:
+		case it.Age >= BeatLife:
+			lapsed[gateway] = true
+		default:
+			var o Offer
+			if r.Gateways[gateway] = nil; json.Unmarshal([]byte(it.Get("json")), &o) == nil {
+				r.Gateways[gateway] = &o
+			}
+			for mapping, reason := range o.Refusals {
+				r.Assignments[mapping] = Assignment{Refusal: reason}
+			}
+		}
+	}
+	for _, it := range items {
+		c := r.Assignments[it.Get("name")]
+		if c.Epoch, c.Owner = it.Get("epoch"), it.Get("value"); c.Epoch != "" {
+			if _, alive := r.Gateways[c.Owner]; !alive {
+				c.Owner, c.Lapsed = "", lapsed[c.Owner]
+			}
+			c.Stream, _ = strconv.ParseUint(it.Get("stream"), 10, 64)
+			r.Assignments[it.Get("name")] = c
+		}
+	}
+	return r, err
+}
+
+// All returns the assignments, by the id of the mapping or mirror.
+func (s Store) All(ctx context.Context) (map[string]Assignment, error) {
+	r, err := s.Roster(ctx)
+	return r.Assignments, err
+}
+
+// Take sets the owner of an assignment, with a new epoch. It fails with ownstore.ErrLost unless the assignment still has
+// the previous epoch. With an empty owner, any gateway may take the assignment again at once.
+func (s Store) Take(ctx context.Context, id, previous, owner string) (epoch string, err error) {
+	return s.TakeIn(ctx, 0, id, previous, owner)
+}
+
+// TakeIn is like Take, and notes the mapping's stream.
+func (s Store) TakeIn(ctx context.Context, stream uint64, id, previous, owner string) (epoch string, err error) {
+	if epoch = rand.Text(); strings.HasPrefix(previous, reservedPrefix) {
+		epoch = reservedPrefix + epoch
+	}
+	was := hasEpoch(previous)
+	if previous == "" {
+		was = ownstore.Absent("epoch")
+	}
+	return epoch, ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, id, ownstore.Or(was, hasEpoch(epoch)),
+		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10))))
+}
+
+// reservedPrefix begins each epoch of a reserved assignment.
+const reservedPrefix = "reserved/"
+
+// Reserve creates a free assignment that release 1.0.0 can read, but never take. The mapping must not exist yet.
+func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
+	epoch = reservedPrefix + rand.Text()
+	return epoch, ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, mapping, ownstore.Or(ownstore.Absent("epoch"), hasEpoch(epoch)), epochOf(epoch)))
+}
+
+// epochOf stores a reserved epoch as bytes. Release 1.0.0 compares it with a string, so its condition fails.
+func epochOf(epoch string) *pb.Attribute {
+	if strings.HasPrefix(epoch, reservedPrefix) {
+		return ownstore.Attribute("epoch", pb.Value_TYPE_B, epoch)
+	}
+	return ownstore.Text("epoch", epoch)
+}
+
+// Drop deletes the assignment of a deleted mapping. It fails with ownstore.ErrLost unless the assignment has this epoch.
+func (s Store) Drop(ctx context.Context, mapping, epoch string) error {
+	w := ownstore.Remove(ownstore.AssignmentsGroup, mapping)
+	w.Condition = hasEpoch(epoch)
+	return ownstore.Store(s).Write(ctx, w)
+}
+
+func hasEpoch(epoch string) *pb.Expression {
+	return ownstore.Compare(pb.Expression_KIND_EQ, epochOf(epoch))
+}
+
+// Holds returns the part of a transaction that fails unless an assignment has this epoch.
+func Holds(id, epoch string) *pb.WriteItem {
+	w := ownstore.Put(ownstore.AssignmentsGroup, id, hasEpoch(epoch))
+	w.Kind = pb.WriteItem_KIND_CHECK
+	return w
+}
+
+// Sweep deletes old beats, and the old assignments, checkpoints and statuses that nobody needs. needed is asked about
+// each checkpoint, and with the shard -1 about each assignment and each mirror's status.
+func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int) bool) error {
+	items, err := ownstore.Store(s).Read(ctx, "")
+	assignments, errAssignments := ownstore.Store(s).Read(ctx, ownstore.AssignmentsGroup)
+	mirrors, errMirrors := ownstore.Store(s).Read(ctx, ownstore.MirrorsGroup)
+	err = cmp.Or(err, errAssignments, errMirrors)
+	var writes []*pb.WriteItem
+	for _, it := range slices.Concat(items, assignments, mirrors) {
+		group, name := it.Get("group"), it.Get("name")
+		mapping, shard := name, -1
+		if group != ownstore.AssignmentsGroup && group != ownstore.MirrorsGroup {
+			mapping = group
+			shard, _ = strconv.Atoi(name)
+		}
+		if _, running := noticeIn(it); !running && it.Age > sweepAge && (strings.HasPrefix(name, beatPrefix) || !needed(mapping, shard)) {
+			writes = append(writes, ownstore.Remove(group, name))
+		}
+	}
+	for some := range slices.Chunk(writes, ownstore.MaxWrites) {
+		err = cmp.Or(err, ownstore.Store(s).Write(ctx, some...))
+	}
+	return err
+}

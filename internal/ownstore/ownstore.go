@@ -1,0 +1,47 @@
+// Package ownstore is the part of the lease store in which gateways keep their own state. It has the tables and builds
+// the requests. The packages below it hold one kind of state each: assignments, checkpoints and mirrorstate.
+//
+// There are two tables, whose hash key is called the group. In one, the group is a mapping's id, with a checkpoint for
+// each shard. The other has AssignmentsGroup and MirrorsGroup. So one query shows who works on what, and too many
+// checkpoints can't keep a gateway from its beat.
+package ownstore
+
+import (
+	"context"
+	"errors"
+
+	"shardstream/internal/leasestore"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// These names are stored, so they must not change.
+const (
+	// Prefix begins the tables' names. DynamoDB's API refuses such names, so clients can't reach them.
+	Prefix = leasestore.OwnPrefix + "mappings:"
+	// AssignmentsGroup has the assignments, the beats and the notices.
+	AssignmentsGroup = "claims"
+	// MirrorsGroup has the status of each mirror.
+	MirrorsGroup = "mirrors"
+)
+
+var (
+	// ErrLost means that a write's condition has failed: the assignment has another epoch than the caller thinks (E3).
+	ErrLost = errors.New("the assignment has changed meanwhile")
+	// ErrNoTable means that a write needs Store.Create first.
+	ErrNoTable = errors.New("the lease store has no table for mappings")
+)
+
+// Store calls the lease store's leader. It may retry each request. It returns an error only if it has no response
+// from the lease store. If the lease store does not exist, it responds as an empty one.
+type Store func(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
+
+// Create creates the tables, unless they exist. Until then, reads find nothing, and writes fail.
+func (s Store) Create(ctx context.Context) error {
+	key := []*pb.KeyPart{{Name: "group", Type: pb.Value_TYPE_S}, {Name: "name", Type: pb.Value_TYPE_S}}
+	for _, name := range []string{TableOf(""), TableOf(AssignmentsGroup)} {
+		if _, err := s.Call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: name, Key: key}}}, "ResourceInUseException"); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"shardstream/internal/wait"
 )
 
 const (
@@ -31,7 +33,8 @@ func (g *Group) seek(ctx context.Context) {
 		close(g.seedsTried)
 		return
 	}
-	pause := firstPause
+	backoff := wait.Backoff{First: firstPause, Max: lastPause}
+	pause := backoff.First
 	started := time.Now()
 	warned := make(map[string]time.Time)
 	closeSeedsTried := sync.OnceFunc(func() { close(g.seedsTried) })
@@ -58,12 +61,12 @@ func (g *Group) seek(ctx context.Context) {
 				g.logger.Warn("cannot join through this seed; will retry", "seed", seed, "reason", err)
 			}
 		}
-		wait := pause
-		pause = min(2*pause, lastPause)
+		delay := pause
+		pause = backoff.Next(pause)
 		if foundOthers {
-			pause, wait = firstPause, rejoinEvery
+			pause, delay = backoff.First, rejoinEvery
 		}
-		timer := time.NewTimer(wait/2 + rand.N(wait))
+		timer := time.NewTimer(delay/2 + rand.N(delay))
 		select {
 		case <-ctx.Done():
 			timer.Stop()

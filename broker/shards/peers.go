@@ -155,7 +155,8 @@ func (q *peer) currentAddress() (address string, changed <-chan struct{}) {
 
 // maintain keeps the streams to a peer open, and opens them again when they break.
 func (p *peers) maintain(q *peer) {
-	pause := reconnectFirst
+	backoff := wait.Backoff{First: reconnectFirst, Max: reconnectMost}
+	pause := backoff.First
 	told := false
 	for {
 		address, changed := q.currentAddress()
@@ -173,7 +174,7 @@ func (p *peers) maintain(q *peer) {
 			return
 		}
 		if opened && p.elapsed()-began > time.Second {
-			pause, told = reconnectFirst, false
+			pause, told = backoff.First, false
 		}
 		if !told {
 			p.logger.Info("no replication stream to a broker; will retry", "broker", q.node, "address", address, "error", err)
@@ -186,7 +187,7 @@ func (p *peers) maintain(q *peer) {
 		case <-timer.C:
 		}
 		timer.Stop()
-		pause = min(2*pause, reconnectMost)
+		pause = backoff.Next(pause)
 	}
 }
 

@@ -42,7 +42,9 @@ func mayAsk(k stream.Kind) bool {
 // eachBroker calls f for each broker in turn, until f reports done or ctx ends, and returns the last
 // attempt's error. The context that f gets ends when f returns.
 func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *grpc.ClientConn) (done bool, err error)) error {
-	patience, pause := minAttempt, minPause
+	timeouts := wait.Backoff{First: minAttempt, Max: maxAttempt}
+	pauses := wait.Backoff{First: minPause, Max: maxPause}
+	timeout, pause := timeouts.First, pauses.First
 	last := error(stream.Errorf(stream.Unavailable, "brokers", "no broker is known"))
 	for {
 		for _, address := range p.candidates(ctx, false) {
@@ -54,7 +56,7 @@ func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *gr
 			if err := awaitReady(ctx, conn); err != nil {
 				last = stream.Errorf(stream.Unavailable, "brokers", "%s: %w", address, err)
 			} else {
-				attempt, cancel := context.WithTimeout(ctx, patience)
+				attempt, cancel := context.WithTimeout(ctx, timeout)
 				done, err := f(attempt, conn)
 				cancel()
 				if err == nil {
@@ -72,7 +74,7 @@ func (p *Pool) eachBroker(ctx context.Context, f func(ctx context.Context, c *gr
 		if wait.For(ctx, pause/2+rand.N(pause)) != nil {
 			return last
 		}
-		patience, pause = min(2*patience, maxAttempt), min(2*pause, maxPause)
+		timeout, pause = timeouts.Next(timeout), pauses.Next(pause)
 	}
 }
 

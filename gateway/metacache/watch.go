@@ -43,7 +43,8 @@ type watching struct {
 
 // watch keeps the metacache up to date until ctx ends. It replaces a watch that breaks or falls silent.
 func (r *Cache) watch(ctx context.Context) {
-	pause, broken := minWatchPause, false
+	backoff := wait.Backoff{First: minWatchPause, Max: maxWatchPause}
+	pause, broken := backoff.First, false
 	r.silence = r.cfg.Silence
 	var warned time.Time
 	for {
@@ -65,7 +66,7 @@ func (r *Cache) watch(ctx context.Context) {
 			r.silence = min(2*r.silence, 10*time.Second)
 		}
 		if received {
-			pause = minWatchPause
+			pause = backoff.First
 		}
 		r.cfg.Metrics.WatchBreaks.Inc()
 		if broken && time.Since(warned) < time.Minute { // the cause can change
@@ -77,7 +78,7 @@ func (r *Cache) watch(ctx context.Context) {
 		if wait.For(ctx, pause/2+rand.N(pause)) != nil {
 			return
 		}
-		pause = min(2*pause, maxWatchPause)
+		pause = backoff.Next(pause)
 	}
 }
 
@@ -191,7 +192,7 @@ func (w *watching) leaveIfLeaderless(leaderless bool) {
 	}
 	atLeast := time.Duration(0)
 	if w.leaderless > 0 {
-		atLeast = min(minWatch<<(w.leaderless-1), maxWatch)
+		atLeast = wait.Backoff{First: minWatch, Max: maxWatch}.Pause(w.leaderless - 1)
 	}
 	if w.cancel != nil && time.Since(w.since) >= atLeast {
 		w.leaderless = min(w.leaderless+1, 10)

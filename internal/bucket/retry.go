@@ -13,6 +13,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"shardstream/internal/awsconfig"
+	"shardstream/internal/wait"
 )
 
 // maxPause limits the pause before a retry.
@@ -66,8 +67,8 @@ func (r retryer) RetryDelay(attempt int, err error) (time.Duration, error) {
 	response := responseOf(err)
 	if isThrottling(response.StatusCode) {
 		asked, _ := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 16) // 0 if it is missing, or a date
-		// R2 allows one write to a key in a second.
-		pause := time.Second + rand.N(min(time.Second<<attempt/4, maxPause))
+		jitter := wait.Backoff{First: time.Second / 4, Max: maxPause}.Pause(attempt)
+		pause := time.Second + rand.N(jitter) // R2 allows one write to a key in a second
 		return min(max(pause, time.Duration(asked)*time.Second), maxPause), nil
 	}
 	if attempt >= r.attempts {

@@ -1,4 +1,5 @@
 // Package wait pauses a goroutine until a time has passed or its context has ended, and wakes one that waits for work.
+// It also computes the pauses of retry loops.
 package wait
 
 import (

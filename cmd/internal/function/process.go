@@ -39,7 +39,8 @@ type process struct {
 
 // keepRunning runs one process after the other until ctx ends. It sends the result of the first start to started.
 func (r *Runner) keepRunning(ctx context.Context, started chan<- error) {
-	for pause := firstPause; ; {
+	backoff := wait.Backoff{First: firstPause, Max: maxPause}
+	for pause := backoff.First; ; {
 		p := &process{asks: make(chan *ask), answers: make(chan answer), initErrors: make(chan error), ended: make(chan struct{})}
 		err := r.run(ctx, p, func() {
 			r.startFails.Store(false)
@@ -61,9 +62,9 @@ func (r *Runner) keepRunning(ctx context.Context, started chan<- error) {
 			r.Log.Error("the handler did not start; trying again", "reason", err)
 		}
 		if p.hasRun {
-			pause = firstPause
+			pause = backoff.First
 		} else if wait.For(ctx, pause) == nil {
-			pause = min(2*pause, maxPause)
+			pause = backoff.Next(pause)
 		}
 	}
 }

@@ -269,7 +269,8 @@ func (p *Put) put(running context.Context, batch []queued) {
 	})()
 	o := watch(p.warnOfRetry)
 	defer o.end()
-	for backoff := 50 * time.Millisecond; len(batch) > 0; {
+	backoff := wait.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
+	for pause := backoff.First; len(batch) > 0; {
 		if err := p.fatal(); err != nil {
 			p.abort(batch, err)
 			return
@@ -295,10 +296,11 @@ func (p *Put) put(running context.Context, batch []queued) {
 			if batch, err = p.failedOf(batch, out.Records); len(batch) == 0 {
 				return
 			}
-			if o.failed(err); wait.For(ctx, backoff) == nil {
+			o.failed(err)
+			if wait.For(ctx, pause) == nil {
 				p.add(func(n *putCounts) { n.again += int64(len(batch)) })
 			}
-			backoff = min(2*backoff, 2*time.Second)
+			pause = backoff.Next(pause)
 		}
 	}
 }

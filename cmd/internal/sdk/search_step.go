@@ -85,7 +85,8 @@ const (
 
 // step runs the next step, and repeats it while the gateway is busy or down.
 func (s *Search) step(ctx context.Context) (searchAnswer, error) {
-	pause, heard, reached := 100*time.Millisecond, time.Now(), s.answered
+	backoff := wait.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
+	pause, heard, reached := backoff.First, time.Now(), s.answered
 	for attempt := 1; ; attempt++ {
 		answer, patience, err := s.tryStep(ctx)
 		switch {
@@ -104,7 +105,7 @@ func (s *Search) step(ctx context.Context) (searchAnswer, error) {
 		if err := wait.For(ctx, pause); err != nil {
 			return answer, err
 		}
-		pause = min(2*pause, 2*time.Second)
+		pause = backoff.Next(pause)
 	}
 }
 

@@ -59,7 +59,8 @@ func (t *Tail) persist(ctx context.Context, what string, call func(context.Conte
 	defer cancel()
 	o := watch(func(err error) { t.warn(what, err) })
 	defer o.end()
-	for backoff := 25 * time.Millisecond; patient.Err() == nil; {
+	backoff := wait.Backoff{First: max(50*time.Millisecond, t.PollInterval), Max: 5 * time.Second}
+	for pause := time.Duration(0); patient.Err() == nil; {
 		switch err := call(patient); {
 		case err == nil:
 			return nil
@@ -67,8 +68,8 @@ func (t *Tail) persist(ctx context.Context, what string, call func(context.Conte
 			return PlainError(err)
 		case patient.Err() == nil: // all other errors can pass, such as throttling, a server that is down, or a disabled key
 			o.failed(err)
-			backoff = min(max(2*backoff, t.PollInterval), 5*time.Second)
-			_ = wait.For(patient, backoff) // the loop checks patient
+			pause = backoff.Next(pause)
+			_ = wait.For(patient, pause) // the loop checks patient
 		}
 	}
 	if ctx.Err() == nil {

@@ -122,7 +122,7 @@ func (w *Worker) awaitTurn(ctx context.Context) bool {
 
 func (w *Worker) nextPause() time.Duration {
 	w.mu.Lock()
-	w.pause = min(max(2*w.pause, firstPause), w.MaxPause)
+	w.pause = wait.Backoff{First: firstPause, Max: w.MaxPause}.Next(w.pause)
 	pause, failures := w.pause, w.failures
 	w.mu.Unlock()
 	w.logf("%d failures in a row; waiting %v before the next record", failures, pause)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -93,6 +94,8 @@ func pause(c *pb.Channel, worker string, nowMs int64) time.Duration {
 }
 
 // backoff returns the pause after a number of failures in a row, which is at least 1.
-func backoff(failures uint32) time.Duration { return min(minBackoff<<min(failures-1, 10), maxBackoff) }
+func backoff(failures uint32) time.Duration {
+	return wait.Backoff{First: minBackoff, Max: maxBackoff}.Pause(int(max(failures, 1) - 1))
+}
 
 func until(ms, nowMs int64) time.Duration { return time.Duration(ms-nowMs) * time.Millisecond }

@@ -125,7 +125,7 @@ func (f *forwarder) call(ctx context.Context, c Call) Result {
 			pause = 0
 			continue
 		}
-		pause = min(max(2*pause, firstPause), longestPause)
+		pause = wait.Backoff{First: firstPause, Max: longestPause}.Next(pause)
 		if !retry || time.Until(deadline) < 2*pause || wait.For(ctx, pause) != nil {
 			r.Done = pending[0].record
 			return r

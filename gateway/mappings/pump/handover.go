@@ -119,12 +119,13 @@ func (w *worker) handOver(epoch string) {
 
 // post stores the notice of the running calls. It fails only if the gateway must exit first.
 func (w *worker) post(epoch string) bool {
+	backoff := wait.Backoff{First: retryBackoff.First, Max: time.Second}
 	for failures := 0; w.leaving.Err() == nil; failures++ {
 		n := assignments.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
 		if err := assignments.Store(w.Store).Post(w.leaving, epoch, n); err == nil || errors.Is(err, ownstore.ErrNoTable) {
 			return true
 		}
-		pause(w.leaving, failures, firstRetry, time.Second)
+		_ = wait.For(w.leaving, backoff.Pause(failures))
 	}
 	return false
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"shardstream/gateway/mappings/function"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -40,9 +41,9 @@ func (s *shard) settle(ctx context.Context, batches []batch) error {
 		switch {
 		case len(rest) == 0:
 		case rest[0].misses > 0:
-			pause(ctx, rest[0].misses-1, firstMiss, longestMiss)
+			_ = wait.For(ctx, missBackoff.Pause(rest[0].misses-1))
 		case rest[0].attempts > 0:
-			pause(ctx, rest[0].attempts-1, firstPause, longestPause)
+			_ = wait.For(ctx, attemptBackoff.Pause(rest[0].attempts-1))
 		}
 	}
 	return nil

@@ -7,17 +7,20 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file has Lambda's rules for results and retries, as pure functions.
 
-const (
-	// These bound the pause after an attempt that has failed. That makes 8 attempts in the first minute.
-	firstPause, longestPause = 250 * time.Millisecond, 30 * time.Second
-	// These bound the pause after a call that has not reached the function, which is often only busy.
-	firstMiss, longestMiss = 10 * time.Millisecond, 10 * time.Second
+var (
+	// attemptBackoff has the pauses after attempts that have failed. That makes 8 attempts in the first minute.
+	attemptBackoff = wait.Backoff{First: 250 * time.Millisecond, Max: 30 * time.Second}
+	// missBackoff has the pauses after calls that have not reached the function, which is often only busy.
+	missBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: 10 * time.Second}
+)
 
+const (
 	// windowGrace is how long after its end an idle window stays open.
 	windowGrace = 5 * time.Second
 	// longestSettling is the pause between two reads while a new leader does not know its shard's end.

@@ -10,6 +10,7 @@ import (
 	"shardstream/internal/payload"
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -372,6 +373,6 @@ func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
 		}
 	}
 	if err != nil {
-		pause(ctx, 0, longestSettling, longestSettling)
+		_ = wait.For(ctx, longestSettling)
 	}
 }

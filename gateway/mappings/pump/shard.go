@@ -15,16 +15,16 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/text"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-const (
-	// These bound the pause after a failed read, checkpoint or failure record.
-	firstRetry, longestRetry = 10 * time.Millisecond, 5 * time.Second
-	maxProblem               = 500 // bytes
-)
+const maxProblem = 500 // bytes
+
+// retryBackoff has the pauses after a failed read, checkpoint or failure record.
+var retryBackoff = wait.Backoff{First: 10 * time.Millisecond, Max: 5 * time.Second}
 
 // errRecovered ends a step, because its offsets may now belong to other records.
 var errRecovered = errors.New("the shard had a recovery")
@@ -224,7 +224,8 @@ func (s *shard) save() (err error) {
 			if err == nil || errors.Is(err, ownstore.ErrLost) || s.finishing.Err() != nil {
 				return
 			}
-			if pause(s.finishing, failures, firstRetry, longestRetry); failures == 10 {
+			_ = wait.For(s.finishing, retryBackoff.Pause(failures))
+			if failures == 10 {
 				s.Log.Warn("can't store a checkpoint of an event source mapping; trying again", "mapping", s.id, "error", err)
 			}
 		}
@@ -261,7 +262,8 @@ func mend(c *pb.MappingCheckpoint) {
 func (s *shard) persist(ctx context.Context, what string, f func() error) error {
 	for failures, reported := 0, false; ; failures++ {
 		route := s.route.Load()
-		switch err := f(); {
+		err := f()
+		switch {
 		case ctx.Err() != nil && err != nil:
 			return context.Cause(ctx)
 		case err == nil && reported:
@@ -269,7 +271,10 @@ func (s *shard) persist(ctx context.Context, what string, f func() error) error 
 			return s.save()
 		case err == nil, errors.Is(err, errRecovered), errors.Is(err, errMoved):
 			return err
-		case pause(route.ctx, failures, firstRetry, longestRetry) == longestRetry:
+		}
+		pause := retryBackoff.Pause(failures)
+		_ = wait.For(route.ctx, pause) // new metadata ends the pause early
+		if pause == retryBackoff.Max {
 			if err := s.reportError("can't "+what, fmt.Errorf("can't %s: %w", what, err)); err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/membudget"
+	"shardstream/internal/wait"
 )
 
 // This file decides which batch may call a function next.
@@ -124,7 +125,7 @@ func (c *caller) free(b *batch, r function.Result) {
 		if c.hold(-1); r.Throttled() {
 			// A single throttle may be chance. After many, the function may refuse just this batch.
 			if c.running == 0 && c.accepted == 0 && b.misses < quietMisses {
-				c.gap = min(max(2*c.gap, firstMiss), longestGap)
+				c.gap = wait.Backoff{First: missBackoff.First, Max: longestGap}.Next(c.gap)
 			}
 			c.limit, c.limitAt, c.accepted = max(1, c.running), time.Now(), 0
 			return

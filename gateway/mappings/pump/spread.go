@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -51,7 +52,7 @@ func (p *pump) offer(all map[string]enabled) assignments.Offer {
 		}
 	}
 	for id, r := range p.refusals.Range {
-		if r := r.(refusal); time.Since(r.at) > 2*longestRetry {
+		if r := r.(refusal); time.Since(r.at) > 2*retryBackoff.Max {
 			p.refusals.CompareAndDelete(id, r)
 		} else if len(o.Refusals) < maxRefusals {
 			o.Refusals[id.(string)] = r.reason
@@ -109,7 +110,7 @@ func (p *pump) spread(all map[string]enabled, r assignments.Roster) {
 func (p *pump) ban(target string) ban {
 	b := p.bans[target]
 	if !b.holds() {
-		b.began, b.length = time.Now(), min(max(2*b.length, firstBan), longestBan)
+		b.began, b.length = time.Now(), wait.Backoff{First: firstBan, Max: longestBan}.Next(b.length)
 	}
 	b.renewed = time.Now()
 	p.bans[target] = b

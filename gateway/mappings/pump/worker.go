@@ -204,17 +204,10 @@ func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
 		if <-s.ownReads; err == nil {
 			return c, nil
 		}
-		pause(ctx, failures, firstRetry, longestRetry)
+		_ = wait.For(ctx, retryBackoff.Pause(failures))
 	}
 	return nil, ctx.Err()
 }
 
 // errMoved means that the gateway serves another cluster now, or that the stream is gone.
 var errMoved = errors.New("the mapping's stream is gone")
-
-// pause waits for a time that doubles with each failure, and returns that time.
-func pause(ctx context.Context, failures int, first, longest time.Duration) time.Duration {
-	d := min(first<<min(failures, 16), longest)
-	_ = wait.For(ctx, d)
-	return d
-}

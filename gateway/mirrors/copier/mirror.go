@@ -151,7 +151,8 @@ func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Dura
 		a.sinceMs = beganMs
 	}
 	f := failure{err.Error(), a.sinceMs, a.sinceMs + errorGraceMs}
-	if a.pause = min(max(2*a.pause, firstPause), longestPause); source.IsThrottle(err) {
+	a.pause = wait.Backoff{First: firstPause, Max: longestPause}.Next(a.pause)
+	if source.IsThrottle(err) {
 		a.pause, f.showMs = max(a.pause, throttlePause), a.sinceMs+throttleGraceMs
 	}
 	a.mu.Lock()

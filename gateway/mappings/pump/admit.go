@@ -15,7 +15,7 @@ import (
 const longWait, longOwnWait = 10 * time.Second, time.Minute
 
 func (s *shard) joinSlots() (leave func()) {
-	shared, _ := s.slots.LoadOrStore(s.settings.Function, newSlots())
+	shared, _ := s.pump.slots.LoadOrStore(s.settings.Function, newSlots())
 	s.caller, leave = shared.(*slots).join(s.id)
 	return leave
 }
@@ -64,7 +64,7 @@ func (s *shard) reportLongWait(f *function.Function, hasSlot *atomic.Bool) (end 
 
 // reserve waits for memory for an event. The caller must call release, unless reserve fails.
 func (s *shard) reserve(ctx context.Context, bytes int) (release func(), err error) {
-	own, all, n := s.caller.memory, s.events.For(s.settings.Function), min(int64(bytes), maxOwnEvents)
+	own, all, n := s.caller.memory, s.pump.events.For(s.settings.Function), min(int64(bytes), maxOwnEvents)
 	if err := own.Acquire(ctx, n); err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ const (
 // discard drops a batch. It returns nil only after the mapping's destination has the failure record (E2).
 // answer is nil if no call has caused the discard.
 func (s *shard) discard(ctx context.Context, b batch, condition string, calls int, answer *function.Result) error {
-	now, id := time.UnixMilli(s.NowMs()).UTC(), uuid.NewString()
+	now, id := time.UnixMilli(s.cfg.NowMs()).UTC(), uuid.NewString()
 	record := s.failureRecord(b, now, map[string]any{
 		"requestId": id, "functionArn": FunctionARN(s.settings, s.account), "condition": condition, "approximateInvokeCount": calls,
 	}, answer)
@@ -49,7 +49,7 @@ func (s *shard) discard(ctx context.Context, b batch, condition string, calls in
 	err := s.persist(ctx, "write a failure record to "+s.settings.OnFailure, func() error {
 		switch {
 		case failures != "":
-			return s.PutRecord(s.finishing, failures, s.id+"/"+shard, plain)
+			return s.cfg.PutRecord(s.finishing, failures, s.id+"/"+shard, plain)
 		case bucket != "":
 			return s.upload(ctx, b, bucket, "aws/lambda/"+s.id+"/"+shard+now.Format("/2006/01/02/2006-01-02T15.04.05-")+id, record)
 		}
@@ -58,7 +58,7 @@ func (s *shard) discard(ctx context.Context, b batch, condition string, calls in
 	if err != nil {
 		return err
 	}
-	s.Log.Warn("an event source mapping has discarded records", "mapping", s.id, "shard", shard, "records", len(b.entries), "condition", condition)
+	s.cfg.Log.Warn("an event source mapping has discarded records", "mapping", s.id, "shard", shard, "records", len(b.entries), "condition", condition)
 	s.finish(b.entries, fateDiscarded)
 	s.change(func(c *pb.MappingCheckpoint) {
 		if c.LastFailureRecord, c.DiscardedMs = string(plain), now.UnixMilli(); b.final {
@@ -104,7 +104,7 @@ func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record 
 	}
 	defer release()
 	role := ""
-	if f := s.Function(s.settings.Function); f != nil {
+	if f := s.cfg.Function(s.settings.Function); f != nil {
 		role = f.Role
 	}
 	event, _, err := s.event(ctx, b, role)
@@ -116,5 +116,5 @@ func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record 
 	object, _ := json.Marshal(record) // can't fail for these types
 	ctx, cancel := buckets.UntilStalled(s.finishing, objectTimeout)
 	defer cancel()
-	return s.PutObject(ctx, s.settings.Function, bucket, key, object)
+	return s.cfg.PutObject(ctx, s.settings.Function, bucket, key, object)
 }

@@ -51,7 +51,7 @@ func newJob(w *worker, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping
 	}
 	j.unpacks, j.digest = s.Unpacks, digestOf(s)
 	role := maxRoleARN
-	if f := w.Function(s.Function); f != nil {
+	if f := w.cfg.Function(s.Function); f != nil {
 		role = len(RoleARN(f.Role, s, account))
 		j.unpacks = j.unpacks && !f.Forwards // a forwarder knows which aggregates its destination takes unpacked
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
@@ -15,6 +16,9 @@ import (
 )
 
 // This file keeps the calls of a shard apart when an assignment changes hands (E9).
+
+// reportNoticeAfter is how long a shard waits for a previous gateway's call before it reports that.
+const reportNoticeAfter = 15 * time.Second
 
 // activity has a worker's running calls, and its calls in a row that have not reached the function.
 type activity struct {
@@ -43,7 +47,7 @@ func (s *shard) invoke(ctx context.Context, f *function.Function, c function.Cal
 	r := f.Invoke(s.finishing, c)
 	if r.Warning != "" {
 		if _, repeated := a.warned.LoadOrStore(r.Warning, true); !repeated {
-			s.Log.Warn(r.Warning, "mapping", s.id, "function", f.Name)
+			s.cfg.Log.Warn(r.Warning, "mapping", s.id, "function", f.Name)
 		}
 	}
 	a.mu.Lock()
@@ -73,72 +77,77 @@ func (a *activity) left() map[uint32]time.Duration {
 	return left
 }
 
-// times returns for how long all calls have missed the function, and the age of the oldest running call.
-func (a *activity) times() (missing, oldest time.Duration) {
+// state returns for how long all calls have missed the function, and the age of the oldest running call.
+func (a *activity) state() assign.WorkerState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	var state assign.WorkerState
 	for c := range a.calls {
-		oldest = max(oldest, time.Since(c.began))
+		state.OldestCall = max(state.OldestCall, time.Since(c.began))
 	}
-	if time.Since(a.lastMiss) > rotateAfter { // the records have expired, and nothing is known since
-		return 0, oldest
+	if time.Since(a.lastMiss) <= assign.RotateAfter { // otherwise the records have expired, and nothing is known since
+		state.Unreachable = a.lastMiss.Sub(a.firstMiss)
 	}
-	return a.lastMiss.Sub(a.firstMiss), oldest
+	return state
 }
 
-// handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the grace,
-// so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
-func (w *worker) handOver(epoch string) {
-	idle := w.whenIdle()
-	await := func(ctx context.Context, d time.Duration) (busy bool) {
+// handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the
+// grace period, so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
+func (w *worker) handOver() {
+	idle, calling := w.whenIdle(), w.assignment.Calling()
+	awaitIdle := func(limit time.Duration) (busy bool) {
 		select {
 		case <-idle.Done():
-		case <-ctx.Done():
-		case <-time.After(d):
+		case <-calling.Done():
+		case <-time.After(limit):
 		}
-		return idle.Err() == nil && ctx.Err() == nil
+		return idle.Err() == nil && calling.Err() == nil
 	}
-	for await(w.calling, grace) && hasOlder(w.roster.Load().Gateways) && !w.deleted() {
-		// Release 1.0.0 ignores notices, so only the assignment keeps it away.
+	busy := awaitIdle(assign.Grace)
+	// Release 1.0.0 ignores notices, so only the assignment keeps it away.
+	for busy && w.assignment.Roster().HasRelease100() && !w.deleted() {
+		busy = awaitIdle(assign.Grace)
 	}
 	if len(w.activity.left()) == 0 {
-		w.release(epoch)
+		w.release()
 		return
 	}
-	w.posting.Store(epoch, true)
-	defer w.posting.Delete(epoch)
-	if !w.post(epoch) {
-		w.unannounced.Store(true)
+	epoch := w.assignment.Epoch()
+	w.pump.posting.Store(epoch, true)
+	defer w.pump.posting.Delete(epoch)
+	if !w.postNotice() {
+		w.assignment.Keep() // a call may outlast the gateway without a notice
 		return
 	}
-	w.release(epoch)
-	for busy := w.calling.Err() == nil; busy; w.post(epoch) {
-		busy = await(w.calling, beatEvery)
+	w.release()
+	busy = calling.Err() == nil
+	for busy {
+		busy = awaitIdle(assign.BeatEvery)
+		w.postNotice() // shortens the notice, and deletes it after the last call
 	}
 }
 
-// post stores the notice of the running calls. It fails only if the gateway must exit first.
-func (w *worker) post(epoch string) bool {
+// postNotice stores the notice of the running calls. It fails only if the gateway must exit first.
+func (w *worker) postNotice() bool {
+	leaving := w.assignment.Leaving()
 	backoff := wait.Backoff{First: retryBackoff.First, Max: time.Second}
-	for failures := 0; w.leaving.Err() == nil; failures++ {
-		n := assignments.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
-		if err := assignments.Store(w.Store).Post(w.leaving, epoch, n); err == nil || errors.Is(err, ownstore.ErrNoTable) {
+	for failures := 0; leaving.Err() == nil; failures++ {
+		n := assignments.Notice{Gateway: w.cfg.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
+		err := assignments.Store(w.store).Post(leaving, w.assignment.Epoch(), n)
+		if err == nil || errors.Is(err, ownstore.ErrNoTable) {
 			return true
 		}
-		_ = wait.For(w.leaving, backoff.Pause(failures))
+		_ = wait.For(leaving, backoff.Pause(failures))
 	}
 	return false
 }
 
-// release passes the assignment to the heir, or frees it. After a failure, the pump's next round does that.
-func (w *worker) release(epoch string) {
-	defer w.ended.Store(true)
-	ctx, cancel := context.WithTimeout(w.leaving, time.Second)
-	defer cancel()
-	if heir, _ := w.heir.Load().(string); w.deleted() {
-		_ = assignments.Store(w.Store).Drop(ctx, w.id, epoch)
+// release gives up the assignment, and deletes it if the mapping is deleted.
+func (w *worker) release() {
+	if w.deleted() {
+		w.assignment.Drop()
 	} else {
-		_, _ = assignments.Store(w.Store).Take(ctx, w.id, epoch, heir)
+		w.assignment.Release()
 	}
 }
 
@@ -152,8 +161,8 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 		} else if left <= 0 {
 			return nil
 		}
-		if !reported && time.Since(began) >= patience {
-			until := time.UnixMilli(s.NowMs()).Add(left).UTC().Format(time.RFC3339)
+		if !reported && time.Since(began) >= reportNoticeAfter {
+			until := time.UnixMilli(s.cfg.NowMs()).Add(left).UTC().Format(time.RFC3339)
 			problem := fmt.Sprintf("a call of the previous gateway may still run, so the shard waits for the function's timeout, until %s; "+
 				"if that call has ended, restart with --function-timeout 30s, or lower the timeout in the roles file", until)
 			if err := s.report(problem, problem); err != nil {
@@ -169,7 +178,7 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 
 // noticed returns how much longer the shard must wait.
 func (s *shard) noticed() (left time.Duration) {
-	r, work, f := s.roster.Load(), workOf(s.streamID, s.settings), s.Function(s.settings.Function)
+	r, work, f := s.assignment.Roster(), workOf(s.streamID, s.settings), s.cfg.Function(s.settings.Function)
 	for _, n := range r.Notices {
 		sameFunction := n.Work == work
 		if n.Mapping != s.id && !sameFunction {
@@ -184,7 +193,7 @@ func (s *shard) noticed() (left time.Duration) {
 		if _, alive := r.Gateways[n.Gateway]; sameFunction && f != nil && !alive { // an operator can lower the timeout to end the wait
 			d = min(d, f.Timeout-n.Age)
 		}
-		left = max(left, d-time.Since(r.at))
+		left = max(left, d-time.Since(r.ReadAt))
 	}
 	return left
 }

@@ -73,7 +73,7 @@ const quietMisses, quietMs = 5, 5000
 
 // attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
-	f, beganMs := s.Function(s.settings.Function), s.NowMs()
+	f, beganMs := s.cfg.Function(s.settings.Function), s.cfg.NowMs()
 	limits := s.limits
 	if b.final {
 		limits = s.settings
@@ -104,7 +104,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	s.finish(b.entries[:r.done], fateHandled)
 	s.change(func(c *pb.MappingCheckpoint) {
 		if r.done > 0 {
-			c.HandledMs = s.NowMs()
+			c.HandledMs = s.cfg.NowMs()
 		}
 		if r.ok {
 			mend(c)
@@ -117,7 +117,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 			return nil, nil, err
 		}
 		return nil, nil, s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
-	case r.ok, !r.reached && rest[0].misses <= quietMisses && (answer.Throttled() || s.NowMs()-beganMs < quietMs):
+	case r.ok, !r.reached && rest[0].misses <= quietMisses && (answer.Throttled() || s.cfg.NowMs()-beganMs < quietMs):
 		return rest, nil, nil
 	}
 	return rest, &answer, nil

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mappings/function"
 	"shardstream/gateway/operation"
 	"shardstream/internal/membudget"
@@ -28,10 +29,7 @@ type Config struct {
 	Name     string // differs from that of each other process
 	Log      *slog.Logger
 	NowMs    func() int64
-	Metadata interface {
-		Load() *metadata.View
-		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
-	}
+	Metadata assign.Metadata
 	Pages    operation.PageReader
 	Store    ownstore.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
@@ -42,35 +40,63 @@ type Config struct {
 	PutObject func(ctx context.Context, function, bucket, key string, data []byte) error
 }
 
+// pump is what all mappings of a gateway share.
 type pump struct {
-	Config
-	assignee
+	cfg     *Config
 	events  *membudget.Budget
 	shelves shelves
 	reads   chan struct{}
 	slots   sync.Map // *slots, by the function's name
+	posting sync.Map // the epochs of the notices that workers keep up, as keys
 }
 
 // Run works on mappings until ctx ends, and then frees its assignments.
 func Run(ctx context.Context, cfg Config) {
-	p := &pump{Config: cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
-	p.compete(ctx)
+	p := &pump{cfg: &cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
+	assign.Run(ctx, assign.Config{
+		Name:           cfg.Name,
+		Kind:           assign.Kind{Key: "mapping", Singular: "an event source mapping", Plural: "event source mappings"},
+		Log:            cfg.Log,
+		Metadata:       cfg.Metadata,
+		Store:          cfg.Store,
+		Tasks:          p.tasks,
+		Changed:        mappingsChanged,
+		NewWorker:      p.newWorker,
+		BlockedStreams: finishingStreams,
+		CleanUp:        p.deleteNotices,
+	})
 }
 
-// awaitChange waits until the next beat is due, or a mapping has changed since the view seen.
-func (p *pump) awaitChange(ctx context.Context, seen *metadata.View) {
-	ctx, cancel := context.WithTimeout(ctx, beatEvery)
-	defer cancel()
-	same := func(a, b *pb.Mapping) bool { return a.Id == b.Id && a.Version == b.Version }
-	_, _ = p.Metadata.Await(ctx, func(m *metadata.View) bool {
-		for before, after := range m.Changes(seen) {
-			if after != nil && len(after.Mappings) > 0 && (before == nil || !slices.EqualFunc(before.Mappings, after.Mappings, same)) {
-				return true
-			}
+// tasks returns the mappings that should run. A gateway can run those whose function it knows.
+func (p *pump) tasks(m *metadata.View) []assign.Task {
+	var tasks []assign.Task
+	for v, mapping := range m.Mappings {
+		if !metadata.MappingRuns(v.Stream, mapping) {
+			continue
 		}
-		seen = m
+		f := p.cfg.Function(mapping.Settings.Function)
+		tasks = append(tasks, assign.Task{
+			ID:         mapping.Id,
+			Name:       mapping.Id,
+			Stream:     v.Id,
+			CanRun:     f != nil,
+			Capability: mapping.Settings.Function,
+			Target:     targetOf(mapping.Settings),
+			Pinned:     f != nil && f.Slots() == 1, // two gateways would call it at once
+		})
+	}
+	return tasks
+}
+
+func targetOf(s *pb.MappingSettings) string { return s.Function + ":" + s.Qualifier }
+
+// mappingsChanged reports whether a stream that has mappings has got other ones, or new versions.
+func mappingsChanged(before, after *metadata.Stream) bool {
+	if after == nil || len(after.Mappings) == 0 {
 		return false
-	})
+	}
+	same := func(a, b *pb.Mapping) bool { return a.Id == b.Id && a.Version == b.Version }
+	return before == nil || !slices.EqualFunc(before.Mappings, after.Mappings, same)
 }
 
 // acquire adds a value to a channel. The caller must take one out again, unless acquire fails.

@@ -18,18 +18,18 @@ const throttledEvery = 10 * time.Second
 
 // pay waits until the tenant's rate has room for the bytes that a step has scanned since scannedMs.
 func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
-	for savedMs := scannedMs; s.ChargeRead != nil && st.unpaid > 0; {
-		charged, delay := s.ChargeRead(path.Base(s.streamARN), st.unpaid)
+	for savedMs := scannedMs; s.cfg.ChargeRead != nil && st.unpaid > 0; {
+		charged, delay := s.cfg.ChargeRead(path.Base(s.streamARN), st.unpaid)
 		if st.unpaid -= charged; delay == 0 {
 			continue
 		}
 		st.heldMs = cmp.Or(st.heldMs, scannedMs)
-		s.change(func(c *pb.MappingCheckpoint) { c.ThrottledMs = s.NowMs() })
-		if s.NowMs()-savedMs >= throttledEvery.Milliseconds() {
+		s.change(func(c *pb.MappingCheckpoint) { c.ThrottledMs = s.cfg.NowMs() })
+		if s.cfg.NowMs()-savedMs >= throttledEvery.Milliseconds() {
 			if err := s.save(); err != nil {
 				return err
 			}
-			savedMs = s.NowMs()
+			savedMs = s.cfg.NowMs()
 		}
 		if wait.For(ctx, min(delay, throttledEvery)) != nil {
 			return context.Cause(ctx)
@@ -40,7 +40,7 @@ func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
 
 // isFree reports whether a record costs nothing, because it has exceeded the age limit.
 func (s *shard) isFree(arrivalMs int64) bool {
-	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.NowMs()) > 0
+	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.cfg.NowMs()) > 0
 }
 
 // agedUntil returns the time at which a batch's age counts. Records that have waited for the quota get one call.

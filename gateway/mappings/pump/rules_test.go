@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mappings/function"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -230,7 +231,7 @@ func TestAssignmentMovesAtOnceAfterAStopAndSoonAfterADeath(t *testing.T) {
 		second := w.run(time.Minute, func() {})
 		first.stop()
 		w.Do(func() { w.put(0, "2") })
-		w.after(beatEvery+time.Second, func() { w.expectCalls("1|2") })
+		w.after(assign.BeatEvery+time.Second, func() { w.expectCalls("1|2") })
 		w.run(time.Minute, func() {
 			second.Dead = true
 			w.put(0, "3")
@@ -347,7 +348,7 @@ func TestIdleWorkerNoticesARewind(t *testing.T) {
 		w.run(time.Second, func() {
 			w.rewind(&pb.MappingCheckpoint{Version: 2, ShardCreatedMs: w.shardOf(0).CreatedMs, Cursor: &pb.ChannelCursor{}})
 		})
-		w.after(3*beatEvery, func() { w.expectCalls("1|1") })
+		w.after(3*assign.BeatEvery, func() { w.expectCalls("1|1") })
 	})
 }
 

@@ -91,7 +91,7 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 	var movedMs, dueMs int64 // when the step got its first record, and when its first entry has waited enough
 	for {
 		var full, behind, settled bool
-		nowMs := s.NowMs()
+		nowMs := s.cfg.NowMs()
 		err := s.persist(ctx, "read the shard", func() error {
 			// The more records the filters drop, the more the step asks for.
 			records := max(uint64(int(s.settings.Lanes*s.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
@@ -132,7 +132,7 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 			return st, nil
 		}
 		if !behind {
-			s.awaitRecord(st.end.offset, min(maxIdle, time.Duration(untilMs-s.NowMs())*time.Millisecond))
+			s.awaitRecord(st.end.offset, min(maxIdle, time.Duration(untilMs-s.cfg.NowMs())*time.Millisecond))
 		}
 	}
 }
@@ -315,7 +315,7 @@ func hasExpired(sh *pb.Shard) bool { return sh.State == pb.ShardState_SHARD_STAT
 
 // locate returns the shard's current metadata.
 func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
-	m := s.Metadata.Load()
+	m := s.cfg.Metadata.Load()
 	v := m.Stream(s.streamID)
 	if m.Cluster.GetId() != s.cluster || v == nil || v.Shard(s.number) == nil {
 		return nil, nil, nil, errMoved
@@ -325,7 +325,7 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 
 // read passes the page at an offset to use, which must not keep its bytes. It asks a broker for at least ahead records.
 func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(shardread.Page, *pb.Shard) error) error {
-	for _, slots := range []chan struct{}{s.ownReads, s.reads} {
+	for _, slots := range []chan struct{}{s.ownReads, s.pump.reads} {
 		if err := acquire(ctx, slots); err != nil {
 			return err
 		}
@@ -341,12 +341,12 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 	case hasExpired(sh), metadata.EndsAt(sh, from):
 		return use(shardread.Page{End: max(from, sh.FinalOffset)}, sh)
 	}
-	if p, ok := s.shelf.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.NowMs())); ok {
+	if p, ok := s.shelf.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok {
 		return use(p, sh)
 	}
 	var loan rpc.Loan
 	defer loan.Return()
-	p, err := s.Pages.Read(route.ctx, m, v, sh, from, max(records, ahead), &loan)
+	p, err := s.cfg.Pages.Read(route.ctx, m, v, sh, from, max(records, ahead), &loan)
 	if err != nil {
 		return err
 	}
@@ -361,7 +361,7 @@ func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
 	if err != nil || metadata.EndsAt(sh, offset) || uint32(len(sh.Recoveries)) != s.recoveries {
 		return
 	}
-	data, err := s.Pages.Broker(m, metadata.LeaderNode(sh))
+	data, err := s.cfg.Pages.Broker(m, metadata.LeaderNode(sh))
 	if err == nil {
 		var tail interface{ Recv() (*pb.TailEvent, error) }
 		tail, err = data.Tail(ctx, &pb.TailRequest{

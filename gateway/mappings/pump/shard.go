@@ -61,7 +61,7 @@ type route struct {
 func newShard(ctx context.Context, j *job, sh *pb.Shard, stored *pb.MappingCheckpoint, others map[uint32]*shard) *shard {
 	s := &shard{
 		job: j, number: sh.Number, created: metadata.CreatedSecond(sh), done: make(chan struct{}), lock: make(chan struct{}, 1),
-		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}}, shelf: shelf{all: &j.shelves},
+		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}}, shelf: shelf{all: &j.pump.shelves},
 	}
 	proto.Merge(s.checkpoint, stored)
 	for _, p := range sh.Parents {
@@ -210,23 +210,23 @@ func (s *shard) save() (err error) {
 	s.change(func(c *pb.MappingCheckpoint) {
 		if c.Version++; s.ledger != nil {
 			if s.saved = s.ledger.at; s.window == nil {
-				s.ledger.commit(c, s.NowMs())
+				s.ledger.commit(c, s.cfg.NowMs())
 			}
 			s.ledger.store(c, s.digest)
 		} else if c.Replay != nil {
 			c.Replay.Version++ // it stays as valid as it was
 		}
 		for failures := 0; ; failures++ {
-			err = checkpoints.Store(s.Store).Save(s.finishing, s.id, *s.epoch.Load(), c)
+			err = checkpoints.Store(s.store).Save(s.finishing, s.id, s.assignment.Epoch(), c)
 			if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it, and maybe the assignment
-				err = errors.Join(ownstore.ErrLost, s.Store.Create(s.finishing))
+				err = errors.Join(ownstore.ErrLost, s.store.Create(s.finishing))
 			}
 			if err == nil || errors.Is(err, ownstore.ErrLost) || s.finishing.Err() != nil {
 				return
 			}
 			_ = wait.For(s.finishing, retryBackoff.Pause(failures))
 			if failures == 10 {
-				s.Log.Warn("can't store a checkpoint of an event source mapping; trying again", "mapping", s.id, "error", err)
+				s.cfg.Log.Warn("can't store a checkpoint of an event source mapping; trying again", "mapping", s.id, "error", err)
 			}
 		}
 	})
@@ -238,12 +238,12 @@ func (s *shard) report(cause, problem string) error { return s.reportError(cause
 
 // reportError stores a failure, and logs the first one in a row. The stream's readers see failure, and other users see cause.
 func (s *shard) reportError(cause string, failure error) error {
-	problem := operation.StoredError(s.Metadata.Load().Stream(s.streamID), failure)
-	log := s.Log.With("mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number))
+	problem := operation.StoredError(s.cfg.Metadata.Load().Stream(s.streamID), failure)
+	log := s.cfg.Log.With("mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number))
 	log.Debug("the whole error of an event source mapping", "error", foreign.ForOperator(failure))
 	problem = text.Printable([]byte(problem[:min(len(problem), maxProblem)]))
 	s.change(func(c *pb.MappingCheckpoint) {
-		c.Error = &pb.ChannelError{AtMs: s.NowMs(), Text: problem, Cause: cause, Failures: c.Error.GetFailures() + 1}
+		c.Error = &pb.ChannelError{AtMs: s.cfg.NowMs(), Text: problem, Cause: cause, Failures: c.Error.GetFailures() + 1}
 		if c.Error.Failures == 1 {
 			log.Warn("an event source mapping has failed; see 'shardstream mapping describe'", "error", failure)
 		}

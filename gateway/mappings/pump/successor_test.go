@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/gateway/assign"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -43,9 +44,9 @@ func TestLowerTimeoutEndsTheWaitForGood(t *testing.T) {
 		f := newFleet(w)
 		f.after(time.Second, f.join().cancel)
 		var g *member
-		f.after(time.Minute+grace, func() { f.timeout = time.Minute; g = f.join() })
+		f.after(time.Minute+assign.Grace, func() { f.timeout = time.Minute; g = f.join() })
 		f.after(2*time.Second, func() { f.expectCalls("slow|slow") })
-		f.after(beatEvery, g.cancel)
+		f.after(assign.BeatEvery, g.cancel)
 		f.after(time.Second, func() { f.timeout = slowTimeout; f.join(); f.put(0, "next") })
 		f.after(2*time.Second, func() { f.expectCalls("slow|slow|next") })
 	})

@@ -6,70 +6,86 @@ import (
 	"fmt"
 	"maps"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"shardstream/gateway/assign"
 	"shardstream/internal/ownstore"
-	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// worker holds the assignment of one mapping, and keeps a goroutine for each of its shards.
+// worker is the assign.Worker of one mapping. It keeps a goroutine for each of the mapping's shards.
 type worker struct {
-	*pump
-	Store    ownstore.Store // the pump's, but notes refusals
-	streamID uint64
-	id       string
-	began    time.Time
-	stop     context.CancelFunc
-	ended    atomic.Bool            // it has given up the assignment; calls with a notice may still run
-	epoch    atomic.Pointer[string] // of the assignment; nil until the worker has asked for it
-	heir     atomic.Value           // the name of the gateway that gets the assignment next
-	activity activity
+	cfg        *Config
+	pump       *pump
+	assignment *assign.Assignment
+	store      ownstore.Store // the assignment's, which notes refusals
+	streamID   uint64
+	id         string // of the mapping
+	activity   activity
 
-	// Only run's goroutine uses these fields.
+	// Only Run's goroutine uses these fields.
 	work       string                   // workOf the last job
 	exits      map[uint32]chan struct{} // closed when all goroutines that the shard has had so far have returned
 	goroutines sync.WaitGroup
 }
 
-func (p *pump) startWorker(ctx context.Context, streamID uint64, id, previous string) {
-	w := &worker{pump: p, Store: p.storeFor(id), streamID: streamID, id: id, began: time.Now(), exits: make(map[uint32]chan struct{})}
-	w.activity.calls = make(map[*runningCall]bool)
-	ctx, w.stop = context.WithCancel(ctx)
-	p.workers[id] = w
-	p.running.Go(func() { w.run(ctx, previous) })
+func (p *pump) newWorker(a *assign.Assignment) assign.Worker {
+	return &worker{
+		cfg:        p.cfg,
+		pump:       p,
+		assignment: a,
+		store:      a.Store(),
+		streamID:   a.Task.Stream,
+		id:         a.Task.ID,
+		activity:   activity{calls: make(map[*runningCall]bool)},
+		exits:      make(map[uint32]chan struct{}),
+	}
 }
 
-// run takes the assignment, if that still has the previous epoch. It then delivers until ctx ends, the assignment is
-// lost, or the mapping stops. After a failure, the pump starts another worker.
-func (w *worker) run(ctx context.Context, previous string) {
+// Run delivers until ctx ends, the assignment is lost, or the mapping stops. It then gives up the assignment.
+func (w *worker) Run(ctx context.Context) {
 	defer w.goroutines.Wait()
-	defer w.stop()
-	finishing, abort := context.WithCancel(w.calling)
+	finishing, abort := context.WithCancel(w.assignment.Calling())
 	defer abort()
-	epoch, err := assignments.Store(w.Store).TakeIn(ctx, w.streamID, w.id, previous, w.Name)
-	if w.epoch.Store(&epoch); errors.Is(err, ownstore.ErrLost) {
-		w.ended.Store(true)
-		return
+	if err := w.runJobs(ctx, finishing); err != nil {
+		w.logLeaving(err)
 	}
-	for err == nil && ctx.Err() == nil {
-		m := w.Metadata.Load()
-		if v, mapping := w.find(m); mapping != nil {
-			err = w.deliver(ctx, finishing, m, v, mapping)
-		} else if w.deleted() || !w.awaitResume(ctx, m) {
-			break
+	w.handOver()
+}
+
+// TakeFailed gives up the assignment, in case the lease store has stored it.
+func (w *worker) TakeFailed(err error) {
+	w.logLeaving(err)
+	w.release()
+}
+
+// State reports how the worker's calls fare.
+func (w *worker) State() assign.WorkerState { return w.activity.state() }
+
+func (w *worker) logLeaving(reason error) {
+	w.cfg.Log.Debug("leaving an event source mapping", "mapping", w.id, "reason", reason)
+}
+
+// runJobs runs a job for each version of the mapping's settings.
+func (w *worker) runJobs(ctx, finishing context.Context) error {
+	for ctx.Err() == nil {
+		m := w.cfg.Metadata.Load()
+		v, mapping := w.find(m)
+		if mapping == nil {
+			if w.deleted() || !w.awaitResume(ctx, m) {
+				return nil
+			}
+			continue
+		}
+		if err := w.deliver(ctx, finishing, m, v, mapping); err != nil {
+			return err
 		}
 	}
-	if err != nil {
-		w.Log.Debug("leaving an event source mapping", "mapping", w.id, "reason", err)
-	}
-	w.handOver(epoch)
+	return nil
 }
 
 // find returns nil for the mapping unless it should run.
@@ -83,7 +99,7 @@ func (w *worker) find(m *metadata.View) (*metadata.Stream, *pb.Mapping) {
 }
 
 func (w *worker) deleted() bool {
-	v := w.Metadata.Load().Stream(w.streamID)
+	v := w.cfg.Metadata.Load().Stream(w.streamID)
 	if v == nil {
 		return true
 	}
@@ -97,7 +113,7 @@ func (w *worker) awaitResume(ctx context.Context, seen *metadata.View) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.whenIdle(), cancel)()
-	_, err := w.Metadata.Await(ctx, func(m *metadata.View) bool { return m.Stream(w.streamID) != seen.Stream(w.streamID) })
+	_, err := w.cfg.Metadata.Await(ctx, func(m *metadata.View) bool { return m.Stream(w.streamID) != seen.Stream(w.streamID) })
 	return err == nil
 }
 
@@ -124,7 +140,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 	if err != nil {
 		return err
 	}
-	stored, err := checkpoints.Store(w.Store).Load(ctx, w.id)
+	stored, err := checkpoints.Store(w.store).Load(ctx, w.id)
 	if err != nil {
 		return err
 	}
@@ -145,7 +161,7 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 				w.launch(ctx, s, stored[w.id][sh.Number])
 			}
 		}
-		if m, err = w.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v }); err != nil {
+		if m, err = w.cfg.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v }); err != nil {
 			return err
 		}
 		var now *pb.Mapping
@@ -191,8 +207,8 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 			err = s.run(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			w.Log.Debug("a shard ends the work on an event source mapping", "mapping", w.id, "reason", err)
-			w.stop()
+			w.cfg.Log.Debug("a shard ends the work on an event source mapping", "mapping", w.id, "reason", err)
+			w.assignment.Stop()
 		}
 	})
 }
@@ -200,7 +216,7 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 // reload returns the shard's stored checkpoint, or nil. It fails only if ctx ends.
 func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
 	for failures := 0; ctx.Err() == nil && acquire(ctx, s.ownReads) == nil; failures++ {
-		c, err := checkpoints.Store(s.Store).LoadShard(ctx, s.id, s.number)
+		c, err := checkpoints.Store(s.store).LoadShard(ctx, s.id, s.number)
 		if <-s.ownReads; err == nil {
 			return c, nil
 		}

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
-	"time"
+	"sync/atomic"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/membudget"
 	"shardstream/internal/ownstore"
-	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -20,9 +20,6 @@ import (
 )
 
 const (
-	beatEvery    = 3 * time.Second
-	leaveTimeout = 2 * time.Second
-
 	// AheadMs is how far a time must be ahead to show that the cluster's time was turned back.
 	AheadMs = 2000
 	// InCluster precedes the part of an error that comes from the brokers, and can name them.
@@ -44,12 +41,9 @@ type Config struct {
 	Name     string // differs from that of each other process
 	Log      *slog.Logger
 	NowMs    func() int64
-	Metadata interface {
-		Load() *metadata.View
-		Await(ctx context.Context, ok func(*metadata.View) bool) (*metadata.View, error)
-	}
-	Propose func(context.Context, *pb.Command) (*pb.CommandResult, error)
-	Store   ownstore.Store
+	Metadata assign.Metadata
+	Propose  func(context.Context, *pb.Command) (*pb.CommandResult, error)
+	Store    ownstore.Store
 	// Source makes no call. It fails if this gateway may not copy the mirror.
 	Source func(*pb.Mirror) (Source, error)
 	// Last returns the committed end of a shard, and the plain batch that ends there. That is nil if it has expired.
@@ -58,123 +52,100 @@ type Config struct {
 	Append func(context.Context, stream.Batch) error
 }
 
+// copier is what all mirrors of a gateway share.
 type copier struct {
 	Config
-	answers *membudget.Budget  // of the sources, until their records are stored (M8)
-	held    map[string]*mirror // by id
-	workers sync.WaitGroup
+	answers *membudget.Budget // of the sources, until their records are stored (M8)
+
+	mu         sync.Mutex
+	startError string // the last one in the log, until a mirror starts
 }
 
 // Run works on mirrors until ctx ends, and then frees its assignments. An assignment only avoids duplicate work, so
 // the copy of records continues while the lease store is down.
 func Run(ctx context.Context, cfg Config) {
-	c := &copier{Config: cfg, answers: membudget.New(source.MaxAnswer), held: make(map[string]*mirror)}
-	hasBeat, problem := false, ""
-	for ctx.Err() == nil {
-		view := c.Metadata.Load()
-		wanted := c.choose(view)
-		var err error
-		if len(wanted) > 0 {
-			hasBeat, err = true, c.compete(ctx, wanted)
-		}
-		if err == nil {
-			problem = ""
-		} else if problem != err.Error() && ctx.Err() == nil {
-			problem = err.Error()
-			c.Log.Warn("cannot renew the assignments of mirrors", "error", err)
-		}
-		c.awaitChange(ctx, view)
-	}
-	c.workers.Wait()
-	if hasBeat {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
-		defer cancel()
-		_ = assignments.Store(c.Store).Leave(ctx, c.Name) // otherwise the beat lapses
-	}
+	c := &copier{Config: cfg, answers: membudget.New(source.MaxAnswer)}
+	assign.Run(ctx, assign.Config{
+		Name:          cfg.Name,
+		Kind:          assign.Kind{Key: "mirror", Singular: "a mirror", Plural: "mirrors"},
+		Log:           cfg.Log,
+		Metadata:      cfg.Metadata,
+		Store:         cfg.Store,
+		Tasks:         c.tasks,
+		Changed:       func(before, after *metadata.Stream) bool { return isRunning(before) != isRunning(after) },
+		NewWorker:     func(a *assign.Assignment) assign.Worker { return &worker{copier: c, assignment: a} },
+		Interruptible: true,
+	})
 }
 
-// choose returns the mirrors that this gateway can copy, and stops its work on all others.
-func (c *copier) choose(view *metadata.View) map[string]*metadata.Stream {
-	wanted := make(map[string]*metadata.Stream)
+func isRunning(v *metadata.Stream) bool { return v != nil && metadata.MirrorRuns(v.Stream) }
+
+// tasks returns the mirrors that should run. A gateway can run those whose role it has.
+//
+// The tasks name no stream. Otherwise the pumps of all releases would take the assignment for that of a deleted mapping,
+// and start no mapping in the stream.
+func (c *copier) tasks(view *metadata.View) []assign.Task {
+	var tasks []assign.Task
 	for v := range view.Mirrors {
-		if _, err := c.Source(v.Mirror); err == nil && metadata.MirrorRuns(v.Stream) {
-			wanted[v.Mirror.Id] = v
-		}
-	}
-	for id, m := range c.held {
-		if wanted[id] == nil {
-			m.stop()
-			delete(c.held, id)
-			// Another gateway may still have the role. The beat has no other way to say that it omits this mirror.
-			c.workers.Go(func() {
-				ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
-				defer cancel()
-				_, _ = assignments.Store(c.Store).Take(ctx, id, m.epoch, "")
-			})
-		}
-	}
-	return wanted
-}
-
-// compete renews this gateway's assignments, and takes the free ones.
-func (c *copier) compete(ctx context.Context, wanted map[string]*metadata.Stream) error {
-	err := assignments.Store(c.Store).Beat(ctx, c.Name)
-	if errors.Is(err, ownstore.ErrNoTable) {
-		err = errors.Join(c.Store.Create(ctx), assignments.Store(c.Store).Beat(ctx, c.Name))
-	}
-	if err != nil {
-		return err
-	}
-	assigned, err := assignments.Store(c.Store).All(ctx)
-	if err != nil {
-		return err
-	}
-	for id, v := range wanted {
-		a, m := assigned[id], c.held[id]
-		if m != nil && m.epoch == a.Epoch && !m.isAhead() {
+		if !isRunning(v) {
 			continue
 		}
-		if m != nil {
-			m.stop()
-			delete(c.held, id)
-		}
-		if a.Owner == "" || a.Owner == c.Name { // the answer to its own Take can get lost
-			err = errors.Join(err, c.take(ctx, v, a.Epoch))
-		}
+		_, err := c.Source(v.Mirror)
+		tasks = append(tasks, assign.Task{
+			ID:         v.Mirror.Id,
+			Name:       v.Name,
+			CanRun:     err == nil,
+			Capability: "mirror/" + v.Mirror.Id, // a function's name has no slash, so no pump passes a mapping to a copier
+		})
 	}
-	return err
+	return tasks
 }
 
-func (c *copier) take(ctx context.Context, v *metadata.Stream, previous string) error {
-	epoch, err := assignments.Store(c.Store).Take(ctx, v.Mirror.Id, previous, c.Name)
-	if errors.Is(err, ownstore.ErrLost) {
-		return nil
-	} else if err != nil {
-		return err
+// noteStart logs why a mirror could not start, unless the log already has that error. err is nil after a start.
+func (c *copier) noteStart(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.startError = ""
+	} else if err.Error() != c.startError && !errors.Is(err, context.Canceled) {
+		c.startError = err.Error()
+		c.Log.Warn("cannot renew the assignments of mirrors", "error", err)
 	}
-	saved, err := mirrorstate.Store(c.Store).Mirrors(ctx) // the previous owner can save no more
-	if err != nil {
-		return err
-	}
-	m := newMirror(c, v, epoch, saved[v.Mirror.Id].MirrorStatus)
-	ctx, m.stop = context.WithCancel(ctx)
-	c.held[v.Mirror.Id] = m
-	c.workers.Go(func() { m.run(ctx) })
-	return nil
 }
 
-// awaitChange waits until the next beat is due, or a mirror has started or stopped since the view seen.
-func (c *copier) awaitChange(ctx context.Context, seen *metadata.View) {
-	ctx, cancel := context.WithTimeout(ctx, beatEvery)
-	defer cancel()
-	runs := func(v *metadata.Stream) bool { return v != nil && metadata.MirrorRuns(v.Stream) }
-	_, _ = c.Metadata.Await(ctx, func(m *metadata.View) bool {
-		for before, after := range m.Changes(seen) {
-			if runs(before) != runs(after) {
-				return true
-			}
-		}
-		seen = m
-		return false
-	})
+// worker is the assign.Worker of one mirror.
+type worker struct {
+	copier     *copier
+	assignment *assign.Assignment
+	mirror     atomic.Pointer[mirror] // nil until the saved status is loaded
+}
+
+// Run loads the mirror's saved status, and copies until ctx ends.
+func (w *worker) Run(ctx context.Context) {
+	defer w.assignment.Release()
+	c, task := w.copier, w.assignment.Task
+	saved, err := mirrorstate.Store(c.Store).Mirrors(ctx) // after the take, so the previous owner can save no more
+	if ctx.Err() != nil {
+		return
+	}
+	c.noteStart(err)
+	v := c.Metadata.Load().StreamByName(task.Name)
+	if err != nil || !isRunning(v) || v.Mirror.Id != task.ID {
+		return
+	}
+	m := newMirror(c, v, w.assignment.Epoch(), saved[task.ID].MirrorStatus)
+	w.mirror.Store(m)
+	m.run(ctx)
+}
+
+// TakeFailed gives up the assignment, in case the lease store has stored it.
+func (w *worker) TakeFailed(err error) {
+	w.copier.noteStart(err)
+	w.assignment.Release()
+}
+
+// State asks for a restart after the cluster time was turned back. A mirror moves only for balance.
+func (w *worker) State() assign.WorkerState {
+	m := w.mirror.Load()
+	return assign.WorkerState{NeedsRestart: m != nil && m.isAhead()}
 }

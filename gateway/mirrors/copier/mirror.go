@@ -34,7 +34,6 @@ type mirror struct {
 	id     uint64     // of the stream
 	stored *pb.Mirror // as it was at the start
 	epoch  string
-	stop   context.CancelFunc
 	log    *slog.Logger
 
 	calls  chan struct{} // has a value for each shard that polls

@@ -95,10 +95,24 @@ var leaderMutants = []mutants.Mutant{
 	}},
 }
 
+const assignDir = "gateway/assign/"
+
+// The tests in spread_test.go must catch these.
+var spreadMutants = []mutants.Mutant{
+	{Name: "mirrors-stay", Rule: "mirrors move for balance", Edits: []mutants.Edit{{assignDir + "spread.go", "!t.Pinned", "false"}}},
+	{Name: "role-ignored", Rule: "a successor has the role", Edits: []mutants.Edit{{dir + "copier.go", `"mirror/" + v.Mirror.Id`, `"mirror"`}}},
+	{Name: "moves-never-end", Rule: "a move narrows a difference", Edits: []mutants.Edit{{assignDir + "spread.go", "load[next.name] >= 2", "load[next.name] >= 0"}}},
+	{Name: "stream-noted", Rule: "a mirror's assignment names no stream", Edits: []mutants.Edit{{dir + "copier.go", "v.Name,", "v.Name, Stream: v.Id,"}}},
+	{Name: "lapsed-not-spared", Rule: "an outage moves no assignment", Edits: []mutants.Edit{{assignDir + "loop.go", "= 2 * BeatEvery", "= 0"}}},
+}
+
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
 	for _, m := range allMutants {
 		m.Catch(t, false, m.Rule+`(?:, M\d)?: .*`, "-run=^TestSchedules$/("+rare[m.Name]+")", ".", "-runs=8000")
+	}
+	for _, m := range spreadMutants {
+		m.Catch(t, false, `spread: .*`, "-run=^TestMirrors", ".")
 	}
 	for _, m := range leaderMutants {
 		m.Catch(t, false, `--- FAIL: Test\w+_M3\w*`, "-run=^TestBubbleMirroredShardTakesOnlyItsNextRecords", "shardstream/broker")

@@ -156,11 +156,16 @@ func (w *world) start(lacksRole bool) *process {
 			return p, nil
 		},
 	}
-	var ctx context.Context
-	ctx, p.cancel = context.WithCancel(w.T.Context())
-	p.running.Go(func() { Run(ctx, cfg) })
-	w.T.Cleanup(p.stop)
+	p.launch(cfg)
 	return p
+}
+
+// launch runs the copier until the process stops or the test ends.
+func (p *process) launch(cfg Config) {
+	var ctx context.Context
+	ctx, p.cancel = context.WithCancel(p.w.T.Context())
+	p.running.Go(func() { Run(ctx, cfg) })
+	p.w.T.Cleanup(p.stop)
 }
 
 // stop must not have the world's lock.

@@ -33,8 +33,9 @@ type Store ownstore.Store
 
 // Offer is what a gateway tells the others with its beat.
 type Offer struct {
-	// Functions are those for which the gateway accepts mappings from others.
-	Functions []string `json:"functions,omitempty"`
+	// Capabilities say which mappings or mirrors the gateway accepts from others. Those of mappings are the names of
+	// functions, which explains the name in JSON.
+	Capabilities []string `json:"functions,omitempty"`
 	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
 	MissedMs map[string]int64 `json:"missedMs,omitempty"`
 	// Refusals has the store's reason for each mapping whose assignment or checkpoint it refuses.

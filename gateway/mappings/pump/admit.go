@@ -15,8 +15,8 @@ import (
 const longWait, longOwnWait = 10 * time.Second, time.Minute
 
 func (s *shard) joinSlots() (leave func()) {
-	shared, _ := s.pump.slots.LoadOrStore(s.settings.Function, newSlots())
-	s.caller, leave = shared.(*slots).join(s.id)
+	shared, _ := s.pump.slots.LoadOrStore(s.job.settings.Function, newSlots())
+	s.caller, leave = shared.(*slots).join(s.worker.id)
 	return leave
 }
 
@@ -24,7 +24,8 @@ func (s *shard) joinSlots() (leave func()) {
 func (s *shard) admit(ctx context.Context, f *function.Function, b *batch) (release func(function.Result), err error) {
 	var hasSlot atomic.Bool
 	if b.attempts == 0 && b.misses <= quietMisses { // otherwise the shard shows a more important problem
-		defer s.reportLongWait(f, &hasSlot)()
+		endReport := s.reportLongWait(f, &hasSlot)
+		defer endReport()
 	}
 	if err := s.caller.take(ctx, f, b); err != nil {
 		return nil, err
@@ -35,22 +36,25 @@ func (s *shard) admit(ctx context.Context, f *function.Function, b *batch) (rele
 		s.caller.free(b, function.Result{})
 		return nil, err
 	}
-	return func(r function.Result) { releaseMemory(); s.caller.free(b, r) }, nil
+	return func(r function.Result) {
+		releaseMemory()
+		s.caller.free(b, r)
+	}, nil
 }
 
 // reportLongWait reports a problem unless end is called in time. end waits for a report that has begun.
 func (s *shard) reportLongWait(f *function.Function, hasSlot *atomic.Bool) (end func()) {
-	patience, reported := longWait, make(chan struct{})
+	limit, reported := longWait, make(chan struct{})
 	if s.caller.isCalling() {
-		patience = longOwnWait
+		limit = longOwnWait
 	}
-	timer := time.AfterFunc(patience, func() {
+	timer := time.AfterFunc(limit, func() {
 		defer close(reported)
 		problem := fmt.Sprintf("it waits for other calls of the function: make the function faster, or raise its concurrency (%d)", f.Slots())
 		switch {
 		case hasSlot.Load():
 			problem = "it waits for the memory of running calls: make the functions faster, or lower their concurrency or the batch size"
-		case s.caller.isThrottled():
+		case s.caller.slots.isThrottled():
 			problem = "it waits because the function throttles calls: raise the concurrency of the function's server"
 		}
 		_ = s.report(problem, problem) // the shard's next checkpoint gets the same error
@@ -64,7 +68,7 @@ func (s *shard) reportLongWait(f *function.Function, hasSlot *atomic.Bool) (end 
 
 // reserve waits for memory for an event. The caller must call release, unless reserve fails.
 func (s *shard) reserve(ctx context.Context, bytes int) (release func(), err error) {
-	own, all, n := s.caller.memory, s.pump.events.For(s.settings.Function), min(int64(bytes), maxOwnEvents)
+	own, all, n := s.caller.user.memory, s.pump.events.For(s.job.settings.Function), min(int64(bytes), maxOwnEvents)
 	if err := own.Acquire(ctx, n); err != nil {
 		return nil, err
 	}
@@ -72,5 +76,8 @@ func (s *shard) reserve(ctx context.Context, bytes int) (release func(), err err
 		own.Release(n)
 		return nil, err
 	}
-	return func() { all.Release(n); own.Release(n) }, nil
+	return func() {
+		all.Release(n)
+		own.Release(n)
+	}, nil
 }

@@ -37,40 +37,42 @@ const (
 )
 
 // discard drops a batch. It returns nil only after the mapping's destination has the failure record (E2).
-// answer is nil if no call has caused the discard.
-func (s *shard) discard(ctx context.Context, b batch, condition string, calls int, answer *function.Result) error {
+// response is nil if no call has caused the discard.
+func (s *shard) discard(ctx context.Context, b batch, condition string, calls int, response *function.Result) error {
 	now, id := time.UnixMilli(s.cfg.NowMs()).UTC(), uuid.NewString()
 	record := s.failureRecord(b, now, map[string]any{
-		"requestId": id, "functionArn": FunctionARN(s.settings, s.account), "condition": condition, "approximateInvokeCount": calls,
-	}, answer)
+		"requestId": id, "functionArn": FunctionARN(s.job.settings, s.job.account), "condition": condition, "approximateInvokeCount": calls,
+	}, response)
 	plain, _ := json.Marshal(record) // can't fail for these types
 	shard := stream.ShardName(s.number)
-	bucket, failures := ParseDestination(s.settings.OnFailure)
-	err := s.persist(ctx, "write a failure record to "+s.settings.OnFailure, func() error {
+	bucket, failures := ParseDestination(s.job.settings.OnFailure)
+	err := s.retry(ctx, "write a failure record to "+s.job.settings.OnFailure, func() error {
 		switch {
 		case failures != "":
-			return s.cfg.PutRecord(s.finishing, failures, s.id+"/"+shard, plain)
+			return s.cfg.PutRecord(s.job.finishing, failures, s.worker.id+"/"+shard, plain)
 		case bucket != "":
-			return s.upload(ctx, b, bucket, "aws/lambda/"+s.id+"/"+shard+now.Format("/2006/01/02/2006-01-02T15.04.05-")+id, record)
+			return s.upload(ctx, b, bucket, "aws/lambda/"+s.worker.id+"/"+shard+now.Format("/2006/01/02/2006-01-02T15.04.05-")+id, record)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	s.cfg.Log.Warn("an event source mapping has discarded records", "mapping", s.id, "shard", shard, "records", len(b.entries), "condition", condition)
+	s.cfg.Log.Warn("an event source mapping has discarded records",
+		"mapping", s.worker.id, "shard", shard, "records", len(b.entries), "condition", condition)
 	s.finish(b.entries, fateDiscarded)
 	s.change(func(c *pb.MappingCheckpoint) {
-		if c.LastFailureRecord, c.DiscardedMs = string(plain), now.UnixMilli(); b.final {
-			s.ledger.loseWindow()
+		c.LastFailureRecord, c.DiscardedMs = string(plain), now.UnixMilli()
+		if b.final {
+			s.progress.loseWindow()
 		}
-		mend(c)
+		clearFailures(c)
 	})
 	return nil
 }
 
 // failureRecord describes a batch. The final call of a window stands for all the window's records.
-func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, answer *function.Result) map[string]any {
+func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, response *function.Result) map[string]any {
 	var first, last entry
 	size := len(b.entries)
 	if b.final {
@@ -83,15 +85,18 @@ func (s *shard) failureRecord(b batch, now time.Time, request map[string]any, an
 		"requestContext": request, "version": "1.0", "timestamp": now.Format(failureTime),
 		"KinesisBatchInfo": map[string]any{
 			"shardId": stream.ShardName(s.number), "startSequenceNumber": s.sequence(first).String(), "endSequenceNumber": s.sequence(last).String(),
-			"approximateArrivalOfFirstRecord": arrival(first), "approximateArrivalOfLastRecord": arrival(last), "batchSize": size, "streamArn": s.streamARN,
+			"approximateArrivalOfFirstRecord": arrival(first), "approximateArrivalOfLastRecord": arrival(last),
+			"batchSize": size, "streamArn": s.job.streamARN,
 		},
 	}
-	if answer != nil {
-		response := map[string]any{"statusCode": cmp.Or(answer.Status, http.StatusOK), "executedVersion": cmp.Or(answer.Version, "$LATEST"), "functionError": nil}
-		if answer.Outcome == function.Failed {
-			response["functionError"] = cmp.Or(answer.FunctionError, "Unhandled")
+	if response != nil {
+		responseContext := map[string]any{
+			"statusCode": cmp.Or(response.Status, http.StatusOK), "executedVersion": cmp.Or(response.Version, "$LATEST"), "functionError": nil,
 		}
-		record["responseContext"] = response
+		if response.Outcome == function.Failed {
+			responseContext["functionError"] = cmp.Or(response.FunctionError, "Unhandled")
+		}
+		record["responseContext"] = responseContext
 	}
 	return record
 }
@@ -104,7 +109,7 @@ func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record 
 	}
 	defer release()
 	role := ""
-	if f := s.cfg.Function(s.settings.Function); f != nil {
+	if f := s.cfg.Function(s.job.settings.Function); f != nil {
 		role = f.Role
 	}
 	event, _, err := s.event(ctx, b, role)
@@ -114,7 +119,7 @@ func (s *shard) upload(ctx context.Context, b batch, bucket, key string, record 
 	record = maps.Clone(record)
 	record["payload"] = string(event)
 	object, _ := json.Marshal(record) // can't fail for these types
-	ctx, cancel := buckets.UntilStalled(s.finishing, objectTimeout)
+	ctx, cancel := buckets.UntilStalled(s.job.finishing, objectTimeout)
 	defer cancel()
-	return s.cfg.PutObject(ctx, s.settings.Function, bucket, key, object)
+	return s.cfg.PutObject(ctx, s.job.settings.Function, bucket, key, object)
 }

@@ -28,7 +28,6 @@ const (
 
 // job is what the shards of a mapping share until its settings change.
 type job struct {
-	*worker
 	mapping   *pb.Mapping
 	settings  *pb.MappingSettings
 	filters   Filters
@@ -43,15 +42,15 @@ type job struct {
 	overhead             int // the bytes that each of them needs besides its key and data
 }
 
-func newJob(w *worker, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) (j *job, err error) {
+func newJob(cfg *Config, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) (j *job, err error) {
 	s, account := mapping.Settings, m.Cluster.GetAccountId()
 	j = &job{
-		worker: w, ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
+		ownReads: make(chan struct{}, maxOwnReads), mapping: mapping, settings: s, cluster: m.Cluster.GetId(), account: account,
 		streamARN: v.ARN(s.Region, account), sourceARN: SourceARN(v, s, account), maxRecords: maxEvent - envelope,
 	}
 	j.unpacks, j.digest = s.Unpacks, digestOf(s)
 	role := maxRoleARN
-	if f := w.cfg.Function(s.Function); f != nil {
+	if f := cfg.Function(s.Function); f != nil {
 		role = len(RoleARN(f.Role, s, account))
 		j.unpacks = j.unpacks && !f.Forwards // a forwarder knows which aggregates its destination takes unpacked
 	}
@@ -109,9 +108,9 @@ func (s *shard) eventSize(b batch) int {
 // event returns the event for a batch, and the entries whose records still exist.
 func (s *shard) event(ctx context.Context, b batch, role string) (event []byte, present []entry, err error) {
 	name := stream.ShardName(s.number)
-	source := kinesis.AppendJSONString(nil, []byte(s.sourceARN))
+	source := kinesis.AppendJSONString(nil, []byte(s.job.sourceARN))
 	tail := fmt.Appendf(nil, `","eventName":"aws:kinesis:record","invokeIdentityArn":%s,"awsRegion":"%s","eventSourceARN":%s}`,
-		kinesis.AppendJSONString(nil, []byte(RoleARN(role, s.settings, s.account))), s.settings.Region, source)
+		kinesis.AppendJSONString(nil, []byte(RoleARN(role, s.job.settings, s.job.account))), s.job.settings.Region, source)
 	event = append(make([]byte, 0, s.eventSize(b)), `{"Records":[`...)
 	separator := ""
 	present, err = s.load(ctx, b.entries, func(e entry, r stream.Record) {
@@ -130,8 +129,9 @@ func (s *shard) event(ctx context.Context, b batch, role string) (event []byte, 
 	event = append(event, ']')
 	if w := s.window; w != nil {
 		start := time.UnixMilli(w.startMs).UTC()
+		end := start.Add(time.Duration(s.job.settings.TumblingWindowS) * time.Second)
 		event = fmt.Appendf(event, `,"window":{"start":"%s","end":"%s"},"state":%s,"shardId":"%s","eventSourceARN":%s,"isFinalInvokeForWindow":%t,"isWindowTerminatedEarly":%t`,
-			start.Format(time.RFC3339), start.Add(time.Duration(s.settings.TumblingWindowS)*time.Second).Format(time.RFC3339), w.state, name, source, b.final, w.early)
+			start.Format(time.RFC3339), end.Format(time.RFC3339), w.state, name, source, b.final, w.early)
 	}
 	return append(event, '}'), present, err
 }

@@ -36,30 +36,48 @@ type runningCall struct {
 
 // invoke calls the function, unless ctx has ended. A call that has begun outlasts ctx.
 func (s *shard) invoke(ctx context.Context, f *function.Function, c function.Call) (function.Result, error) {
-	a, call := &s.activity, &runningCall{s.number, time.Now(), f}
+	a := &s.worker.activity
+	call := &runningCall{shard: s.number, began: time.Now(), function: f}
+	if err := a.begin(ctx, call); err != nil {
+		return function.Result{}, err
+	}
+	r := f.Invoke(s.job.finishing, c)
+	if r.Warning != "" {
+		_, repeated := a.warned.LoadOrStore(r.Warning, true)
+		if !repeated {
+			s.cfg.Log.Warn(r.Warning, "mapping", s.worker.id, "function", f.Name)
+		}
+	}
+	a.end(s.job.finishing, call, r)
+	return r, nil
+}
+
+// begin notes a call, unless ctx has ended.
+func (a *activity) begin(ctx context.Context, call *runningCall) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if ctx.Err() != nil { // under the lock, so that no notice lacks this call
-		return function.Result{}, ctx.Err()
+		return ctx.Err()
 	}
 	a.calls[call] = true
-	a.mu.Unlock()
-	r := f.Invoke(s.finishing, c)
-	if r.Warning != "" {
-		if _, repeated := a.warned.LoadOrStore(r.Warning, true); !repeated {
-			s.cfg.Log.Warn(r.Warning, "mapping", s.id, "function", f.Name)
-		}
-	}
+	return nil
+}
+
+// end notes the result of a call that has run with the context finishing.
+func (a *activity) end(finishing context.Context, call *runningCall, r function.Result) {
 	a.mu.Lock()
-	if s.finishing.Err() == nil { // otherwise only the connection has ended
+	defer a.mu.Unlock()
+	if finishing.Err() == nil { // otherwise only the connection has ended
 		delete(a.calls, call)
 	}
 	if r.Outcome != function.NotReached || r.Status == http.StatusTooManyRequests || r.Done > 0 {
 		a.firstMiss, a.lastMiss = time.Time{}, time.Time{}
-	} else if a.lastMiss = time.Now(); a.firstMiss.IsZero() {
+		return
+	}
+	a.lastMiss = time.Now()
+	if a.firstMiss.IsZero() {
 		a.firstMiss = call.began
 	}
-	return r, nil
 }
 
 // left returns, by shard, how long the running calls can still take.
@@ -156,7 +174,7 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 	for began, reported := time.Now(), false; ; {
 		left := s.noticed()
 		if left <= 0 && reported {
-			s.change(mend)
+			s.change(clearFailures)
 			return s.save()
 		} else if left <= 0 {
 			return nil
@@ -178,10 +196,10 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 
 // noticed returns how much longer the shard must wait.
 func (s *shard) noticed() (left time.Duration) {
-	r, work, f := s.assignment.Roster(), workOf(s.streamID, s.settings), s.cfg.Function(s.settings.Function)
+	r, work, f := s.worker.assignment.Roster(), workOf(s.worker.streamID, s.job.settings), s.cfg.Function(s.job.settings.Function)
 	for _, n := range r.Notices {
 		sameFunction := n.Work == work
-		if n.Mapping != s.id && !sameFunction {
+		if n.Mapping != s.worker.id && !sameFunction {
 			continue
 		}
 		d := n.Left[s.number]

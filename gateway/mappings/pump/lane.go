@@ -59,7 +59,8 @@ func (s *shard) restartLargeWindow(ctx context.Context, batches []batch) error {
 	for _, b := range batches {
 		left = append(left, b.entries...)
 	}
-	w.early, w.records = true, w.records-len(left)
+	w.early = true
+	w.records -= len(left)
 	if err := s.endWindow(ctx); err != nil {
 		return err
 	}
@@ -73,10 +74,10 @@ const quietMisses, quietMs = 5, 5000
 
 // attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
-	f, beganMs := s.cfg.Function(s.settings.Function), s.cfg.NowMs()
+	f, beganMs := s.cfg.Function(s.job.settings.Function), s.cfg.NowMs()
 	limits := s.limits
 	if b.final {
-		limits = s.settings
+		limits = s.job.settings
 	}
 	if n := tooOld(limits, b.entries, s.agedUntil(b, beganMs)); n > 0 {
 		if n < len(b.entries) {
@@ -84,22 +85,26 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 		}
 		return rest, nil, s.discard(ctx, batch{entries: b.entries[:n]}, "RecordAgeExceeded", max(1, b.attempts), nil)
 	}
-	if f != nil && !f.Forwards && len(b.entries) == 1 && int(b.entries[0].size) > s.maxRecords {
+	if f != nil && !f.Forwards && len(b.entries) == 1 && int(b.entries[0].size) > s.job.maxRecords {
 		return nil, nil, s.discard(ctx, b, "MaximumPayloadSizeExceeded", 1, nil)
 	}
-	answer := function.Result{Problem: "this gateway does not know the function"}
+	response := function.Result{Problem: "this gateway does not know the function"}
 	if f != nil {
-		if err := s.persist(ctx, "read the shard", func() (err error) { answer, err = s.call(ctx, f, &b); return err }); err != nil {
+		err := s.retry(ctx, "read the shard", func() (err error) {
+			response, err = s.call(ctx, f, &b)
+			return err
+		})
+		if err != nil {
 			return nil, nil, err
 		}
 	}
 	if len(b.entries) == 0 && !b.final { // they have expired
 		return nil, nil, nil
 	}
-	r := s.judge(b, &answer)
+	r := s.interpret(b, &response)
 	r.onlyFirst = f != nil && f.Forwards
-	if !r.ok && s.finishing.Err() != nil { // the function is not to blame
-		return nil, nil, s.finishing.Err()
+	if !r.ok && s.job.finishing.Err() != nil { // the function is not to blame
+		return nil, nil, s.job.finishing.Err()
 	}
 	s.finish(b.entries[:r.done], fateHandled)
 	s.change(func(c *pb.MappingCheckpoint) {
@@ -107,29 +112,29 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 			c.HandledMs = s.cfg.NowMs()
 		}
 		if r.ok {
-			mend(c)
+			clearFailures(c)
 		}
 	})
 	rest, discard := next(limits, b, r)
 	switch {
 	case discard:
-		if err := s.reportError(answer.Cause(), answer.Err()); err != nil {
+		if err := s.reportError(response.Cause(), response.Err()); err != nil {
 			return nil, nil, err
 		}
-		return nil, nil, s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &answer)
-	case r.ok, !r.reached && rest[0].misses <= quietMisses && (answer.Throttled() || s.cfg.NowMs()-beganMs < quietMs):
+		return nil, nil, s.discard(ctx, b, "RetryAttemptsExhausted", b.attempts+1, &response)
+	case r.ok, !r.reached && rest[0].misses <= quietMisses && (response.Throttled() || s.cfg.NowMs()-beganMs < quietMs):
 		return rest, nil, nil
 	}
-	return rest, &answer, nil
+	return rest, &response, nil
 }
 
-// judge reads the answer to a batch, and keeps the window's state. It sets the answer's Problem if the
-// response reports one.
-func (s *shard) judge(b batch, answer *function.Result) result {
-	if answer.Outcome != function.Answered {
-		return result{reached: answer.Outcome == function.Failed, done: answer.Done, ok: !b.final && answer.Done == len(b.entries)}
+// interpret reads the response to a batch, and keeps the window's state. It sets the response's Problem if the
+// body reports one.
+func (s *shard) interpret(b batch, response *function.Result) result {
+	if response.Outcome != function.Answered {
+		return result{reached: response.Outcome == function.Failed, done: response.Done, ok: !b.final && response.Done == len(b.entries)}
 	}
-	done, state, err := readResponse(s.settings, answer.Body, len(b.entries), func(sequence string) int {
+	done, state, err := readResponse(s.job.settings, response.Body, len(b.entries), func(sequence string) int {
 		n, _ := stream.ParseSequence(sequence)
 		i, found := slices.BinarySearchFunc(b.entries, n.SequenceNumber, func(e entry, n stream.SequenceNumber) int { return s.sequence(e).Compare(n) })
 		if !found || s.sequence(b.entries[i]).String() != sequence {
@@ -138,7 +143,8 @@ func (s *shard) judge(b batch, answer *function.Result) result {
 		return i
 	})
 	if done > 0 && s.window != nil {
-		if s.window.state = state; len(state) > maxState { // the window ends here
+		s.window.state = state
+		if len(state) > maxState { // the window ends here
 			s.window.last = b.entries[done-1]
 		}
 	}
@@ -146,35 +152,37 @@ func (s *shard) judge(b batch, answer *function.Result) result {
 		err = fmt.Errorf("the function has reported the record %s as failed", s.sequence(b.entries[done]))
 	}
 	if err != nil {
-		answer.Problem = err.Error()
+		response.Problem = err.Error()
 	}
 	return result{reached: true, ok: err == nil, done: done}
 }
 
 // call reads a batch's records, and calls the function with them. It removes the entries whose records
 // have expired meanwhile. A call that has begun may outlast ctx.
-func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (answer function.Result, _ error) {
+func (s *shard) call(ctx context.Context, f *function.Function, b *batch) (response function.Result, _ error) {
 	release, err := s.admit(ctx, f, b)
 	if err != nil {
 		return function.Result{}, err
 	}
-	defer func() { release(answer) }()
-	c := function.Call{Qualifier: s.settings.Qualifier}
+	defer func() { release(response) }()
+	c := function.Call{Qualifier: s.job.settings.Qualifier}
 	var present []entry
 	if f.Forwards {
 		present, err = s.load(ctx, b.entries, func(e entry, r stream.Record) {
-			c.Records = append(c.Records, function.Record{PartitionKey: string(r.PartitionKey), SequenceNumber: s.sequence(e).String(), Data: bytes.Clone(r.Data)})
+			record := function.Record{PartitionKey: string(r.PartitionKey), SequenceNumber: s.sequence(e).String(), Data: bytes.Clone(r.Data)}
+			c.Records = append(c.Records, record)
 		})
 	} else {
 		c.Event, present, err = s.event(ctx, *b, f.Role)
 	}
-	if err = cmp.Or(err, ctx.Err()); err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return function.Result{}, err
 	}
 	if len(present) < len(b.entries) {
 		s.finish(without(b.entries, present), fateExpired)
 	}
-	if b.entries = present; len(present) == 0 && !b.final {
+	b.entries = present
+	if len(present) == 0 && !b.final {
 		return function.Result{}, nil
 	}
 	return s.invoke(ctx, f, c)

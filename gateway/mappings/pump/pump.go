@@ -20,7 +20,7 @@ import (
 
 const (
 	// These limit the bytes of all events and of one mapping's, and the reads of all mappings and of one (E7).
-	maxEvents, maxOwnEvents = 256<<20 - maxShelved, 32 << 20
+	maxEvents, maxOwnEvents = 256<<20 - maxCached, 32 << 20
 	maxReads, maxOwnReads   = 64, 8
 )
 
@@ -42,12 +42,12 @@ type Config struct {
 
 // pump is what all mappings of a gateway share.
 type pump struct {
-	cfg     *Config
-	events  *membudget.Budget
-	shelves shelves
-	reads   chan struct{}
-	slots   sync.Map // *slots, by the function's name
-	posting sync.Map // the epochs of the notices that workers keep up, as keys
+	cfg         *Config
+	events      *membudget.Budget
+	cacheBudget cacheBudget
+	reads       chan struct{}
+	slots       sync.Map // *slots, by the function's name
+	posting     sync.Map // the epochs of the notices that workers keep up, as keys
 }
 
 // Run works on mappings until ctx ends, and then frees its assignments.

@@ -16,11 +16,12 @@ import (
 // throttledEvery is how often a long wait stores its time, so that users see the quota and no standstill.
 const throttledEvery = 10 * time.Second
 
-// pay waits until the tenant's rate has room for the bytes that a step has scanned since scannedMs.
-func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
+// awaitQuota waits until the tenant's rate has room for the bytes that a step has scanned since scannedMs.
+func (s *shard) awaitQuota(ctx context.Context, st *step, scannedMs int64) error {
 	for savedMs := scannedMs; s.cfg.ChargeRead != nil && st.unpaid > 0; {
-		charged, delay := s.cfg.ChargeRead(path.Base(s.streamARN), st.unpaid)
-		if st.unpaid -= charged; delay == 0 {
+		charged, delay := s.cfg.ChargeRead(path.Base(s.job.streamARN), st.unpaid)
+		st.unpaid -= charged
+		if delay == 0 {
 			continue
 		}
 		st.heldMs = cmp.Or(st.heldMs, scannedMs)
@@ -38,9 +39,9 @@ func (s *shard) pay(ctx context.Context, st *step, scannedMs int64) error {
 	return nil
 }
 
-// isFree reports whether a record costs nothing, because it has exceeded the age limit.
-func (s *shard) isFree(arrivalMs int64) bool {
-	return s.settings.MaxAgeS >= 0 && tooOld(s.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.cfg.NowMs()) > 0
+// isQuotaExempt reports whether a record costs nothing, because it has exceeded the age limit.
+func (s *shard) isQuotaExempt(arrivalMs int64) bool {
+	return s.job.settings.MaxAgeS >= 0 && tooOld(s.job.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.cfg.NowMs()) > 0
 }
 
 // agedUntil returns the time at which a batch's age counts. Records that have waited for the quota get one call.
@@ -49,5 +50,5 @@ func (s *shard) agedUntil(b batch, nowMs int64) int64 {
 	if b.attempts+b.misses > 0 {
 		return nowMs
 	}
-	return cmp.Or(s.ledger.step.heldMs, nowMs)
+	return cmp.Or(s.progress.step.heldMs, nowMs)
 }

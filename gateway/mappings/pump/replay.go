@@ -50,7 +50,8 @@ func (r *replay) fateOf(p place) fate {
 
 // forget drops what the cursor has passed.
 func (r *replay) forget(cursor place) {
-	if r.edges = r.edges[r.edgesBefore(cursor)/2*2:]; !cursor.before(r.reached) {
+	r.edges = r.edges[r.edgesBefore(cursor)/2*2:]
+	if !cursor.before(r.reached) {
 		r.reached, r.edges = place{}, nil
 	}
 }
@@ -62,7 +63,8 @@ func (r *replay) limits(s *pb.MappingSettings, first place) *pb.MappingSettings 
 		return s
 	}
 	s = proto.CloneOf(s)
-	if s.MaxAgeS = -1; first.before(r.reached) {
+	s.MaxAgeS = -1
+	if first.before(r.reached) {
 		s.MaxRetries = -1
 	}
 	return s
@@ -79,38 +81,41 @@ func digestOf(s *pb.MappingSettings) uint64 {
 }
 
 // store adds to a checkpoint what a successor needs besides the cursor.
-func (l *ledger) store(c *pb.MappingCheckpoint, digest uint64) {
-	if c.Replay = nil; l.cursorPart == 0 && l.replay.timely <= c.Cursor.Offset {
+func (pr *progress) store(c *pb.MappingCheckpoint, digest uint64) {
+	c.Replay = nil
+	if pr.cursorPart == 0 && pr.replay.timely <= c.Cursor.Offset {
 		return
 	}
 	c.Replay = &pb.MappingReplay{
-		Version: c.Version, Part: l.cursorPart, Fate: uint32(l.cursorFate), Timely: l.replay.timely, Digest: digest,
+		Version: c.Version, Part: pr.cursorPart, Fate: uint32(pr.cursorFate), Timely: pr.replay.timely, Digest: digest,
 	}
 	var previous uint64
-	for _, p := range append(slices.Clip(l.replay.edges), l.replay.reached) {
-		c.Replay.Places, previous = append(c.Replay.Places, p.offset-previous, uint64(p.part)), p.offset
+	for _, p := range append(slices.Clip(pr.replay.edges), pr.replay.reached) {
+		c.Replay.Places = append(c.Replay.Places, p.offset-previous, uint64(p.part))
+		previous = p.offset
 	}
 }
 
-// resume returns the ledger at a checkpoint.
-func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *ledger {
-	l := &ledger{at: place{offset: metadata.MappingPosition(j.mapping, c, sh)}}
+// resume returns the progress at a checkpoint.
+func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *progress {
+	pr := &progress{at: place{offset: metadata.MappingPosition(j.mapping, c, sh)}}
 	stored := c.Replay
 	if stored == nil || stored.Version != c.Version || c.ShardCreatedMs != sh.CreatedMs {
-		return l
+		return pr
 	}
 	// A recovery may have given the offsets from here on to new records.
 	end := metadata.RangeEnd(&pb.ChannelRange{End: max(stored.Timely, c.Cursor.GetOffset()+1), Recoveries: c.Cursor.GetRecoveries()}, sh)
 	if end <= c.Cursor.GetOffset() {
-		return l
+		return pr
 	}
 	if stored.Part > 0 {
-		l.at.part, l.begun = stored.Part, max(fateFiltered, min(fate(stored.Fate), fateDiscarded))
-		l.cursorPart, l.cursorFate = l.at.part, l.begun
+		pr.at.part, pr.begun = stored.Part, max(fateFiltered, min(fate(stored.Fate), fateDiscarded))
+		pr.cursorPart, pr.cursorFate = pr.at.part, pr.begun
 	}
-	r := &l.replay
-	if r.timely = min(stored.Timely, end); stored.Digest != j.digest {
-		return l
+	r := &pr.replay
+	r.timely = min(stored.Timely, end)
+	if stored.Digest != j.digest {
+		return pr
 	}
 	for p := stored.Places; len(p) >= 2; p = p[2:] {
 		r.reached = place{r.reached.offset + p[0], uint32(p[1])}
@@ -120,5 +125,5 @@ func (j *job) resume(c *pb.MappingCheckpoint, sh *pb.Shard) *ledger {
 		r.reached = place{offset: end}
 	}
 	r.edges = r.edges[:r.edgesBefore(r.reached)]
-	return l
+	return pr
 }

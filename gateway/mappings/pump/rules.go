@@ -88,9 +88,10 @@ func readResponse(s *pb.MappingSettings, body []byte, records int, place func(se
 	case len(body) > 0 && !json.Valid(body):
 		return 0, nil, errors.New("the function's response is not JSON")
 	}
-	_ = json.Unmarshal(body, &response) // other JSON than an object has no members
+	_ = json.Unmarshal(body, &response) // other JSON than an object has no fields
 	if s.TumblingWindowS > 0 {
-		if state = response.State; string(state) == "null" { // as Go writes an empty map
+		state = response.State
+		if string(state) == "null" { // as Go writes an empty map
 			state = []byte("{}")
 		}
 		if !bytes.HasPrefix(state, []byte("{")) {
@@ -103,7 +104,8 @@ func readResponse(s *pb.MappingSettings, body []byte, records int, place func(se
 	}
 	done = records
 	for _, f := range failures {
-		if done = min(done, place(f.ItemIdentifier)); done < 0 {
+		done = min(done, place(f.ItemIdentifier))
+		if done < 0 {
 			return 0, nil, errors.New("an itemIdentifier in batchItemFailures is no sequence number of the batch")
 		}
 	}
@@ -136,8 +138,8 @@ func (j *job) windowOf(ms int64) int64 {
 	return 0
 }
 
-// chop divides a lane's entries into batches. An entry that is too large for an event gets its own batch.
-func (j *job) chop(entries []entry) (batches []batch) {
+// splitBatches divides a lane's entries into batches. An entry that is too large for an event gets its own batch.
+func (j *job) splitBatches(entries []entry) (batches []batch) {
 	for len(entries) > 0 {
 		n, size := 1, int(entries[0].size)
 		for ; n < min(len(entries), int(j.settings.BatchSize)) && size+int(entries[n].size) <= j.maxRecords; n++ {

@@ -215,7 +215,7 @@ func TestExpiredRecordsAreCounted_E1(t *testing.T) {
 			}
 			return answer("")
 		}
-		w.run(2*shelfLife, func() { w.events = w.events[:1]; w.Expire(0, 4) })
+		w.run(2*cacheLife, func() { w.events = w.events[:1]; w.Expire(0, 4) })
 		w.after(time.Minute, func() {
 			if w.expectCalls("2 3|5 6"); w.summary().Totals.Expired != 4 {
 				t.Errorf("got %v", w.summary())

@@ -16,12 +16,12 @@ import (
 	"shardstream/stream"
 )
 
-// This file reads a shard. A step keeps only places. Each attempt gets its records from the shelf, or reads them again (E7).
+// This file reads a shard. A step keeps only places. Each attempt gets its records from the cache, or reads them again (E7).
 
 const (
 	// maxScanMs is how long a step may pass over records that no filter accepts.
 	maxScanMs = 1000
-	// maxIdle is how long a shard trusts a silent leader.
+	// maxIdle is how long a shard trusts an unresponsive leader.
 	maxIdle = time.Minute
 )
 
@@ -83,8 +83,8 @@ func (st *step) skipTo(offset uint64) {
 
 // scan waits until the step that begins at a place is due.
 func (s *shard) scan(ctx context.Context, from place) (step, error) {
-	s.shelf.dropBelow(from.offset)
-	st := step{end: from, entries: make([]entry, 0, len(s.ledger.step.entries))}
+	s.cache.dropBelow(from.offset)
+	st := step{end: from, entries: make([]entry, 0, len(s.progress.step.entries))}
 	if s.window != nil {
 		st.windowMs = s.window.startMs
 	}
@@ -92,18 +92,21 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 	for {
 		var full, behind, settled bool
 		nowMs := s.cfg.NowMs()
-		err := s.persist(ctx, "read the shard", func() error {
+		err := s.retry(ctx, "read the shard", func() error {
 			// The more records the filters drop, the more the step asks for.
-			records := max(uint64(int(s.settings.Lanes*s.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
+			records := max(uint64(int(s.job.settings.Lanes*s.job.settings.BatchSize)-len(st.entries)), st.end.offset-from.offset)
 			return s.read(ctx, st.end.offset, records, s.readAhead(), func(p shardread.Page, sh *pb.Shard) (err error) {
-				if full, err = s.add(ctx, &st, p); !full {
-					behind, settled, st.endsShard = st.end.offset < p.HighWatermark, !p.Settling, metadata.EndsAt(sh, st.end.offset)
+				full, err = s.add(ctx, &st, p)
+				if !full {
+					behind = st.end.offset < p.HighWatermark
+					settled = !p.Settling
+					st.endsShard = metadata.EndsAt(sh, st.end.offset)
 				}
 				return err
 			})
 		})
 		if err == nil {
-			err = s.pay(ctx, &st, nowMs)
+			err = s.awaitQuota(ctx, &st, nowMs)
 		}
 		if err != nil || full || st.endsShard {
 			return st, err
@@ -112,7 +115,7 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 			movedMs = nowMs
 		}
 		if dueMs == 0 && len(st.entries) > 0 {
-			dueMs = nowMs + int64(s.settings.BatchingWindowS)*1000
+			dueMs = nowMs + int64(s.job.settings.BatchingWindowS)*1000
 		}
 		untilMs := nowMs + maxIdle.Milliseconds()
 		switch {
@@ -122,13 +125,13 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 			untilMs = max(dueMs, movedMs+maxScanMs)
 		}
 		if st.windowMs > 0 && !behind {
-			closesMs := st.windowMs + int64(s.settings.TumblingWindowS)*1000 + windowGrace.Milliseconds()
+			closesMs := st.windowMs + int64(s.job.settings.TumblingWindowS)*1000 + windowGrace.Milliseconds()
 			st.endsWindow = settled && nowMs >= closesMs
 			untilMs = min(untilMs, max(closesMs, nowMs+longestSettling.Milliseconds()))
 		}
 		// An empty step ends a failure of the previous holder, if no record is left to do that.
-		mended := st.end == from && settled && !behind && s.checkpoint.Error.GetFailures() > 0
-		if st.endsWindow || mended || nowMs >= untilMs {
+		clearsFailure := st.end == from && settled && !behind && s.checkpoint.Error.GetFailures() > 0
+		if st.endsWindow || clearsFailure || nowMs >= untilMs {
 			return st, nil
 		}
 		if !behind {
@@ -137,26 +140,28 @@ func (s *shard) scan(ctx context.Context, from place) (step, error) {
 	}
 }
 
-// readAhead returns how many records the shelf is likely to have room for.
+// readAhead returns how many records the cache is likely to have room for.
 func (s *shard) readAhead() uint64 {
 	if s.recordBytes == 0 {
 		return 0
 	}
-	return uint64(s.shelf.room() / 2 / s.recordBytes)
+	return uint64(s.cache.room() / 2 / s.recordBytes)
 }
 
-// add adds a page to a step until that is full. It shelves the batches that this step or the next one needs.
+// add adds a page to a step until that is full. It caches the batches that this step or the next one needs.
 func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool, err error) {
 	var scratch []byte
 	for _, b := range p.Batches {
 		from, entries := st.end.offset, len(st.entries)
 		if !full {
-			if full, err = s.addBatch(ctx, st, b, &scratch); err != nil {
+			full, err = s.addBatch(ctx, st, b, &scratch)
+			if err != nil {
 				return false, err
 			}
 		}
-		if s.recordBytes = len(b) / b.Count(); full || len(st.entries) > entries {
-			s.shelf.keep(b, from)
+		s.recordBytes = len(b) / b.Count()
+		if full || len(st.entries) > entries {
+			s.cache.keep(b, from)
 		}
 	}
 	if !full {
@@ -167,19 +172,21 @@ func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool,
 
 func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch *[]byte) (full bool, err error) {
 	arrivalMs := b.Arrival()
-	free := s.isFree(arrivalMs)
+	exempt := s.isQuotaExempt(arrivalMs)
 	for o, record := range b.Records() {
 		if uint64(o) < st.end.offset {
 			continue
 		}
-		if st.endsWindow = st.windowMs > 0 && s.windowOf(arrivalMs) != st.windowMs; st.endsWindow {
+		st.endsWindow = st.windowMs > 0 && s.job.windowOf(arrivalMs) != st.windowMs
+		if st.endsWindow {
 			return true, nil
 		}
 		st.skipTo(uint64(o))
-		if st.end.part == 0 && !free {
+		if st.end.part == 0 && !exempt {
 			st.unpaid += len(record.PartitionKey) + len(record.Data)
 		}
-		if err := s.addRecord(ctx, st, record, arrival{arrivalMs, b.Origin(o)}, scratch); err != nil || s.isFull(st) {
+		err := s.addRecord(ctx, st, record, arrival{arrivalMs, b.Origin(o)}, scratch)
+		if err != nil || s.isFull(st) {
 			return true, err
 		}
 	}
@@ -190,15 +197,20 @@ func (s *shard) addBatch(ctx context.Context, st *step, b stream.Batch, scratch 
 func (s *shard) addRecord(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (err error) {
 	first, entries := st.end, len(st.entries)
 	var dropped fate
-	if parts := s.partsOf(record); parts == nil {
-		if dropped, err = s.addEntry(ctx, st, record, at, scratch); err != nil {
+	if parts := s.job.partsOf(record); parts == nil {
+		dropped, err = s.addEntry(ctx, st, record, at, scratch)
+		if err != nil {
 			return err
 		}
-	} else if dropped, err = s.addParts(ctx, st, parts, at, scratch); st.end.offset == first.offset {
-		return err
+	} else {
+		dropped, err = s.addParts(ctx, st, parts, at, scratch)
+		if st.end.offset == first.offset { // the step ends within the aggregate
+			return err
+		}
 	}
-	if st.end = (place{offset: first.offset + 1}); first.part == 0 && len(st.entries) == entries {
-		st.pass(dropped, 1) // otherwise the ledger counts it by its entries
+	st.end = place{offset: first.offset + 1}
+	if first.part == 0 && len(st.entries) == entries {
+		st.pass(dropped, 1) // otherwise its entries count for it
 	}
 	return err
 }
@@ -210,11 +222,13 @@ func (s *shard) addParts(ctx context.Context, st *step, all parts, at arrival, s
 		if i < st.end.part {
 			continue
 		}
-		if st.end.part = i; len(st.entries) > entries && s.isFull(st) {
+		st.end.part = i
+		if len(st.entries) > entries && s.isFull(st) {
 			return dropped, nil
 		}
 		f, err := s.addEntry(ctx, st, part, at, scratch)
-		if dropped = max(dropped, f); err != nil {
+		dropped = max(dropped, f)
+		if err != nil {
 			return dropped, err
 		}
 	}
@@ -224,7 +238,7 @@ func (s *shard) addParts(ctx context.Context, st *step, all parts, at arrival, s
 
 // addEntry adds an entry at the step's end, or returns why the filters drop its record.
 func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, at arrival, scratch *[]byte) (dropped fate, _ error) {
-	switch verdict, err := s.filters.Judge(ctx, record, scratch); {
+	switch verdict, err := s.job.filters.Judge(ctx, record, scratch); {
 	case err != nil, verdict == Differs:
 		return fateFiltered, err
 	case verdict == NotJSON:
@@ -234,16 +248,18 @@ func (s *shard) addEntry(ctx context.Context, st *step, record stream.Record, at
 	if len(record.PartitionKey) > 0 {
 		lane = xxhash.Sum64(record.PartitionKey)
 	}
-	e := entry{st.end, at, s.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.settings.Lanes))}
-	st.entries, st.fates = append(st.entries, e), append(st.fates, s.ledger.replay.fateOf(e.place))
-	st.bytes, st.windowMs = st.bytes+int(e.size), s.windowOf(at.arrivalMs)
+	e := entry{st.end, at, s.job.sizeOf(record, scratch), int32(len(st.entries)), uint8(lane % uint64(s.job.settings.Lanes))}
+	st.entries = append(st.entries, e)
+	st.fates = append(st.fates, s.progress.replay.fateOf(e.place))
+	st.bytes += int(e.size)
+	st.windowMs = s.job.windowOf(at.arrivalMs)
 	return fateWaiting, nil
 }
 
 func (s *shard) isFull(st *step) bool {
-	n, lanes := len(st.entries), int(s.settings.Lanes)
-	return n >= lanes*int(s.settings.BatchSize) || st.bytes >= lanes*s.maxRecords ||
-		n > 0 && s.ledger.replay.separates(st.entries[0].place, st.end)
+	n, lanes := len(st.entries), int(s.job.settings.Lanes)
+	return n >= lanes*int(s.job.settings.BatchSize) || st.bytes >= lanes*s.job.maxRecords ||
+		n > 0 && s.progress.replay.separates(st.entries[0].place, st.end)
 }
 
 // parts are the user's records in an aggregate, with their numbers.
@@ -292,7 +308,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 					if left[0].offset > uint64(o) {
 						continue
 					}
-					if all := s.partsOf(record); all != nil {
+					if all := s.job.partsOf(record); all != nil {
 						takeParts(all)
 					} else {
 						take(record)
@@ -316,8 +332,8 @@ func hasExpired(sh *pb.Shard) bool { return sh.State == pb.ShardState_SHARD_STAT
 // locate returns the shard's current metadata.
 func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 	m := s.cfg.Metadata.Load()
-	v := m.Stream(s.streamID)
-	if m.Cluster.GetId() != s.cluster || v == nil || v.Shard(s.number) == nil {
+	v := m.Stream(s.worker.streamID)
+	if m.Cluster.GetId() != s.job.cluster || v == nil || v.Shard(s.number) == nil {
 		return nil, nil, nil, errMoved
 	}
 	return m, v, v.Shard(s.number), nil
@@ -325,7 +341,7 @@ func (s *shard) locate() (*metadata.View, *metadata.Stream, *pb.Shard, error) {
 
 // read passes the page at an offset to use, which must not keep its bytes. It asks a broker for at least ahead records.
 func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(shardread.Page, *pb.Shard) error) error {
-	for _, slots := range []chan struct{}{s.ownReads, s.pump.reads} {
+	for _, slots := range []chan struct{}{s.job.ownReads, s.pump.reads} {
 		if err := acquire(ctx, slots); err != nil {
 			return err
 		}
@@ -341,7 +357,7 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 	case hasExpired(sh), metadata.EndsAt(sh, from):
 		return use(shardread.Page{End: max(from, sh.FinalOffset)}, sh)
 	}
-	if p, ok := s.shelf.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok {
+	if p, ok := s.cache.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok {
 		return use(p, sh)
 	}
 	var loan rpc.Loan

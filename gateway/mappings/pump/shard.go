@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/ownstore"
@@ -31,7 +29,11 @@ var errRecovered = errors.New("the shard had a recovery")
 
 // shard advances a mapping in one shard, in steps.
 type shard struct {
-	*job
+	cfg    *Config
+	pump   *pump   // shared by all mappings of the gateway
+	worker *worker // shared by the mapping's shards while the gateway holds the assignment
+	job    *job    // shared by the mapping's shards until its settings change
+
 	number  uint32
 	created int64 // for sequence numbers
 	parents []*shard
@@ -42,13 +44,13 @@ type shard struct {
 	recoveries  uint32              // of the shard when the current step began
 	window      *window             // the open tumbling window, or nil
 	limits      *pb.MappingSettings // with the limits of age and retries for the step's records
-	shelf       shelf
+	cache       readCache
 	recordBytes int // the mean of the last batch that was scanned
 
 	lock       chan struct{} // capacity 1; guards the fields below, also while they are saved
 	checkpoint *pb.MappingCheckpoint
-	ledger     *ledger // nil while the shard waits to begin
-	saved      place   // how far the ledger was at the last save
+	progress   *progress // nil while the shard waits to begin
+	saved      place     // how far the progress was at the last save
 }
 
 // route ends the calls to a shard's leader when the shard's metadata changes.
@@ -58,12 +60,19 @@ type route struct {
 	cancel context.CancelFunc
 }
 
-func newShard(ctx context.Context, j *job, sh *pb.Shard, stored *pb.MappingCheckpoint, others map[uint32]*shard) *shard {
+func (w *worker) newShard(ctx context.Context, j *job, sh *pb.Shard, others map[uint32]*shard) *shard {
 	s := &shard{
-		job: j, number: sh.Number, created: metadata.CreatedSecond(sh), done: make(chan struct{}), lock: make(chan struct{}, 1),
-		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}}, shelf: shelf{all: &j.pump.shelves},
+		cfg:        w.cfg,
+		pump:       w.pump,
+		worker:     w,
+		job:        j,
+		number:     sh.Number,
+		created:    metadata.CreatedSecond(sh),
+		done:       make(chan struct{}),
+		cache:      readCache{budget: &w.pump.cacheBudget},
+		lock:       make(chan struct{}, 1),
+		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}},
 	}
-	proto.Merge(s.checkpoint, stored)
 	for _, p := range sh.Parents {
 		if others[p] != nil { // otherwise the cluster has forgotten the parent
 			s.parents = append(s.parents, others[p])
@@ -75,18 +84,22 @@ func newShard(ctx context.Context, j *job, sh *pb.Shard, stored *pb.MappingCheck
 
 // follow notes the shard's current metadata.
 func (s *shard) follow(ctx context.Context, sh *pb.Shard) {
-	if old := s.route.Load(); old == nil || old.shard != sh {
-		next := &route{shard: sh}
-		next.ctx, next.cancel = context.WithCancel(ctx)
-		if s.route.Store(next); old != nil {
-			old.cancel()
-		}
+	old := s.route.Load()
+	if old != nil && old.shard == sh {
+		return
+	}
+	next := &route{shard: sh}
+	next.ctx, next.cancel = context.WithCancel(ctx)
+	s.route.Store(next)
+	if old != nil {
+		old.cancel()
 	}
 }
 
 // run waits for the shard's parents (E4), and then delivers its records. It returns nil at the shard's end.
 func (s *shard) run(ctx context.Context) error {
-	defer s.joinSlots()()
+	leaveSlots := s.joinSlots()
+	defer leaveSlots()
 	for _, p := range s.parents {
 		select {
 		case <-p.done:
@@ -111,12 +124,15 @@ func (s *shard) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.shelf.clear()
-	s.ledger = s.resume(s.checkpoint, sh)
-	next := s.ledger.at
-	s.recoveries, s.window, s.saved = uint32(len(sh.Recoveries)), nil, next
-	s.checkpoint.Cursor, s.checkpoint.ShardCreatedMs = &pb.ChannelCursor{Offset: next.offset, Recoveries: s.recoveries}, sh.CreatedMs
-	s.ledger.store(s.checkpoint, s.digest)
+	defer s.cache.clear()
+	s.progress = s.job.resume(s.checkpoint, sh)
+	next := s.progress.at
+	s.recoveries = uint32(len(sh.Recoveries))
+	s.window = nil
+	s.saved = next
+	s.checkpoint.Cursor = &pb.ChannelCursor{Offset: next.offset, Recoveries: s.recoveries}
+	s.checkpoint.ShardCreatedMs = sh.CreatedMs
+	s.progress.store(s.checkpoint, s.job.digest)
 	for ended := metadata.EndsAt(sh, next.offset); !ended; {
 		st, err := s.scan(ctx, next)
 		if err == nil {
@@ -128,7 +144,7 @@ func (s *shard) advance(ctx context.Context) error {
 		next, ended = st.end, st.endsShard
 	}
 	if s.checkpoint.Error.GetFailures() > 0 { // a finished shard has no step that would end the problem of a wait
-		s.change(mend)
+		s.change(clearFailures)
 		return s.save()
 	}
 	return nil
@@ -137,28 +153,29 @@ func (s *shard) advance(ctx context.Context) error {
 // step settles the records of a step, and then moves the checkpoint.
 func (s *shard) step(ctx context.Context, st step) error {
 	if len(st.entries) > 0 {
-		if s.limits = s.ledger.replay.limits(s.settings, st.entries[0].place); s.settings.TumblingWindowS > 0 {
-			s.window = s.window.with(st.entries, s.windowOf(st.entries[0].arrivalMs))
+		s.limits = s.progress.replay.limits(s.job.settings, st.entries[0].place)
+		if s.job.settings.TumblingWindowS > 0 {
+			s.window = s.window.with(st.entries, s.job.windowOf(st.entries[0].arrivalMs))
 		}
 	}
-	s.ledger.begin(st, s.window != nil)
+	s.progress.begin(st, s.window != nil)
 	if err := s.settleLanes(ctx, st); err != nil {
 		return err
 	}
-	crowded := s.ledger.replay.edgesBefore(st.end) >= maxEdges
+	crowded := s.progress.replay.edgesBefore(st.end) >= maxEdges
 	if w := s.window; w != nil && (st.endsWindow || st.endsShard || len(w.state) > maxState || crowded) {
 		w.early = !st.endsWindow && !st.endsShard
 		if err := s.endWindow(ctx); err != nil {
 			return err
 		}
 	}
-	s.change(mend) // the records that failed may have expired, or new filters may drop them
+	s.change(clearFailures) // the records that failed may have expired, or new filters may drop them
 	return s.save()
 }
 
 // settleLanes runs the lanes of a step at once.
 func (s *shard) settleLanes(ctx context.Context, st step) error {
-	lanes := make([][]entry, s.settings.Lanes)
+	lanes := make([][]entry, s.job.settings.Lanes)
 	for i := range lanes {
 		lanes[i] = make([]entry, 0, len(st.entries)/len(lanes))
 	}
@@ -168,7 +185,7 @@ func (s *shard) settleLanes(ctx context.Context, st step) error {
 		}
 	}
 	if len(lanes) == 1 {
-		return s.settle(ctx, s.chop(lanes[0]))
+		return s.settle(ctx, s.job.splitBatches(lanes[0]))
 	}
 	errs := make([]error, len(lanes))
 	ctx, stop := context.WithCancelCause(ctx)
@@ -176,7 +193,8 @@ func (s *shard) settleLanes(ctx context.Context, st step) error {
 	var running sync.WaitGroup
 	for lane, entries := range lanes {
 		running.Go(func() {
-			if errs[lane] = s.settle(ctx, s.chop(entries)); errs[lane] != nil {
+			errs[lane] = s.settle(ctx, s.job.splitBatches(entries))
+			if errs[lane] != nil {
 				stop(errs[lane])
 			}
 		})
@@ -208,29 +226,38 @@ func (s *shard) change(f func(*pb.MappingCheckpoint)) {
 // successor has no state, so it must repeat the window.
 func (s *shard) save() (err error) {
 	s.change(func(c *pb.MappingCheckpoint) {
-		if c.Version++; s.ledger != nil {
-			if s.saved = s.ledger.at; s.window == nil {
-				s.ledger.commit(c, s.cfg.NowMs())
+		c.Version++
+		if s.progress != nil {
+			s.saved = s.progress.at
+			if s.window == nil {
+				s.progress.commit(c, s.cfg.NowMs())
 			}
-			s.ledger.store(c, s.digest)
+			s.progress.store(c, s.job.digest)
 		} else if c.Replay != nil {
 			c.Replay.Version++ // it stays as valid as it was
 		}
-		for failures := 0; ; failures++ {
-			err = checkpoints.Store(s.store).Save(s.finishing, s.id, s.assignment.Epoch(), c)
-			if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it, and maybe the assignment
-				err = errors.Join(ownstore.ErrLost, s.store.Create(s.finishing))
-			}
-			if err == nil || errors.Is(err, ownstore.ErrLost) || s.finishing.Err() != nil {
-				return
-			}
-			_ = wait.For(s.finishing, retryBackoff.Pause(failures))
-			if failures == 10 {
-				s.cfg.Log.Warn("can't store a checkpoint of an event source mapping; trying again", "mapping", s.id, "error", err)
-			}
-		}
+		err = s.write(c)
 	})
 	return err
+}
+
+// write writes a checkpoint to the lease store. It retries until the assignment is lost, or the grace period has ended.
+func (s *shard) write(c *pb.MappingCheckpoint) error {
+	ctx, w := s.job.finishing, s.worker
+	for failures := 0; ; failures++ {
+		err := checkpoints.Store(w.store).Save(ctx, w.id, w.assignment.Epoch(), c)
+		if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it, and maybe the assignment
+			errCreate := w.store.Create(ctx)
+			return errors.Join(ownstore.ErrLost, errCreate)
+		}
+		if err == nil || errors.Is(err, ownstore.ErrLost) || ctx.Err() != nil {
+			return err
+		}
+		_ = wait.For(ctx, retryBackoff.Pause(failures))
+		if failures == 10 {
+			s.cfg.Log.Warn("can't store a checkpoint of an event source mapping; trying again", "mapping", w.id, "error", err)
+		}
+	}
 }
 
 // report is reportError for a problem in the gateway's own words.
@@ -238,8 +265,8 @@ func (s *shard) report(cause, problem string) error { return s.reportError(cause
 
 // reportError stores a failure, and logs the first one in a row. The stream's readers see failure, and other users see cause.
 func (s *shard) reportError(cause string, failure error) error {
-	problem := operation.StoredError(s.cfg.Metadata.Load().Stream(s.streamID), failure)
-	log := s.cfg.Log.With("mapping", s.id, "function", s.settings.Function, "shard", stream.ShardName(s.number))
+	problem := operation.StoredError(s.cfg.Metadata.Load().Stream(s.worker.streamID), failure)
+	log := s.cfg.Log.With("mapping", s.worker.id, "function", s.job.settings.Function, "shard", stream.ShardName(s.number))
 	log.Debug("the whole error of an event source mapping", "error", foreign.ForOperator(failure))
 	problem = text.Printable([]byte(problem[:min(len(problem), maxProblem)]))
 	s.change(func(c *pb.MappingCheckpoint) {
@@ -251,15 +278,15 @@ func (s *shard) reportError(cause string, failure error) error {
 	return s.save()
 }
 
-// mend ends the failures in a row.
-func mend(c *pb.MappingCheckpoint) {
+// clearFailures ends the failures in a row.
+func clearFailures(c *pb.MappingCheckpoint) {
 	if c.Error.GetFailures() > 0 {
 		c.Error = &pb.ChannelError{AtMs: c.Error.AtMs, Text: c.Error.Text, Cause: c.Error.Cause}
 	}
 }
 
-// persist calls f until it succeeds. A failure that outlasts a failover is reported.
-func (s *shard) persist(ctx context.Context, what string, f func() error) error {
+// retry calls f until it succeeds. A failure that outlasts a failover is reported.
+func (s *shard) retry(ctx context.Context, what string, f func() error) error {
 	for failures, reported := 0, false; ; failures++ {
 		route := s.route.Load()
 		err := f()
@@ -267,7 +294,7 @@ func (s *shard) persist(ctx context.Context, what string, f func() error) error 
 		case ctx.Err() != nil && err != nil:
 			return context.Cause(ctx)
 		case err == nil && reported:
-			s.change(mend)
+			s.change(clearFailures)
 			return s.save()
 		case err == nil, errors.Is(err, errRecovered), errors.Is(err, errMoved):
 			return err

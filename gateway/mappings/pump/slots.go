@@ -43,7 +43,6 @@ type slots struct {
 
 // slotUser is a mapping's part of the slots, whose lock guards it.
 type slotUser struct {
-	*slots
 	memory       *membudget.Budget // for the mapping's events
 	shards, held int
 	queue        []*turn // sorted by compareTurns
@@ -62,7 +61,8 @@ func compareTurns(a, b *turn) int {
 
 // caller is a shard's access to the slots.
 type caller struct {
-	*slotUser
+	slots     *slots
+	user      *slotUser
 	lastRound uint64
 }
 
@@ -76,13 +76,14 @@ func (s *slots) join(mapping string) (c *caller, leave func()) {
 	defer s.mu.Unlock()
 	u := s.users[mapping]
 	if u == nil {
-		u = &slotUser{slots: s, memory: membudget.New(maxOwnEvents)}
+		u = &slotUser{memory: membudget.New(maxOwnEvents)}
 		s.users[mapping] = u
 	}
 	u.shards++
-	return &caller{slotUser: u}, func() {
+	return &caller{slots: s, user: u}, func() {
 		s.update(func() {
-			if u.shards--; u.shards == 0 {
+			u.shards--
+			if u.shards == 0 {
 				delete(s.users, mapping)
 			}
 		})
@@ -95,25 +96,28 @@ func (c *caller) take(ctx context.Context, f *function.Function, b *batch) error
 	if len(b.entries) > 0 {
 		t.oldestMs = b.entries[0].arrivalMs
 	}
-	c.update(func() {
+	s, u := c.slots, c.user
+	s.update(func() {
 		if b.round == 0 {
-			c.lastRound = max(c.lastRound+1, c.round)
+			c.lastRound = max(c.lastRound+1, s.round)
 			b.round = c.lastRound
 		}
-		c.f, t.round = f, b.round
-		i, _ := slices.BinarySearchFunc(c.queue, t, func(a, b *turn) int { return cmp.Or(compareTurns(a, b), -1) })
-		c.queue, c.waiting[c.slotUser] = slices.Insert(c.queue, i, t), true
+		s.f = f
+		t.round = b.round
+		i, _ := slices.BinarySearchFunc(u.queue, t, func(a, b *turn) int { return cmp.Or(compareTurns(a, b), -1) })
+		u.queue = slices.Insert(u.queue, i, t)
+		s.waiting[u] = true
 	})
 	select {
 	case <-t.granted:
 		return nil
 	case <-ctx.Done():
 	}
-	c.update(func() {
-		if i := slices.Index(c.queue, t); i >= 0 {
-			c.dequeue(i)
+	s.update(func() {
+		if i := slices.Index(u.queue, t); i >= 0 {
+			s.dequeue(u, i)
 		} else { // the slot came just as ctx ended
-			c.hold(-1)
+			s.hold(u, -1)
 		}
 	})
 	return ctx.Err()
@@ -121,33 +125,39 @@ func (c *caller) take(ctx context.Context, f *function.Function, b *batch) error
 
 // free returns a batch's slot, and adapts the pace to the result of its call.
 func (c *caller) free(b *batch, r function.Result) {
-	c.update(func() {
-		if c.hold(-1); r.Throttled() {
+	s := c.slots
+	s.update(func() {
+		s.hold(c.user, -1)
+		if r.Throttled() {
 			// A single throttle may be chance. After many, the function may refuse just this batch.
-			if c.running == 0 && c.accepted == 0 && b.misses < quietMisses {
-				c.gap = wait.Backoff{First: missBackoff.First, Max: longestGap}.Next(c.gap)
+			if s.running == 0 && s.accepted == 0 && b.misses < quietMisses {
+				s.gap = wait.Backoff{First: missBackoff.First, Max: longestGap}.Next(s.gap)
 			}
-			c.limit, c.limitAt, c.accepted = max(1, c.running), time.Now(), 0
+			s.limit, s.limitAt = max(1, s.running), time.Now()
+			s.accepted = 0
 			return
 		}
-		if b.round = 0; r.Outcome == function.NotReached {
-			c.gap = 0 // each shard must soon show the problem
+		b.round = 0
+		if r.Outcome == function.NotReached {
+			s.gap = 0 // each shard must soon show the problem
 			return
 		}
-		if c.gap -= c.gap / 4; c.gap < time.Millisecond {
-			c.gap = 0
+		s.gap -= s.gap / 4
+		if s.gap < time.Millisecond {
+			s.gap = 0
 		}
-		if c.accepted++; c.limit > 0 && c.accepted >= regainAfter {
-			c.regain()
+		s.accepted++
+		if s.limit > 0 && s.accepted >= regainAfter {
+			s.regain()
 		}
 	})
 }
 
 // isCalling reports whether the mapping holds a slot.
-func (u *slotUser) isCalling() bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.held > 0
+func (c *caller) isCalling() bool {
+	c.slots.mu.Lock()
+	defer c.slots.mu.Unlock()
+	return c.user.held > 0
 }
 
 func (s *slots) isThrottled() bool {
@@ -156,16 +166,21 @@ func (s *slots) isThrottled() bool {
 	return s.limit > 0
 }
 
-func (u *slotUser) hold(n int) { u.held, u.running = u.held+n, u.running+n }
+func (s *slots) hold(u *slotUser, n int) {
+	u.held += n
+	s.running += n
+}
 
-func (u *slotUser) dequeue(i int) {
-	if u.queue = slices.Delete(u.queue, i, i+1); len(u.queue) == 0 {
-		delete(u.waiting, u)
+func (s *slots) dequeue(u *slotUser, i int) {
+	u.queue = slices.Delete(u.queue, i, i+1)
+	if len(u.queue) == 0 {
+		delete(s.waiting, u)
 	}
 }
 
 func (s *slots) regain() {
-	if s.limit, s.limitAt = s.limit+1, time.Now(); s.limit >= s.f.Slots() {
+	s.limit, s.limitAt = s.limit+1, time.Now()
+	if s.limit >= s.f.Slots() {
 		s.limit = 0
 	}
 }
@@ -174,7 +189,8 @@ func (s *slots) regain() {
 func (s *slots) update(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if change(); s.timer != nil {
+	change()
+	if s.timer != nil {
 		s.timer.Stop()
 		s.timer = nil
 	}
@@ -192,8 +208,8 @@ func (s *slots) update(change func()) {
 		default:
 			s.round, s.startAt = max(s.round, u.queue[0].round), now
 			close(u.queue[0].granted)
-			u.dequeue(0)
-			u.hold(1)
+			s.dequeue(u, 0)
+			s.hold(u, 1)
 		}
 	}
 }

@@ -112,7 +112,8 @@ func (w *worker) deleted() bool {
 func (w *worker) awaitResume(ctx context.Context, seen *metadata.View) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(w.whenIdle(), cancel)()
+	stopWatching := context.AfterFunc(w.whenIdle(), cancel)
+	defer stopWatching()
 	_, err := w.cfg.Metadata.Await(ctx, func(m *metadata.View) bool { return m.Stream(w.streamID) != seen.Stream(w.streamID) })
 	return err == nil
 }
@@ -136,7 +137,7 @@ func workOf(streamID uint64, s *pb.MappingSettings) string {
 
 // deliver runs the shards until ctx ends or the mapping's settings change. It tells them to stop, but does not wait.
 func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *metadata.Stream, mapping *pb.Mapping) error {
-	j, err := newJob(w, m, v, mapping)
+	j, err := newJob(w.cfg, m, v, mapping)
 	if err != nil {
 		return err
 	}
@@ -144,7 +145,8 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 	if err != nil {
 		return err
 	}
-	j.finishing, w.work = finishing, workOf(v.Id, j.settings)
+	j.finishing = finishing
+	w.work = workOf(v.Id, j.settings)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	shards := make(map[uint32]*shard)
@@ -156,16 +158,18 @@ func (w *worker) deliver(ctx, finishing context.Context, m *metadata.View, v *me
 			case s != nil:
 				s.follow(ctx, sh)
 			case sh.State != pb.ShardState_SHARD_STATE_CREATING:
-				s = newShard(ctx, j, sh, nil, shards)
+				s = w.newShard(ctx, j, sh, shards)
 				shards[sh.Number] = s
 				w.launch(ctx, s, stored[w.id][sh.Number])
 			}
 		}
-		if m, err = w.cfg.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v }); err != nil {
+		m, err = w.cfg.Metadata.Await(ctx, func(now *metadata.View) bool { return now.Stream(v.Id) != v })
+		if err != nil {
 			return err
 		}
 		var now *pb.Mapping
-		if v, now = w.find(m); !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
+		v, now = w.find(m)
+		if !proto.Equal(now.GetSettings(), j.settings) || m.Cluster.GetId() != j.cluster {
 			return nil
 		}
 	}
@@ -200,7 +204,8 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 			<-previous
 			stored, err = s.reload(ctx)
 		}
-		if proto.Merge(s.checkpoint, stored); err == nil {
+		proto.Merge(s.checkpoint, stored)
+		if err == nil {
 			err = s.awaitNotices(ctx)
 		}
 		if err == nil {
@@ -215,9 +220,13 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 
 // reload returns the shard's stored checkpoint, or nil. It fails only if ctx ends.
 func (s *shard) reload(ctx context.Context) (*pb.MappingCheckpoint, error) {
-	for failures := 0; ctx.Err() == nil && acquire(ctx, s.ownReads) == nil; failures++ {
-		c, err := checkpoints.Store(s.store).LoadShard(ctx, s.id, s.number)
-		if <-s.ownReads; err == nil {
+	for failures := 0; ctx.Err() == nil; failures++ {
+		if err := acquire(ctx, s.job.ownReads); err != nil {
+			return nil, err
+		}
+		c, err := checkpoints.Store(s.worker.store).LoadShard(ctx, s.worker.id, s.number)
+		<-s.job.ownReads
+		if err == nil {
 			return c, nil
 		}
 		_ = wait.For(ctx, retryBackoff.Pause(failures))

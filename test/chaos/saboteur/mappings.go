@@ -11,7 +11,7 @@ func ofMappings() []Saboteur {
 		one("mapping-error-passes", "mapping-update", "a runtime's error is a failure also without its header (E1)",
 			mutants.Edit{"gateway/mappings/function/protocols.go", "!a.followsInvoke() && a.hasRuntimeError()", "false"}),
 		one("mapping-half-window", "mapping-update", "a checkpoint stays at the start of an open window (E1)",
-			mutants.Edit{pump + "shard.go", "; s.window == nil {", "; true {"}),
+			mutants.Edit{pump + "shard.go", "if s.window == nil {", "if true {"}),
 		one("mapping-child-first", "mapping-reshard", "a shard waits for its parents (E4)",
 			mutants.Edit{pump + "shard.go", "range s.parents {", "range s.parents[:0] {"}),
 		one("mapping-update-overlaps", "mapping-update", "new settings wait for a shard's running call (E9)",

@@ -35,8 +35,8 @@ const (
 // tally counts stored records by their fate.
 type tally [fateDiscarded + 1]uint64
 
-// ledger follows a shard's records from the cursor to the first unfinished one.
-type ledger struct {
+// progress follows a shard's records from the cursor to the first unfinished one.
+type progress struct {
 	at     place // of the first unfinished record
 	begun  fate  // of the parts before it in its aggregate
 	sums   tally // from the cursor to at
@@ -51,82 +51,89 @@ type ledger struct {
 }
 
 // begin replaces a finished step.
-func (l *ledger) begin(st step, inWindow bool) {
-	if l.step, l.next = st, 0; st.restExpired {
-		l.begun = max(l.begun, fateExpired)
+func (pr *progress) begin(st step, inWindow bool) {
+	pr.step, pr.next = st, 0
+	if st.restExpired {
+		pr.begun = max(pr.begun, fateExpired)
 	}
-	l.advance(inWindow)
+	pr.advance(inWindow)
 }
 
 // advance passes the records that are finished.
-func (l *ledger) advance(inWindow bool) {
-	for st := &l.step; ; l.next++ {
-		if len(st.passed) > 0 && st.passed[0].before == l.next {
+func (pr *progress) advance(inWindow bool) {
+	for st := &pr.step; ; pr.next++ {
+		if len(st.passed) > 0 && st.passed[0].before == pr.next {
 			for f, n := range st.passed[0].tally {
-				l.sums[f] += n
+				pr.sums[f] += n
 			}
 			st.passed = st.passed[1:]
 		}
 		to, f := st.end, fateWaiting
-		if l.next < len(st.entries) {
-			to, f = st.entries[l.next].place, st.fates[l.next]
+		if pr.next < len(st.entries) {
+			to, f = st.entries[pr.next].place, st.fates[pr.next]
 		}
-		if to.offset > l.at.offset && l.begun != fateWaiting {
-			l.sums[l.begun]++
-			l.begun = fateWaiting
+		if to.offset > pr.at.offset && pr.begun != fateWaiting {
+			pr.sums[pr.begun]++
+			pr.begun = fateWaiting
 		}
-		if l.begun == fateWaiting { // no step can end before an aggregate's first entry, so no replay may
+		// If the filters have dropped the first parts of an aggregate, its first entry has a part above 0. Stop at part 0
+		// nevertheless. A successor ends a step where the replay ends, and it can't do that before an aggregate's first entry.
+		if pr.begun == fateWaiting {
 			to.part = 0
 		}
-		if l.at = to; inWindow {
-			l.replay.note(to, f)
+		pr.at = to
+		if inWindow {
+			pr.replay.note(to, f)
 		}
 		if f == fateWaiting {
 			return
 		}
-		l.begun = max(l.begun, f)
+		pr.begun = max(pr.begun, f)
 	}
 }
 
 // loseWindow counts the open window's records as discarded, because their result has reached nobody.
-func (l *ledger) loseWindow() {
-	l.sums[fateDiscarded] += l.sums[fateHandled]
-	if l.sums[fateHandled] = 0; l.begun == fateHandled {
-		l.begun = fateDiscarded
+func (pr *progress) loseWindow() {
+	pr.sums[fateDiscarded] += pr.sums[fateHandled]
+	pr.sums[fateHandled] = 0
+	if pr.begun == fateHandled {
+		pr.begun = fateDiscarded
 	}
 }
 
 // commit moves the cursor to the first unfinished record, and adds the records that it passes to the totals.
-func (l *ledger) commit(c *pb.MappingCheckpoint, nowMs int64) {
-	c.Cursor = &pb.ChannelCursor{Offset: l.at.offset, Recoveries: c.Cursor.Recoveries}
+func (pr *progress) commit(c *pb.MappingCheckpoint, nowMs int64) {
+	c.Cursor = &pb.ChannelCursor{Offset: pr.at.offset, Recoveries: c.Cursor.Recoveries}
 	add := func(total *uint64, grewMs *int64, n uint64) {
 		if n > 0 {
 			*total, *grewMs = *total+n, nowMs
 		}
 	}
-	add(&c.Totals.Filtered, &c.FilteredMs, l.sums[fateFiltered]+l.sums[fateNotJSON])
-	add(&c.Totals.Expired, &c.ExpiredMs, l.sums[fateExpired])
-	c.Totals.NotJson += l.sums[fateNotJSON]
-	c.Totals.Handled += l.sums[fateHandled] // these two have the times of their calls
-	c.Totals.Discarded += l.sums[fateDiscarded]
-	l.sums, l.cursorPart, l.cursorFate = tally{}, l.at.part, l.begun
-	l.replay.forget(l.at)
+	add(&c.Totals.Filtered, &c.FilteredMs, pr.sums[fateFiltered]+pr.sums[fateNotJSON])
+	add(&c.Totals.Expired, &c.ExpiredMs, pr.sums[fateExpired])
+	c.Totals.NotJson += pr.sums[fateNotJSON]
+	c.Totals.Handled += pr.sums[fateHandled] // these two have the times of their calls
+	c.Totals.Discarded += pr.sums[fateDiscarded]
+	pr.sums = tally{}
+	pr.cursorPart, pr.cursorFate = pr.at.part, pr.begun
+	pr.replay.forget(pr.at)
 }
 
 // finish notes the fate of some entries of the step.
 func (s *shard) finish(entries []entry, f fate) {
 	s.change(func(*pb.MappingCheckpoint) {
 		for _, e := range entries {
-			s.ledger.step.fates[e.index] = f
+			s.progress.step.fates[e.index] = f
 		}
-		s.ledger.advance(s.window != nil)
+		s.progress.advance(s.window != nil)
 	})
 }
 
 // saveProgress saves the checkpoint if more records are finished than the stored one says.
 func (s *shard) saveProgress() error {
 	moved := false
-	if s.change(func(*pb.MappingCheckpoint) { moved = s.ledger.at != s.saved }); !moved {
+	s.change(func(*pb.MappingCheckpoint) { moved = s.progress.at != s.saved })
+	if !moved {
 		return nil
 	}
 	return s.save()

@@ -47,7 +47,7 @@ func TestBacklogIsReadAtMostFourTimes(t *testing.T) {
 	}
 }
 
-func TestShelvesShareTheirBudgetAndFreeIt_E7(t *testing.T) {
+func TestReadCachesShareTheirBudgetAndFreeIt_E7(t *testing.T) {
 	b := stream.NewBatch(nil, stream.ShardID{}, [16]byte{}, [16]byte{}, 0)
 	for i := range 500 {
 		b = b.AppendRecord(stream.Record{Data: fmt.Appendf(nil, "%-1000d", i)})
@@ -55,14 +55,14 @@ func TestShelvesShareTheirBudgetAndFreeIt_E7(t *testing.T) {
 	stream.FinishBatch(b, 500)
 	b.Stamp(1, 0, 1000)
 	synctest.Test(t, func(t *testing.T) {
-		var all shelves
-		shards := make([]shelf, 200)
+		var all cacheBudget
+		shards := make([]readCache, 200)
 		for i := range 2 * len(shards) {
 			s := &shards[i%len(shards)]
-			s.all = &all
+			s.budget = &all
 			s.dropBelow(500)
-			if s.keep(b, 7); all.bytes > maxShelved {
-				t.Fatalf("the shelves have %d bytes", all.bytes)
+			if s.keep(b, 7); all.bytes > maxCached {
+				t.Fatalf("the caches have %d bytes", all.bytes)
 			}
 		}
 		for i := range shards {
@@ -72,9 +72,9 @@ func TestShelvesShareTheirBudgetAndFreeIt_E7(t *testing.T) {
 			}
 		}
 		if _, ok := shards[0].page(7, 1, 1001); ok {
-			t.Error("a shelf serves records after their retention")
+			t.Error("a cache serves records after their retention")
 		}
-		time.Sleep(shelfLife)
+		time.Sleep(cacheLife)
 		if synctest.Wait(); all.bytes != 0 || all.busy != 0 {
 			t.Errorf("%d shards that stand still keep %d bytes", all.busy, all.bytes)
 		}

@@ -54,8 +54,8 @@ type Config struct {
 
 // copier is what all mirrors of a gateway share.
 type copier struct {
-	Config
-	answers *membudget.Budget // of the sources, until their records are stored (M8)
+	cfg       *Config
+	responses *membudget.Budget // of the sources, until their records are stored (M8)
 
 	mu         sync.Mutex
 	startError string // the last one in the log, until a mirror starts
@@ -64,7 +64,7 @@ type copier struct {
 // Run works on mirrors until ctx ends, and then frees its assignments. An assignment only avoids duplicate work, so
 // the copy of records continues while the lease store is down.
 func Run(ctx context.Context, cfg Config) {
-	c := &copier{Config: cfg, answers: membudget.New(source.MaxAnswer)}
+	c := &copier{cfg: &cfg, responses: membudget.New(source.MaxAnswer)}
 	assign.Run(ctx, assign.Config{
 		Name:          cfg.Name,
 		Kind:          assign.Kind{Key: "mirror", Singular: "a mirror", Plural: "mirrors"},
@@ -90,7 +90,7 @@ func (c *copier) tasks(view *metadata.View) []assign.Task {
 		if !isRunning(v) {
 			continue
 		}
-		_, err := c.Source(v.Mirror)
+		_, err := c.cfg.Source(v.Mirror)
 		tasks = append(tasks, assign.Task{
 			ID:         v.Mirror.Id,
 			Name:       v.Name,
@@ -109,7 +109,7 @@ func (c *copier) noteStart(err error) {
 		c.startError = ""
 	} else if err.Error() != c.startError && !errors.Is(err, context.Canceled) {
 		c.startError = err.Error()
-		c.Log.Warn("cannot renew the assignments of mirrors", "error", err)
+		c.cfg.Log.Warn("cannot renew the assignments of mirrors", "error", err)
 	}
 }
 
@@ -124,12 +124,12 @@ type worker struct {
 func (w *worker) Run(ctx context.Context) {
 	defer w.assignment.Release()
 	c, task := w.copier, w.assignment.Task
-	saved, err := mirrorstate.Store(c.Store).Mirrors(ctx) // after the take, so the previous owner can save no more
+	saved, err := mirrorstate.Store(c.cfg.Store).Mirrors(ctx) // after the take, so the previous owner can save no more
 	if ctx.Err() != nil {
 		return
 	}
 	c.noteStart(err)
-	v := c.Metadata.Load().StreamByName(task.Name)
+	v := c.cfg.Metadata.Load().StreamByName(task.Name)
 	if err != nil || !isRunning(v) || v.Mirror.Id != task.ID {
 		return
 	}

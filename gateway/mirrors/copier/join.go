@@ -36,16 +36,17 @@ type reader struct {
 // owedMs returns the arrival time from which the shard may lack records. A mirror owes none that were gone at its creation.
 func (s *shard) owedMs() int64 {
 	if s.end == 0 && s.isFirst {
-		return max(s.throughMs, s.stored.CreatedMs)
+		return max(s.throughMs, s.mirror.stored.CreatedMs)
 	}
 	return max(s.throughMs, s.created*1000)
 }
 
-// doubt notes whether the source may have dropped or replaced records at the iterator, and reports that.
-func (s *shard) doubt() bool {
-	nowMs := s.NowMs()
-	s.doubted = s.doubted || s.joined && (nowMs-s.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs)
-	return s.doubted
+// updateDoubt notes whether the source may have dropped or replaced records at the iterator.
+func (s *shard) updateDoubt() {
+	nowMs := s.cfg.NowMs()
+	if s.reader.joined && (nowMs-s.reader.polledMs > trustMs || s.owedMs() < nowMs-safeAgeMs) {
+		s.reader.doubted = true
+	}
 }
 
 // doubtedPage is what remains of a page that was dropped.
@@ -58,7 +59,8 @@ type doubtedPage struct {
 // found the last copied record, so that page had not moved. Without this rule, a slow source could stop the copy.
 func (s *shard) confirm(page source.Page, beganMs int64) *doubtedPage {
 	previous := s.dropped
-	if s.dropped = (&doubtedPage{beganMs: beganMs}); len(page.Records) > 0 {
+	s.dropped = &doubtedPage{beganMs: beganMs}
+	if len(page.Records) > 0 {
 		s.dropped.first = page.Records[0].Number
 	}
 	if previous != nil && previous.first == s.dropped.first {
@@ -67,59 +69,108 @@ func (s *shard) confirm(page source.Page, beganMs int64) *doubtedPage {
 	return nil
 }
 
+// overlap is the result of comparing an iterator's first page with the log's end.
+type overlap struct {
+	records           []source.Record // those after the log's end
+	mayLack           bool            // records between the log's end and those may have expired at the source
+	retentionWasLower bool            // so the source's present retention can't rule out a gap
+	needsOldest       bool            // only an iterator at the source's oldest record can decide
+}
+
 // join checks the first page of an iterator that has records or reaches the end. It returns the records to store.
 // It drops the iterator if only a new one can decide.
 func (s *shard) join(ctx context.Context, page source.Page) ([]source.Record, error) {
-	records, nowMs, name := page.Records, s.NowMs(), stream.ShardName(s.number)
-	view := s.Metadata.Load()
-	v := view.Stream(s.id)
+	nowMs := s.cfg.NowMs()
+	view := s.cfg.Metadata.Load()
+	v := view.Stream(s.mirror.id)
 	if v == nil {
 		return nil, context.Canceled
 	}
 	expiredMs := metadata.ExpiredBefore(view.Cluster, v.Stream, nowMs)
-	mayLack, wasLower := s.owedMs() < nowMs-safeAgeMs, false
-	switch {
-	case s.last == nil && s.end == 0:
-		mayLack = mayLack && (len(records) == 0 || records[0].Number.Counter > 1 || records[0].Number.Created != s.created)
-	case s.last == nil:
-		// The last record has expired here, so only its age is known. The source can still have it.
-		for len(records) > 0 && records[0].ArrivalMs <= expiredMs+clockSlackMs {
-			records = records[1:]
-		}
-	case len(records) > 0 && !s.last.precedes(records[0].Number):
-		r := records[0]
-		if there := copyOf(s.last.Origin, r.Key, r.Data); r.Number != s.last.Sequence(s.number, s.created) || *there != *s.last {
-			return nil, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
-		}
-		records, mayLack = records[1:], false
-	case s.isLastTrimmed(page.Trim):
-		mayLack = false // countTrimmed decides
-	case s.last.ArrivalMs >= nowMs-safeAgeMs:
-		return nil, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
-	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
-	case s.missed != s.last:
-		// The retention may have been lower once. But records expire in order, so the source must have no earlier one.
-		s.missed, s.reader = s.last, reader{}
+	o, err := s.findOverlap(page, nowMs, expiredMs)
+	if err != nil {
+		return nil, err
+	}
+	if o.needsOldest {
+		s.missed = s.last
+		s.reader = reader{}
 		return nil, nil
-	default:
-		wasLower = true
 	}
-	if s.last != nil && len(records) > 0 && records[0].Number.Created == s.last.Created && records[0].Number.Counter == s.last.Counter+1 {
-		mayLack = false
+	hasGap, err := s.hasGap(ctx, o, nowMs, expiredMs)
+	if err != nil {
+		return nil, err
 	}
-	if mayLack && !wasLower {
-		if s.awaitSurvey(ctx, func() bool { return s.surveyed.describedMs >= nowMs }) != nil {
-			return nil, errors.New("cannot read the source's retention")
-		}
-		mayLack = s.owedMs() < s.horizonMs(expiredMs)
-	}
-	if mayLack {
-		if err := s.countGap(ctx, s.gapBefore(records, nowMs)); err != nil {
+	if hasGap {
+		if err := s.mirror.countGap(ctx, s.gapBefore(o.records, nowMs)); err != nil {
 			return nil, err
 		}
 	}
-	s.joined = s.last != nil || len(records) > 0 || len(page.Records) == 0 || page.Next == "" // after only old records, more can follow
-	return records, nil
+	// After a page with only records that have expired here, more such records can follow.
+	s.reader.joined = s.last != nil || len(o.records) > 0 || len(page.Records) == 0 || page.Next == ""
+	return o.records, nil
+}
+
+// findOverlap compares a first page with the log's end. It changes nothing, and its only errors are contradictions.
+// Records that arrived before expiredMs have expired here.
+func (s *shard) findOverlap(page source.Page, nowMs, expiredMs int64) (overlap, error) {
+	records, name := page.Records, stream.ShardName(s.number)
+	o := overlap{records: records, mayLack: s.owedMs() < nowMs-safeAgeMs}
+	switch {
+	case s.last == nil && s.end == 0:
+		o.mayLack = o.mayLack && !s.beginsShard(records)
+	case s.last == nil:
+		// The last record has expired here, so only its age is known. The source can still have it.
+		for len(o.records) > 0 && o.records[0].ArrivalMs <= expiredMs+clockSlackMs {
+			o.records = o.records[1:]
+		}
+	case len(records) > 0 && !s.last.precedes(records[0].Number):
+		if !s.isLast(records[0]) {
+			return o, contradiction("the source has other records in place of the last copied one of " + name + ": it was recovered or restored")
+		}
+		o.records = records[1:]
+		o.mayLack = false
+	case s.isLastTrimmed(page.Trim):
+		o.mayLack = false // countTrimmed decides
+	case s.last.ArrivalMs >= nowMs-safeAgeMs:
+		return o, contradiction("the source no longer has the last copied record of " + name + ", which can't have expired: it was recovered or restored")
+	case s.last.ArrivalMs < s.horizonMs(expiredMs): // it has expired
+	case s.missed != s.last:
+		// The retention may have been lower once. But records expire in order, so the source must have no earlier one.
+		o.needsOldest = true
+	default:
+		o.retentionWasLower = true
+	}
+	return o, nil
+}
+
+// beginsShard reports whether the first record's number shows that the shard has had no earlier one.
+func (s *shard) beginsShard(records []source.Record) bool {
+	return len(records) > 0 && records[0].Number.Counter <= 1 && records[0].Number.Created == s.created
+}
+
+// isLast reports whether a record has the number, the key and the data of the last copied record.
+func (s *shard) isLast(r source.Record) bool {
+	return r.Number == s.last.Sequence(s.number, s.created) && *copyOf(s.last.Origin, r.Key, r.Data) == *s.last
+}
+
+// followsLast reports whether the first record has the counter after that of the last copied record.
+func (s *shard) followsLast(records []source.Record) bool {
+	return s.last != nil && len(records) > 0 && records[0].Number.Created == s.last.Created && records[0].Number.Counter == s.last.Counter+1
+}
+
+// hasGap reports whether records may have expired at the source before their copy. It may wait for a survey, because
+// only a new description has the source's present retention.
+func (s *shard) hasGap(ctx context.Context, o overlap, nowMs, expiredMs int64) (bool, error) {
+	if !o.mayLack || s.followsLast(o.records) {
+		return false, nil
+	}
+	if o.retentionWasLower {
+		return true, nil
+	}
+	if err := s.awaitSurvey(ctx, func() bool { return s.mirror.surveyed.describedMs >= nowMs }); err != nil {
+		return false, errors.New("cannot read the source's retention")
+	}
+	return s.owedMs() < s.horizonMs(expiredMs), nil
 }
 
 // gapBefore returns the gap between the log's end and some records.
@@ -134,24 +185,24 @@ func (s *shard) gapBefore(records []source.Record, nowMs int64) *pb.MirrorGap {
 // horizonMs returns the arrival time below which the source may have let records expire. The mirror's own horizon
 // counts too, because that stays in place when the source raises its retention.
 func (s *shard) horizonMs(expiredMs int64) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return max(s.NowMs()-s.surveyed.retentionMs, expiredMs) + 2*clockSlackMs
+	s.mirror.mu.Lock()
+	defer s.mirror.mu.Unlock()
+	return max(s.cfg.NowMs()-s.mirror.surveyed.retentionMs, expiredMs) + 2*clockSlackMs
 }
 
 // awaitSurvey asks for a survey, and waits until ok returns true under the mirror's lock.
 func (s *shard) awaitSurvey(ctx context.Context, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, longestPause) // the caller holds a page
 	defer cancel()
-	wait.Wake(s.urge)
-	return s.await(ctx, ok)
+	wait.Wake(s.mirror.surveyNow)
+	return s.mirror.await(ctx, ok)
 }
 
 // position returns where a new iterator begins.
 func (s *shard) position() source.Position {
 	switch {
-	case s.end == 0 && s.stored.FromMs > s.created*1000:
-		return source.Position{FromMs: s.stored.FromMs}
+	case s.end == 0 && s.mirror.stored.FromMs > s.created*1000:
+		return source.Position{FromMs: s.mirror.stored.FromMs}
 	case s.missed == s.last:
 		return source.Position{}
 	}

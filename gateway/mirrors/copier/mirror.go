@@ -30,15 +30,16 @@ const (
 
 // mirror is the work on one mirror under one assignment.
 type mirror struct {
-	*copier
+	cfg    *Config
+	copier *copier
 	id     uint64     // of the stream
 	stored *pb.Mirror // as it was at the start
 	epoch  string
 	log    *slog.Logger
 
-	calls  chan struct{} // has a value for each shard that polls
-	urge   chan struct{} // asks for an early survey
-	saving chan struct{} // has a value during a save, which keeps an older status from overwriting a newer one
+	calls     chan struct{} // has a value for each shard that polls
+	surveyNow chan struct{} // asks for an early survey
+	saving    chan struct{} // has a value during a save, which keeps an older status from overwriting a newer one
 
 	mu       sync.Mutex
 	status   *pb.MirrorStatus
@@ -50,11 +51,21 @@ type mirror struct {
 
 func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStatus) *mirror {
 	m := &mirror{
-		copier: c, id: v.Id, stored: v.Mirror, epoch: epoch, log: c.Log.With("mirror", v.Name),
-		calls: make(chan struct{}, maxCalls), urge: make(chan struct{}, 1), saving: make(chan struct{}, 1),
-		status: &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)}, shards: make(map[uint32]*shard), failures: make(map[*attempts]failure),
+		cfg:       c.cfg,
+		copier:    c,
+		id:        v.Id,
+		stored:    v.Mirror,
+		epoch:     epoch,
+		log:       c.cfg.Log.With("mirror", v.Name),
+		calls:     make(chan struct{}, maxCalls),
+		surveyNow: make(chan struct{}, 1),
+		saving:    make(chan struct{}, 1),
+		status:    &pb.MirrorStatus{Tables: make(map[string]*pb.MirrorTable)},
+		shards:    make(map[uint32]*shard),
+		failures:  make(map[*attempts]failure),
 	}
-	if proto.Merge(m.status, saved); m.isAhead() {
+	proto.Merge(m.status, saved)
+	if m.isAhead() {
 		m.status = &pb.MirrorStatus{Gaps: saved.Gaps, LastGaps: m.status.LastGaps, Error: m.status.Error, Tables: make(map[string]*pb.MirrorTable)}
 	}
 	return m
@@ -72,7 +83,7 @@ func (m *mirror) run(ctx context.Context) {
 	}
 	var seen *metadata.Stream
 	for {
-		view, err := m.Metadata.Await(ctx, func(view *metadata.View) bool { return view.Stream(m.id) != nil && view.Stream(m.id) != seen })
+		view, err := m.cfg.Metadata.Await(ctx, func(view *metadata.View) bool { return view.Stream(m.id) != nil && view.Stream(m.id) != seen })
 		if err != nil {
 			return
 		}
@@ -88,7 +99,8 @@ func (m *mirror) run(ctx context.Context) {
 			if isCopied(sh) && m.shards[sh.Number] == nil {
 				s := m.newShardLocked(seen, sh)
 				ctx, stop := context.WithCancel(ctx)
-				s.stop, m.shards[sh.Number] = stop, s
+				s.stop = stop
+				m.shards[sh.Number] = s
 				workers.Go(func() { s.run(ctx) })
 			}
 		}
@@ -103,7 +115,7 @@ func isCopied(sh *pb.Shard) bool {
 
 // propose commits a command. A refusal is an error.
 func (m *mirror) propose(ctx context.Context, c *pb.Command) error {
-	r, err := m.Propose(ctx, c)
+	r, err := m.cfg.Propose(ctx, c)
 	if err == nil && r.Error != pb.ErrorKind_ERROR_KIND_NONE {
 		err = errors.New(r.Detail)
 	}
@@ -123,7 +135,7 @@ type failure struct {
 
 // attempts is one goroutine's series of attempts. It makes their errors visible, and paces them.
 type attempts struct {
-	*mirror
+	mirror         *mirror
 	pause          time.Duration // 0 after a success
 	sinceMs        int64
 	contradictedMs int64 // the first contradiction since the last success
@@ -134,10 +146,12 @@ func (a *attempts) succeed() {
 		return
 	}
 	a.pause, a.contradictedMs = 0, 0
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if delete(a.failures, a); len(a.failures) == 0 {
-		a.logged = ""
+	m := a.mirror
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.failures, a)
+	if len(m.failures) == 0 {
+		m.logged = ""
 	}
 }
 
@@ -149,30 +163,48 @@ func (a *attempts) fail(ctx context.Context, err error, beganMs int64) time.Dura
 	if a.pause == 0 {
 		a.sinceMs = beganMs
 	}
-	f := failure{err.Error(), a.sinceMs, a.sinceMs + errorGraceMs}
+	f := failure{text: err.Error(), sinceMs: a.sinceMs, showMs: a.sinceMs + errorGraceMs}
 	a.pause = wait.Backoff{First: firstPause, Max: longestPause}.Next(a.pause)
 	if source.IsThrottle(err) {
-		a.pause, f.showMs = max(a.pause, throttlePause), a.sinceMs+throttleGraceMs
+		a.pause = max(a.pause, throttlePause)
+		f.showMs = a.sinceMs + throttleGraceMs
 	}
-	a.mu.Lock()
-	a.failures[a] = f
-	isNew := a.shownLocked().GetText() == f.text && a.logged != f.text // one line stands for all shards
-	if isNew {
-		a.logged = f.text
-	}
-	a.mu.Unlock()
-	if isNew {
-		a.log.Warn("a mirror fails, and will try again", "error", foreign.ForOperator(source.Detail(err)))
-	}
-	if why, ok := errors.AsType[contradiction](err); ok && a.contradictedMs == 0 {
-		a.contradictedMs = a.NowMs()
-	} else if ok && beganMs >= a.contradictedMs+confirmMs {
-		err := a.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: a.id, Broken: string(why)}}})
-		if err == nil {
-			a.log.Error("a mirror has stopped for good", "reason", string(why))
-		}
+	a.publish(f, err)
+	if why, ok := errors.AsType[contradiction](err); ok {
+		a.noteContradiction(ctx, why, beganMs)
 	}
 	return a.pause + rand.N(a.pause/8)
+}
+
+// publish makes a failure available to the status, and logs it if the status now shows a new error.
+func (a *attempts) publish(f failure, err error) {
+	m := a.mirror
+	m.mu.Lock()
+	m.failures[a] = f
+	isNew := m.shownLocked().GetText() == f.text && m.logged != f.text // one line stands for all shards
+	if isNew {
+		m.logged = f.text
+	}
+	m.mu.Unlock()
+	if isNew {
+		m.log.Warn("a mirror fails, and will try again", "error", foreign.ForOperator(source.Detail(err)))
+	}
+}
+
+// noteContradiction breaks the mirror if the attempts have found contradictions for confirmMs.
+func (a *attempts) noteContradiction(ctx context.Context, why contradiction, beganMs int64) {
+	m := a.mirror
+	if a.contradictedMs == 0 {
+		a.contradictedMs = m.cfg.NowMs()
+		return
+	}
+	if beganMs < a.contradictedMs+confirmMs {
+		return
+	}
+	err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: m.id, Broken: string(why)}}})
+	if err == nil {
+		m.log.Error("a mirror has stopped for good", "reason", string(why))
+	}
 }
 
 // await waits until ok returns true under the mirror's lock.

@@ -22,8 +22,8 @@ const (
 	pageBytes                     = 2 << 20
 	minPage, firstPage, maxPage   = 10, 500, 10_000
 	maxBatchRecords, maxBatchSize = 500, 1 << 20
-	// answerCopies weighs an answer in the budget, because its records are copied several times until they are stored.
-	answerCopies = 2
+	// responseCopies weighs a response in the budget, because its records are copied several times until they are stored.
+	responseCopies = 2
 	// callPause keeps a reader below AWS's five calls a second, unless its pages are full.
 	callPause = 200 * time.Millisecond
 	// behindSlackMs is the age that an unread record can have although a page with records is not behind.
@@ -32,7 +32,10 @@ const (
 
 // shard copies one shard. The log is its cursor: after any error, it continues from the log's last record.
 type shard struct {
-	attempts
+	cfg      *Config
+	mirror   *mirror
+	attempts attempts
+
 	number  uint32
 	created int64 // Unix seconds
 	renewed int64 // the latest second of creation that a record may have without a raft entry
@@ -43,7 +46,7 @@ type shard struct {
 	last  *copied       // the record before end; nil if there is none, or if it had expired here
 	found bool          // end and last are those of the log
 
-	reader
+	reader  reader
 	dropped *doubtedPage // the last one at end
 	missed  *copied      // equal to last if the source seems to lack that record
 	nearMs  int64        // if the next page has records, the shard had caught up at this time
@@ -73,35 +76,49 @@ func copyOf(o stream.Origin, key, data []byte) *copied {
 }
 
 func (m *mirror) newShardLocked(v *metadata.Stream, sh *pb.Shard) *shard {
-	s := &shard{attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh), limit: firstPage}
+	s := &shard{cfg: m.cfg, mirror: m, attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh), limit: firstPage}
 	s.renewed = max(s.created, sh.RenewedS)
 	s.isFirst = !slices.ContainsFunc(sh.Parents, func(p uint32) bool { return v.Shard(p).GetMirrored() })
-	s.throughMs = max(m.status.ThroughMs, min(m.stored.FromMs, m.NowMs()))
+	s.throughMs = max(m.status.ThroughMs, min(m.stored.FromMs, m.cfg.NowMs()))
 	return s
 }
 
 // run continues after the shard's end, because a restore of the source can give the shard another one (M4).
 func (s *shard) run(ctx context.Context) {
-	defer s.succeed()
-	hasWork := func() bool { return s.surveyed.listed != nil && !s.hasEnded(s.surveyed.listed) }
-	for pause := time.Duration(0); wait.For(ctx, pause) == nil && s.await(ctx, hasWork) == nil; {
+	defer s.attempts.succeed()
+	hasWork := func() bool { return s.mirror.surveyed.listed != nil && !s.hasEnded(s.mirror.surveyed.listed) }
+	var pause time.Duration
+	for wait.For(ctx, pause) == nil {
+		if err := s.mirror.await(ctx, hasWork); err != nil {
+			return
+		}
 		select {
-		case s.calls <- struct{}{}:
+		case s.mirror.calls <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		began, beganMs := time.Now(), s.NowMs()
+		began, beganMs := time.Now(), s.cfg.NowMs()
 		every, err := s.poll(ctx, beganMs)
-		<-s.calls
-		if pause = every - time.Since(began); err != nil {
-			pause = s.fail(ctx, err, beganMs)
-		} else if s.joined { // an empty page must not end a contradiction
-			s.succeed()
+		<-s.mirror.calls
+		if err != nil {
+			pause = s.attempts.fail(ctx, err, beganMs)
+			if !source.IsThrottle(err) {
+				s.restartFromLog()
+			}
+			continue
 		}
-		if err != nil && !source.IsThrottle(err) {
-			s.reader, s.found, s.missed = reader{}, false, nil
+		pause = every - time.Since(began)
+		if s.reader.joined { // an empty page must not end a contradiction
+			s.attempts.succeed()
 		}
 	}
+}
+
+// restartFromLog makes the next poll read the log's end, and join the log with a new iterator.
+func (s *shard) restartFromLog() {
+	s.reader = reader{}
+	s.found = false
+	s.missed = nil
 }
 
 // hasEnded reports whether the shard is copied up to its end in a listing. The source may have let it expire since.
@@ -112,96 +129,161 @@ func (s *shard) hasEnded(listed []source.Shard) bool {
 
 // poll copies one page, and returns the time from its start to that of the next poll.
 func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _ error) {
-	from, err := s.Source(s.stored)
-	if err == nil && !s.found {
-		err = s.findLast(ctx)
-	}
-	if err == nil && (s.iterator == "" || s.advanced && s.doubt()) {
-		s.mu.Lock()
-		s.reader = reader{listedEnd: source.Find(s.surveyed.listed, s.number).End}
-		s.mu.Unlock()
-		s.iterator, err = from.Iterator(ctx, s.number, s.position())
-	}
+	from, err := s.cfg.Source(s.mirror.stored)
 	if err != nil {
 		return 0, err
 	}
-	share, reserved := s.answers.For(s.stored.Id), int64(0)
-	defer func() { share.Release(reserved) }()
-	read := from.Records
-	if !s.joined && s.last == nil { // a trim may have moved the iterator's start, which is no skip
-		read = from.RecordsWithLatestTrim
+	if err := s.prepareIterator(ctx, from); err != nil {
+		return 0, err
 	}
-	page, err := read(ctx, s.iterator, s.limit, func(ctx context.Context, n int64) (err error) {
-		n = min(answerCopies*n, source.MaxAnswer)
-		if err = share.Acquire(ctx, n); err == nil {
-			reserved += n
-		}
-		return err
-	})
+	page, releaseMemory, err := s.readPage(ctx, from, beganMs)
+	defer releaseMemory()
 	if err != nil {
 		return 0, err
 	}
-	isFull, isFirst, isDoubted := len(page.Records) >= s.limit, !s.joined, s.doubt() // the call itself can take long
-	atEnd, atTip := page.Next == "", page.Next != "" && page.BehindMs == 0 && !isFull
-	s.iterator, s.polledMs = page.Next, beganMs
-	records := page.Records
-	switch {
-	case len(records) == 0 && !atEnd && !atTip:
-		if page.Trim.Skipped { // the next page would not report that again
-			s.reader = reader{}
-		}
-		return callPause, nil
-	case isDoubted:
-		confirmed := s.confirm(page, beganMs)
-		if confirmed == nil {
-			s.reader = reader{}
-			return callPause, nil
-		}
-		beganMs = confirmed.beganMs // the source may have changed since
-	case isFirst:
-		if records, err = s.join(ctx, page); err != nil || !s.joined {
-			return callPause, err
-		}
+	records, accepted, err := s.acceptPage(ctx, page)
+	if err != nil || !accepted {
+		return callPause, err
 	}
-	if err := s.countTrimmed(ctx, page, isFirst); err != nil {
+	if err := s.countTrimmed(ctx, page.Page, page.isFirst); err != nil {
 		return 0, err
 	}
-	// If the source's clock is behind, only some iterators bring records before the start. All copiers must begin alike.
-	for s.end == 0 && len(records) > 0 && records[0].ArrivalMs < s.position().FromMs {
-		records = records[1:]
-	}
+	records = s.skipBeforeStart(records)
 	if err := s.store(ctx, records); err != nil {
 		return 0, err
 	}
-	if page.Trim.BeforeMs != 0 {
-		s.passed = page.Trim.Offset + uint64(len(page.Records))
+	s.notePage(page, len(records) > 0)
+	if page.atEnd {
+		wait.Wake(s.mirror.surveyNow)
 	}
-	hasCaughtUp := atTip && len(page.Records) == 0
-	if s.note(len(records) > 0, hasCaughtUp, atEnd, beganMs); atTip {
-		s.nearMs = beganMs - behindSlackMs
+	return s.pollInterval(page), nil
+}
+
+// polledPage is a page with what its poll has found out.
+type polledPage struct {
+	source.Page
+	beganMs   int64 // the page shows the source as it was after this time
+	isFirst   bool  // its iterator had not joined the log
+	isDoubted bool  // its iterator may have moved
+	isFull    bool
+	atEnd     bool // of a closed shard
+	atTip     bool // of an open shard: the page is neither full nor behind
+}
+
+func (p *polledPage) hasCaughtUp() bool { return p.atTip && len(p.Records) == 0 }
+
+// prepareIterator reads the log's end if that is unknown, and gets a new iterator if there is none or it is doubted.
+func (s *shard) prepareIterator(ctx context.Context, from Source) (err error) {
+	if !s.found {
+		if err := s.findLast(ctx); err != nil {
+			return err
+		}
 	}
+	isUsable := s.reader.iterator != ""
+	if isUsable && s.reader.advanced {
+		s.updateDoubt()
+		isUsable = !s.reader.doubted
+	}
+	if isUsable {
+		return nil
+	}
+	s.mirror.mu.Lock()
+	s.reader = reader{listedEnd: source.Find(s.mirror.surveyed.listed, s.number).End}
+	s.mirror.mu.Unlock()
+	s.reader.iterator, err = from.Iterator(ctx, s.number, s.position())
+	return err
+}
+
+// readPage reads the iterator's page, and advances the iterator. The caller must call releaseMemory, also after an error.
+func (s *shard) readPage(ctx context.Context, from Source, beganMs int64) (_ *polledPage, releaseMemory func(), _ error) {
+	share, reserved := s.mirror.copier.responses.For(s.mirror.stored.Id), int64(0)
+	releaseMemory = func() { share.Release(reserved) }
+	reserve := func(ctx context.Context, n int64) error {
+		n = min(responseCopies*n, source.MaxAnswer)
+		if err := share.Acquire(ctx, n); err != nil {
+			return err
+		}
+		reserved += n
+		return nil
+	}
+	read := from.Records
+	if !s.reader.joined && s.last == nil { // a trim may have moved the iterator's start, which is no skip
+		read = from.RecordsWithLatestTrim
+	}
+	response, err := read(ctx, s.reader.iterator, s.limit, reserve)
+	if err != nil {
+		return nil, releaseMemory, err
+	}
+	s.updateDoubt() // the call itself can take long
+	page := &polledPage{
+		Page:      response,
+		beganMs:   beganMs,
+		isFirst:   !s.reader.joined,
+		isDoubted: s.reader.doubted,
+		isFull:    len(response.Records) >= s.limit,
+		atEnd:     response.Next == "",
+	}
+	page.atTip = !page.atEnd && !page.isFull && page.BehindMs == 0
+	s.reader.iterator, s.reader.polledMs = page.Next, beganMs
+	return page, releaseMemory, nil
+}
+
+// acceptPage reports whether a page continues the log, and returns the records that the log lacks. It drops the iterator
+// if only a new one can continue. For a doubted page that it accepts, it lowers beganMs.
+func (s *shard) acceptPage(ctx context.Context, page *polledPage) (_ []source.Record, accepted bool, _ error) {
 	switch {
-	case atEnd:
-		wait.Wake(s.urge)
-		return surveyPause, nil
-	case isFull:
-		return 0, nil
-	case hasCaughtUp || atTip && !isFirst:
-		return time.Duration(s.stored.PollMs) * time.Millisecond, nil
+	case len(page.Records) == 0 && !page.atEnd && !page.atTip:
+		if page.Trim.Skipped { // the next page would not report that again
+			s.reader = reader{}
+		}
+		return nil, false, nil
+	case page.isDoubted:
+		confirmed := s.confirm(page.Page, page.beganMs)
+		if confirmed == nil {
+			s.reader = reader{}
+			return nil, false, nil
+		}
+		page.beganMs = confirmed.beganMs // the source may have changed since
+	case page.isFirst:
+		records, err := s.join(ctx, page.Page)
+		return records, s.reader.joined, err
 	}
-	return callPause, nil
+	return page.Records, true, nil
+}
+
+// skipBeforeStart drops the records before the mirror's start time. If the source's clock is behind, only some iterators
+// bring them, and all copiers must begin alike.
+func (s *shard) skipBeforeStart(records []source.Record) []source.Record {
+	for s.end == 0 && len(records) > 0 && records[0].ArrivalMs < s.position().FromMs {
+		records = records[1:]
+	}
+	return records
+}
+
+// pollInterval returns the time from the start of a page's poll to that of the next poll.
+func (s *shard) pollInterval(page *polledPage) time.Duration {
+	switch {
+	case page.atEnd:
+		return surveyPause
+	case page.isFull:
+		return 0
+	case page.hasCaughtUp() || page.atTip && !page.isFirst:
+		return time.Duration(s.mirror.stored.PollMs) * time.Millisecond
+	}
+	return callPause
 }
 
 // findLast reads the log's end.
 func (s *shard) findLast(ctx context.Context) error {
-	end, b, err := s.Last(ctx, s.shardID(s.number))
+	end, b, err := s.cfg.Last(ctx, s.mirror.shardID(s.number))
 	if err != nil {
 		return fmt.Errorf("cannot read %s"+InCluster+"%w", stream.ShardName(s.number), err)
 	}
 	if end != s.end {
 		s.end, s.last, s.dropped, s.nearMs = end, nil, nil, 0
 	}
-	if s.found = true; b == nil {
+	s.found = true
+	if b == nil {
 		return nil
 	}
 	for o, r := range b.Records() {
@@ -209,10 +291,11 @@ func (s *shard) findLast(ctx context.Context) error {
 			s.last = copyOf(b.Origin(o), r.PartitionKey, r.Data)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	copiedMs := min(b.Arrival(), s.NowMs()) // a log keeps a time that was turned back
-	s.throughMs, s.status.CopiedMs = max(s.throughMs, min(b.Origin(end-1).ArrivalMs, copiedMs)), max(s.status.CopiedMs, copiedMs)
+	s.mirror.mu.Lock()
+	defer s.mirror.mu.Unlock()
+	copiedMs := min(b.Arrival(), s.cfg.NowMs()) // a log keeps a time that was turned back
+	s.throughMs = max(s.throughMs, min(b.Origin(end-1).ArrivalMs, copiedMs))
+	s.mirror.status.CopiedMs = max(s.mirror.status.CopiedMs, copiedMs)
 	return nil
 }
 
@@ -233,22 +316,26 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 			if previous != nil {
 				o.ArrivalMs = max(o.ArrivalMs, previous.ArrivalMs)
 			}
-			origins, previous, size = append(origins, o), &copied{Origin: o}, size+stream.RecordHeaderSize+len(r.Key)+len(r.Data)
+			origins = append(origins, o)
+			previous = &copied{Origin: o}
+			size += stream.RecordHeaderSize + len(r.Key) + len(r.Data)
 		}
 		n := len(origins)
 		if err := s.renew(ctx, origins[n-1].Created); err != nil {
 			return err
 		}
-		b := stream.NewMirroredBatch(s.shardID(s.number), uuid.New(), s.end, origins, size)
+		b := stream.NewMirroredBatch(s.mirror.shardID(s.number), uuid.New(), s.end, origins, size)
 		for i, r := range records[:n] {
 			b = b.AppendRecord(stream.Record{PartitionKey: r.Key, Data: r.Data, Ordinal: uint16(i)})
 		}
 		stream.FinishBatch(b, n)
-		if err := s.Append(ctx, b); err != nil {
+		if err := s.cfg.Append(ctx, b); err != nil {
 			return fmt.Errorf("cannot store records of %s"+InCluster+"%w", stream.ShardName(s.number), err)
 		}
-		s.end, s.last = s.end+stream.Offset(n), copyOf(origins[n-1], records[n-1].Key, records[n-1].Data)
-		records, total = records[n:], total+size
+		s.end += stream.Offset(n)
+		s.last = copyOf(origins[n-1], records[n-1].Key, records[n-1].Data)
+		records = records[n:]
+		total += size
 	}
 	if all > 0 {
 		s.limit = int(min(max(int64(all)*pageBytes/int64(total), minPage), maxPage))
@@ -262,38 +349,50 @@ func (s *shard) renew(ctx context.Context, created int64) error {
 	if created <= s.renewed {
 		return nil
 	}
-	if sinceMs := s.NowMs(); s.awaitSurvey(ctx, func() bool { return s.surveyed.confirmedMs > sinceMs }) != nil {
+	sinceMs := s.cfg.NowMs()
+	if err := s.awaitSurvey(ctx, func() bool { return s.mirror.surveyed.confirmedMs > sinceMs }); err != nil {
 		return errors.New("cannot confirm that the source is still the same stream")
 	}
-	renewed := &pb.FollowSource{StreamId: s.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}
-	if err := s.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: renewed}}); err != nil {
+	renewed := &pb.FollowSource{StreamId: s.mirror.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}
+	if err := s.mirror.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: renewed}}); err != nil {
 		return fmt.Errorf("cannot note the new numbers of %s"+InCluster+"%w", stream.ShardName(s.number), err)
 	}
 	s.renewed = created
 	return nil
 }
 
-// note publishes the result of a poll. An end counts only with an iterator that is newer than the end's listing,
+// notePage publishes the result of a poll. An end counts only with an iterator that is newer than the end's listing,
 // because an old iterator also finds the end of a shard that a restore has cut short (M4).
-func (s *shard) note(hasStored, hasCaughtUp, atEnd bool, beganMs int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hasPolled = true
-	if hasStored || hasCaughtUp {
-		s.advanced, s.dropped = true, nil
+func (s *shard) notePage(page *polledPage, hasStored bool) {
+	if page.Trim.BeforeMs != 0 {
+		s.passed = page.Trim.Offset + uint64(len(page.Records))
 	}
+	hasCaughtUp := page.hasCaughtUp()
+	if hasStored || hasCaughtUp {
+		s.reader.advanced = true
+		s.dropped = nil
+	}
+	s.mirror.mu.Lock()
+	defer s.mirror.mu.Unlock()
+	s.hasPolled = true
 	if hasStored {
-		s.caughtUpMs, s.status.CopiedMs = max(s.caughtUpMs, s.nearMs), s.NowMs()
-		s.throughMs = max(s.throughMs, min(s.last.ArrivalMs, beganMs)) // the source's clock can be ahead
-		if s.caughtUpMs > s.status.WrittenAfterMs {
-			s.status.WrittenAfterMs, s.status.WrittenShard = s.caughtUpMs, s.number
+		status := s.mirror.status
+		status.CopiedMs = s.cfg.NowMs()
+		s.caughtUpMs = max(s.caughtUpMs, s.nearMs)
+		s.throughMs = max(s.throughMs, min(s.last.ArrivalMs, page.beganMs)) // the source's clock can be ahead
+		if s.caughtUpMs > status.WrittenAfterMs {
+			status.WrittenAfterMs, status.WrittenShard = s.caughtUpMs, s.number
 		}
 	}
 	if hasCaughtUp {
-		s.caughtUpMs = beganMs
+		s.caughtUpMs = page.beganMs
 	}
-	if s.throughMs = max(s.throughMs, s.caughtUpMs); atEnd {
-		s.sourceEnd = s.listedEnd
+	s.throughMs = max(s.throughMs, s.caughtUpMs)
+	if page.atEnd {
+		s.sourceEnd = s.reader.listedEnd
+	}
+	if page.atTip {
+		s.nearMs = page.beganMs - behindSlackMs
 	}
 }
 

@@ -40,10 +40,11 @@ func (m *mirror) save(ctx context.Context) error {
 	if shown := m.shownLocked(); shown != nil || m.hasPolledLocked() {
 		m.status.Error = shown
 	}
-	m.status.Gateway, m.status.AtMs = m.Name, max(m.status.AtMs, m.NowMs())
+	m.status.Gateway = m.cfg.Name
+	m.status.AtMs = max(m.status.AtMs, m.cfg.NowMs())
 	status := proto.CloneOf(m.status)
 	m.mu.Unlock()
-	return mirrorstate.Store(m.Store).SaveMirror(ctx, m.stored.Id, m.epoch, status)
+	return mirrorstate.Store(m.cfg.Store).SaveMirror(ctx, m.stored.Id, m.epoch, status)
 }
 
 // isAhead reports whether the cluster's time was turned back. The mirror's times only rise, so they would vouch for
@@ -55,7 +56,7 @@ func (m *mirror) isAhead() bool {
 	for _, s := range m.shards {
 		latestMs = max(latestMs, s.throughMs)
 	}
-	return latestMs > m.NowMs()+AheadMs
+	return latestMs > m.cfg.NowMs()+AheadMs
 }
 
 func (m *mirror) hasPolledLocked() bool {
@@ -69,7 +70,7 @@ func (m *mirror) hasPolledLocked() bool {
 
 // shownLocked returns the oldest error that has outlasted its grace, or nil.
 func (m *mirror) shownLocked() (shown *pb.MirrorError) {
-	nowMs := m.NowMs()
+	nowMs := m.cfg.NowMs()
 	for _, f := range m.failures {
 		if f.showMs <= nowMs && (shown == nil || cmp.Or(cmp.Compare(f.sinceMs, shown.SinceMs), cmp.Compare(f.text, shown.Text)) < 0) {
 			shown = &pb.MirrorError{Text: f.text, SinceMs: f.sinceMs}
@@ -94,7 +95,8 @@ func (m *mirror) sumLocked() {
 			completeMs = 0
 		}
 	}
-	m.status.ThroughMs, m.status.CompleteMs = max(m.status.ThroughMs, throughMs), max(m.status.CompleteMs, completeMs)
+	m.status.ThroughMs = max(m.status.ThroughMs, throughMs)
+	m.status.CompleteMs = max(m.status.CompleteMs, completeMs)
 }
 
 // countGap saves a gap before the records after it are stored, because afterwards nothing could find it again (M1).

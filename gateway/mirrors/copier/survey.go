@@ -29,16 +29,18 @@ type surveyed struct {
 }
 
 func (m *mirror) keepSurveying(ctx context.Context) {
-	for a := (&attempts{mirror: m}); ctx.Err() == nil; {
-		beganMs := m.NowMs()
+	a := &attempts{mirror: m}
+	for ctx.Err() == nil {
+		beganMs := m.cfg.NowMs()
 		if err := m.survey(ctx, beganMs); err != nil {
-			_ = wait.For(ctx, a.fail(ctx, err, beganMs))
+			pause := a.fail(ctx, err, beganMs)
+			_ = wait.For(ctx, pause)
 			continue
 		}
 		a.succeed()
 		_ = wait.For(ctx, surveyPause)
 		select {
-		case <-m.urge:
+		case <-m.surveyNow:
 		case <-time.After(surveyEvery - surveyPause):
 		case <-ctx.Done():
 		}
@@ -46,8 +48,8 @@ func (m *mirror) keepSurveying(ctx context.Context) {
 }
 
 func (m *mirror) survey(ctx context.Context, beganMs int64) error {
-	v := m.Metadata.Load().Stream(m.id) // before the listing, which must not be older
-	from, err := m.Source(m.stored)
+	v := m.cfg.Metadata.Load().Stream(m.id) // before the listing, which must not be older
+	from, err := m.cfg.Source(m.stored)
 	if err != nil || v == nil {
 		return err
 	}
@@ -72,12 +74,13 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	}
 	m.mu.Lock()
 	m.surveyed.confirmedMs = beganMs
-	if m.surveyed.listed = listed; matches {
+	m.surveyed.listed = listed
+	if matches {
 		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
 	}
 	m.mu.Unlock()
 	if len(ended) > 0 {
-		wait.Wake(m.urge)
+		wait.Wake(m.surveyNow)
 	}
 	if r := nextReshard(v, listed, ended); r != nil {
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {

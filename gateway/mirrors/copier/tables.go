@@ -21,11 +21,11 @@ const scanEvery = 10 * time.Second
 // keepCopying copies a lease table until it is released.
 func (m *mirror) keepCopying(ctx context.Context, name string) {
 	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
-		v := m.Metadata.Load().Stream(m.id)
+		v := m.cfg.Metadata.Load().Stream(m.id)
 		if v == nil || !slices.Contains(v.Mirror.GetTables(), name) {
 			return
 		}
-		began, beganMs := time.Now(), m.NowMs()
+		began, beganMs := time.Now(), m.cfg.NowMs()
 		items, err := m.copyTable(ctx, name)
 		pause = max(firstPause, scanEvery-time.Since(began))
 		m.mu.Lock()
@@ -47,7 +47,7 @@ func (m *mirror) keepCopying(ctx context.Context, name string) {
 
 // copyTable writes a scan only when the mirror has all that the source had at the scan's end (M5).
 func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
-	from, err := m.Source(m.stored)
+	from, err := m.cfg.Source(m.stored)
 	if err != nil {
 		return 0, err
 	}
@@ -55,17 +55,17 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	scannedMs := m.NowMs()
-	wait.Wake(m.urge)
+	scannedMs := m.cfg.NowMs()
+	wait.Wake(m.surveyNow)
 	if err := m.await(ctx, func() bool {
 		m.sumLocked()
 		return m.status.CompleteMs > scannedMs
 	}); err != nil {
 		return 0, err
 	}
-	local := mirrorstate.Store(m.Store).Copy(m.stored.Id, name)
+	local := mirrorstate.Store(m.cfg.Store).Copy(m.stored.Id, name)
 	t, err := local.Describe(ctx)
-	v := m.Metadata.Load().Stream(m.id)
+	v := m.cfg.Metadata.Load().Stream(m.id)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("cannot read it"+InCluster+"%w", err)
@@ -82,7 +82,8 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	}); err != nil {
 		return 0, err
 	}
-	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mirrorstate.ErrNotCopy) {
+	err = local.Replace(ctx, m.epoch, items)
+	if err != nil && !errors.Is(err, mirrorstate.ErrNotCopy) {
 		err = fmt.Errorf("cannot write it"+InCluster+"%w", err)
 	}
 	return len(items), err

@@ -30,7 +30,7 @@ func (s *shard) lacksTrimmed(page source.Page, isFirstPage bool) bool {
 	case s.end == 0 && !s.isFirst && s.position().FromMs == 0: // the mirror owes the whole shard
 		return true
 	default:
-		return s.owedMs() < s.NowMs()-t.AgeMs
+		return s.owedMs() < s.cfg.NowMs()-t.AgeMs
 	}
 }
 
@@ -46,5 +46,5 @@ func (s *shard) countTrimmed(ctx context.Context, page source.Page, isFirstPage 
 	if s.end != end { // the mirror may have the records after all
 		return fmt.Errorf("another gateway has copied records of %s meanwhile", stream.ShardName(s.number))
 	}
-	return s.countGap(ctx, s.gapBefore(page.Records, s.NowMs()))
+	return s.mirror.countGap(ctx, s.gapBefore(page.Records, s.cfg.NowMs()))
 }

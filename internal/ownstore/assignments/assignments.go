@@ -38,7 +38,7 @@ type Offer struct {
 	Capabilities []string `json:"functions,omitempty"`
 	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
 	MissedMs map[string]int64 `json:"missedMs,omitempty"`
-	// Refusals has the store's reason for each mapping whose assignment or checkpoint it refuses.
+	// Refusals has the store's reason for each mapping or mirror whose assignment or checkpoint it refuses.
 	Refusals map[string]string `json:"refusals,omitempty"`
 }
 
@@ -56,7 +56,12 @@ func (s Store) putJSON(ctx context.Context, name string, v any) error {
 		return err
 	}
 	// The random value renews the item's age, even if nothing else has changed.
-	return ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, name, nil, ownstore.Text("value", rand.Text()), ownstore.Text("json", string(encoded))))
+	return s.put(ctx, name, nil, ownstore.Text("value", rand.Text()), ownstore.Text("json", string(encoded)))
+}
+
+// put stores an item of the assignments' group. The condition may be nil.
+func (s Store) put(ctx context.Context, name string, condition *pb.Expression, attributes ...*pb.Attribute) error {
+	return ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, name, condition, attributes...))
 }
 
 // Leave frees all assignments of a gateway.
@@ -91,7 +96,8 @@ func noticeIn(it ownstore.Item) (n Notice, ok bool) {
 	}
 	n.Age = it.Age
 	for shard := range n.Left {
-		if n.Left[shard] -= it.Age; n.Left[shard] <= 0 {
+		n.Left[shard] -= it.Age
+		if n.Left[shard] <= 0 {
 			delete(n.Left, shard)
 		}
 	}
@@ -130,7 +136,8 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 			lapsed[gateway] = true
 		default:
 			var o Offer
-			if r.Gateways[gateway] = nil; json.Unmarshal([]byte(it.Get("json")), &o) == nil {
+			r.Gateways[gateway] = nil
+			if json.Unmarshal([]byte(it.Get("json")), &o) == nil {
 				r.Gateways[gateway] = &o
 			}
 			for mapping, reason := range o.Refusals {
@@ -140,7 +147,8 @@ func (s Store) Roster(ctx context.Context) (Roster, error) {
 	}
 	for _, it := range items {
 		c := r.Assignments[it.Get("name")]
-		if c.Epoch, c.Owner = it.Get("epoch"), it.Get("value"); c.Epoch != "" {
+		c.Epoch, c.Owner = it.Get("epoch"), it.Get("value")
+		if c.Epoch != "" {
 			if _, alive := r.Gateways[c.Owner]; !alive {
 				c.Owner, c.Lapsed = "", lapsed[c.Owner]
 			}
@@ -165,15 +173,16 @@ func (s Store) Take(ctx context.Context, id, previous, owner string) (epoch stri
 
 // TakeIn is like Take, and notes the mapping's stream.
 func (s Store) TakeIn(ctx context.Context, stream uint64, id, previous, owner string) (epoch string, err error) {
-	if epoch = rand.Text(); strings.HasPrefix(previous, reservedPrefix) {
+	epoch = rand.Text()
+	if strings.HasPrefix(previous, reservedPrefix) {
 		epoch = reservedPrefix + epoch
 	}
 	was := hasEpoch(previous)
 	if previous == "" {
 		was = ownstore.Absent("epoch")
 	}
-	return epoch, ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, id, ownstore.Or(was, hasEpoch(epoch)),
-		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10))))
+	return epoch, s.put(ctx, id, ownstore.Or(was, hasEpoch(epoch)),
+		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10)))
 }
 
 // reservedPrefix begins each epoch of a reserved assignment.
@@ -182,7 +191,7 @@ const reservedPrefix = "reserved/"
 // Reserve creates a free assignment that release 1.0.0 can read, but never take. The mapping must not exist yet.
 func (s Store) Reserve(ctx context.Context, mapping string) (epoch string, err error) {
 	epoch = reservedPrefix + rand.Text()
-	return epoch, ownstore.Store(s).Write(ctx, ownstore.Put(ownstore.AssignmentsGroup, mapping, ownstore.Or(ownstore.Absent("epoch"), hasEpoch(epoch)), epochOf(epoch)))
+	return epoch, s.put(ctx, mapping, ownstore.Or(ownstore.Absent("epoch"), hasEpoch(epoch)), epochOf(epoch))
 }
 
 // epochOf stores a reserved epoch as bytes. Release 1.0.0 compares it with a string, so its condition fails.

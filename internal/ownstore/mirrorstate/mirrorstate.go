@@ -38,7 +38,8 @@ func (s Store) SaveMirror(ctx context.Context, mirror, epoch string, status *pb.
 	if err != nil {
 		return err
 	}
-	return ownstore.Store(s).Write(ctx, assignments.Holds(mirror, epoch), ownstore.PutVersion(ownstore.MirrorsGroup, mirror, status.Gaps, encoded))
+	put := ownstore.PutVersion(ownstore.MirrorsGroup, mirror, status.Gaps, encoded)
+	return ownstore.Store(s).Write(ctx, assignments.Holds(mirror, epoch), put)
 }
 
 // Mirrors returns the status of each mirror that has saved one, by the mirror's id.

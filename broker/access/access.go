@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/broker/controller"
-	"shardstream/internal/mappingstate"
 	"shardstream/internal/mtls"
+	"shardstream/internal/ownstore/checkpoints"
 	"shardstream/internal/tcp"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -100,7 +100,7 @@ func (g Guard) Authorize(ctx context.Context, method string, request any) error 
 	case *pb.LeaseRequest_CreateTable, *pb.LeaseRequest_UpdateTable, *pb.LeaseRequest_DeleteTable:
 		roles = gateways
 	}
-	if mappingstate.Probes(lease) {
+	if checkpoints.Probes(lease) {
 		roles = gateways
 	}
 	if !slices.Contains(roles, who.role) {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -46,11 +47,7 @@ func (c *Client) Patience(streamID uint64) Patience { return Patience{client: c,
 // per second, and each attempt of a put resends its records.
 func (p *Patience) Wait(ctx context.Context, m *metadata.View, why stream.Kind) bool {
 	p.client.Retries.WithLabelValues(why.String()).Inc()
-	if p.pause == 0 {
-		p.pause = minRetryPause
-	} else {
-		p.pause = min(2*p.pause, maxRetryPause)
-	}
+	p.pause = wait.Backoff{First: minRetryPause, Max: maxRetryPause}.Next(p.pause)
 	// Add jitter, so that a dead leader's requests do not all retry at once.
 	limit := p.pause/2 + rand.N(p.pause)
 	if why != stream.Offline {

@@ -8,12 +8,17 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mappings/function"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
 )
 
 // This file keeps the calls of a shard apart when an assignment changes hands (E9).
+
+// reportNoticeAfter is how long a shard waits for a previous gateway's call before it reports that.
+const reportNoticeAfter = 15 * time.Second
 
 // activity has a worker's running calls, and its calls in a row that have not reached the function.
 type activity struct {
@@ -31,30 +36,48 @@ type runningCall struct {
 
 // invoke calls the function, unless ctx has ended. A call that has begun outlasts ctx.
 func (s *shard) invoke(ctx context.Context, f *function.Function, c function.Call) (function.Result, error) {
-	a, call := &s.activity, &runningCall{s.number, time.Now(), f}
+	a := &s.worker.activity
+	call := &runningCall{shard: s.number, began: time.Now(), function: f}
+	if err := a.begin(ctx, call); err != nil {
+		return function.Result{}, err
+	}
+	r := f.Invoke(s.job.finishing, c)
+	if r.Warning != "" {
+		_, repeated := a.warned.LoadOrStore(r.Warning, true)
+		if !repeated {
+			s.cfg.Log.Warn(r.Warning, "mapping", s.worker.id, "function", f.Name)
+		}
+	}
+	a.end(s.job.finishing, call, r)
+	return r, nil
+}
+
+// begin notes a call, unless ctx has ended.
+func (a *activity) begin(ctx context.Context, call *runningCall) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if ctx.Err() != nil { // under the lock, so that no notice lacks this call
-		return function.Result{}, ctx.Err()
+		return ctx.Err()
 	}
 	a.calls[call] = true
-	a.mu.Unlock()
-	r := f.Invoke(s.finishing, c)
-	if r.Warning != "" {
-		if _, repeated := a.warned.LoadOrStore(r.Warning, true); !repeated {
-			s.Log.Warn(r.Warning, "mapping", s.id, "function", f.Name)
-		}
-	}
+	return nil
+}
+
+// end notes the result of a call that has run with the context finishing.
+func (a *activity) end(finishing context.Context, call *runningCall, r function.Result) {
 	a.mu.Lock()
-	if s.finishing.Err() == nil { // otherwise only the connection has ended
+	defer a.mu.Unlock()
+	if finishing.Err() == nil { // otherwise only the connection has ended
 		delete(a.calls, call)
 	}
 	if r.Outcome != function.NotReached || r.Status == http.StatusTooManyRequests || r.Done > 0 {
 		a.firstMiss, a.lastMiss = time.Time{}, time.Time{}
-	} else if a.lastMiss = time.Now(); a.firstMiss.IsZero() {
+		return
+	}
+	a.lastMiss = time.Now()
+	if a.firstMiss.IsZero() {
 		a.firstMiss = call.began
 	}
-	return r, nil
 }
 
 // left returns, by shard, how long the running calls can still take.
@@ -72,71 +95,77 @@ func (a *activity) left() map[uint32]time.Duration {
 	return left
 }
 
-// times returns for how long all calls have missed the function, and the age of the oldest running call.
-func (a *activity) times() (missing, oldest time.Duration) {
+// state returns for how long all calls have missed the function, and the age of the oldest running call.
+func (a *activity) state() assign.WorkerState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	var state assign.WorkerState
 	for c := range a.calls {
-		oldest = max(oldest, time.Since(c.began))
+		state.OldestCall = max(state.OldestCall, time.Since(c.began))
 	}
-	if time.Since(a.lastMiss) > rotateAfter { // the records have expired, and nothing is known since
-		return 0, oldest
+	if time.Since(a.lastMiss) <= assign.RotateAfter { // otherwise the records have expired, and nothing is known since
+		state.Unreachable = a.lastMiss.Sub(a.firstMiss)
 	}
-	return a.lastMiss.Sub(a.firstMiss), oldest
+	return state
 }
 
-// handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the grace,
-// so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
-func (w *worker) handOver(epoch string) {
-	idle := w.whenIdle()
-	await := func(ctx context.Context, d time.Duration) (busy bool) {
+// handOver gives up the assignment after the shards were told to stop. It posts a notice of the calls that outlast the
+// grace period, so that only their shards wait. handOver returns when those calls have ended, or the gateway exits.
+func (w *worker) handOver() {
+	idle, calling := w.whenIdle(), w.assignment.Calling()
+	awaitIdle := func(limit time.Duration) (busy bool) {
 		select {
 		case <-idle.Done():
-		case <-ctx.Done():
-		case <-time.After(d):
+		case <-calling.Done():
+		case <-time.After(limit):
 		}
-		return idle.Err() == nil && ctx.Err() == nil
+		return idle.Err() == nil && calling.Err() == nil
 	}
-	for await(w.calling, grace) && hasOlder(w.roster.Load().Gateways) && !w.deleted() {
-		// Release 1.0.0 ignores notices, so only the assignment keeps it away.
+	busy := awaitIdle(assign.Grace)
+	// Release 1.0.0 ignores notices, so only the assignment keeps it away.
+	for busy && w.assignment.Roster().HasRelease100() && !w.deleted() {
+		busy = awaitIdle(assign.Grace)
 	}
 	if len(w.activity.left()) == 0 {
-		w.release(epoch)
+		w.release()
 		return
 	}
-	w.posting.Store(epoch, true)
-	defer w.posting.Delete(epoch)
-	if !w.post(epoch) {
-		w.unannounced.Store(true)
+	epoch := w.assignment.Epoch()
+	w.pump.posting.Store(epoch, true)
+	defer w.pump.posting.Delete(epoch)
+	if !w.postNotice() {
+		w.assignment.Keep() // a call may outlast the gateway without a notice
 		return
 	}
-	w.release(epoch)
-	for busy := w.calling.Err() == nil; busy; w.post(epoch) {
-		busy = await(w.calling, beatEvery)
+	w.release()
+	busy = calling.Err() == nil
+	for busy {
+		busy = awaitIdle(assign.BeatEvery)
+		w.postNotice() // shortens the notice, and deletes it after the last call
 	}
 }
 
-// post stores the notice of the running calls. It fails only if the gateway must exit first.
-func (w *worker) post(epoch string) bool {
-	for failures := 0; w.leaving.Err() == nil; failures++ {
-		n := mappingstate.Notice{Gateway: w.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
-		if err := w.Store.Post(w.leaving, epoch, n); err == nil || errors.Is(err, mappingstate.ErrNoTable) {
+// postNotice stores the notice of the running calls. It fails only if the gateway must exit first.
+func (w *worker) postNotice() bool {
+	leaving := w.assignment.Leaving()
+	backoff := wait.Backoff{First: retryBackoff.First, Max: time.Second}
+	for failures := 0; leaving.Err() == nil; failures++ {
+		n := assignments.Notice{Gateway: w.cfg.Name, Mapping: w.id, Work: w.work, Left: w.activity.left()}
+		err := assignments.Store(w.store).Post(leaving, w.assignment.Epoch(), n)
+		if err == nil || errors.Is(err, ownstore.ErrNoTable) {
 			return true
 		}
-		pause(w.leaving, failures, firstRetry, time.Second)
+		_ = wait.For(leaving, backoff.Pause(failures))
 	}
 	return false
 }
 
-// release passes the assignment to the heir, or frees it. After a failure, the pump's next round does that.
-func (w *worker) release(epoch string) {
-	defer w.ended.Store(true)
-	ctx, cancel := context.WithTimeout(w.leaving, time.Second)
-	defer cancel()
-	if heir, _ := w.heir.Load().(string); w.deleted() {
-		_ = w.Store.Drop(ctx, w.id, epoch)
+// release gives up the assignment, and deletes it if the mapping is deleted.
+func (w *worker) release() {
+	if w.deleted() {
+		w.assignment.Drop()
 	} else {
-		_, _ = w.Store.Take(ctx, w.id, epoch, heir)
+		w.assignment.Release()
 	}
 }
 
@@ -145,13 +174,13 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 	for began, reported := time.Now(), false; ; {
 		left := s.noticed()
 		if left <= 0 && reported {
-			s.change(mend)
+			s.change(clearFailures)
 			return s.save()
 		} else if left <= 0 {
 			return nil
 		}
-		if !reported && time.Since(began) >= patience {
-			until := time.UnixMilli(s.NowMs()).Add(left).UTC().Format(time.RFC3339)
+		if !reported && time.Since(began) >= reportNoticeAfter {
+			until := time.UnixMilli(s.cfg.NowMs()).Add(left).UTC().Format(time.RFC3339)
 			problem := fmt.Sprintf("a call of the previous gateway may still run, so the shard waits for the function's timeout, until %s; "+
 				"if that call has ended, restart with --function-timeout 30s, or lower the timeout in the roles file", until)
 			if err := s.report(problem, problem); err != nil {
@@ -167,10 +196,10 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 
 // noticed returns how much longer the shard must wait.
 func (s *shard) noticed() (left time.Duration) {
-	r, work, f := s.roster.Load(), workOf(s.streamID, s.settings), s.Function(s.settings.Function)
+	r, work, f := s.worker.assignment.Roster(), workOf(s.worker.streamID, s.job.settings), s.cfg.Function(s.job.settings.Function)
 	for _, n := range r.Notices {
 		sameFunction := n.Work == work
-		if n.Mapping != s.id && !sameFunction {
+		if n.Mapping != s.worker.id && !sameFunction {
 			continue
 		}
 		d := n.Left[s.number]
@@ -182,7 +211,7 @@ func (s *shard) noticed() (left time.Duration) {
 		if _, alive := r.Gateways[n.Gateway]; sameFunction && f != nil && !alive { // an operator can lower the timeout to end the wait
 			d = min(d, f.Timeout-n.Age)
 		}
-		left = max(left, d-time.Since(r.at))
+		left = max(left, d-time.Since(r.ReadAt))
 	}
 	return left
 }

@@ -10,9 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/gateway/assign"
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/leasestore"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -115,7 +117,7 @@ func (f *fleet) invoke(ctx context.Context, g *member, quick *function.Function,
 }
 
 // timedStore is the lease store with the ages of its items.
-func (f *fleet) timedStore() mappingstate.Store {
+func (f *fleet) timedStore() ownstore.Store {
 	return func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		response, err := f.store()(ctx, r)
 		response.NowMs = time.Now().UnixMilli()
@@ -123,12 +125,12 @@ func (f *fleet) timedStore() mappingstate.Store {
 	}
 }
 
-func (f *fleet) assignments() map[string]mappingstate.Assignment {
-	assignments, err := f.timedStore().Assignments(f.T.Context())
+func (f *fleet) assignments() map[string]assignments.Assignment {
+	assigned, err := assignments.Store(f.timedStore()).All(f.T.Context())
 	if err != nil {
 		f.T.Error(err)
 	}
-	return assignments
+	return assigned
 }
 
 func (f *fleet) expectOwner(name string) {
@@ -154,7 +156,7 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 	f.takes = func(string) time.Duration { return time.Duration(f.Rand.IntN(2)*f.Rand.IntN(30)) * time.Second }
 	failedAt := time.Now()
 	f.fails = func(*pb.LeaseRequest) bool {
-		if time.Since(failedAt) < mappingstate.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
+		if time.Since(failedAt) < assignments.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
 			return false
 		}
 		failedAt = time.Now()
@@ -221,7 +223,7 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 		"exit and a lower timeout": {func(f *fleet, g *member) {
 			g.stop()
 			f.Do(func() { f.timeout = time.Minute })
-		}, time.Minute + grace, "slow next"},
+		}, time.Minute + assign.Grace, "slow next"},
 		"exit and rewind": {func(f *fleet, g *member) {
 			f.Do(func() { f.enable(false) })
 			g.stop()
@@ -236,7 +238,7 @@ func TestPlannedChangeDelaysOnlyTheSlowShard_E9(t *testing.T) {
 				c.change(f, g)
 				f.after(12*time.Second, func() { f.put(8, "beside") })
 				f.after(time.Second, func() { f.expectCalls("slow|beside") })
-				f.after(c.within+2*beatEvery-time.Since(began), func() { f.expectCalls("slow|beside|" + c.rest) })
+				f.after(c.within+2*assign.BeatEvery-time.Since(began), func() { f.expectCalls("slow|beside|" + c.rest) })
 			})
 		})
 	}
@@ -264,7 +266,7 @@ func TestAssignmentWithoutAWorkerIsFreed(t *testing.T) {
 			f.enable(false)
 		})
 		f.after(4*time.Second, func() { f.expectOwner(g.name) })
-		f.after(2*beatEvery, func() { f.expectOwner(""); f.replace("other", "new") })
+		f.after(2*assign.BeatEvery, func() { f.expectOwner(""); f.replace("other", "new") })
 		f.after(time.Second, func() {
 			if c, exists := f.assignments()["other"]; exists {
 				t.Errorf("a deleted mapping has the assignment %v", c)
@@ -280,7 +282,7 @@ func TestOutageOfTheStoreMovesNoAssignment_E9(t *testing.T) {
 		f.after(2*time.Second, func() { f.join() })
 		f.after(2*time.Second, func() {
 			began := time.Now()
-			f.fails = func(*pb.LeaseRequest) bool { return time.Since(began) < 10*beatEvery } // the other gateway is back first
+			f.fails = func(*pb.LeaseRequest) bool { return time.Since(began) < 10*assign.BeatEvery } // the other gateway is back first
 		})
 		f.after(time.Minute, func() { f.expectOwner(g.name); f.expectCalls("slow") })
 	})
@@ -345,16 +347,16 @@ func TestGatewaysTakeSlowTurnsWhileNoneReachesTheFunction(t *testing.T) {
 
 // besideOlder lets time pass beside a gateway of release 1.0.0, which beats without an offer and takes a free assignment.
 func (f *fleet) besideOlder(d time.Duration) {
-	s := mappingstate.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
+	s := ownstore.Store(func(ctx context.Context, r *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		item := r.GetWrite().Writes[0].Item
 		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return a.Name == "json" })
 		return f.store()(ctx, r)
 	})
-	for range d / beatEvery {
-		f.after(beatEvery, func() {
-			err := s.Beat(f.T.Context(), "older")
+	for range d / assign.BeatEvery {
+		f.after(assign.BeatEvery, func() {
+			err := assignments.Store(s).Beat(f.T.Context(), "older")
 			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
-				_, err = s.Take(f.T.Context(), mappingID, c.Epoch, "older")
+				_, err = assignments.Store(s).Take(f.T.Context(), mappingID, c.Epoch, "older")
 			}
 			if err != nil {
 				f.T.Error(err)
@@ -402,7 +404,7 @@ func TestRefusalOfTheStoreShowsWithTheAssignment(t *testing.T) {
 		limits := leasestore.DefaultLimits
 		limits.TableItems = 1
 		w.leases = leasestore.NewStore(limits)
-		w.run(2*beatEvery, func() {
+		w.run(2*assign.BeatEvery, func() {
 			if c := newFleet(w).assignments()[mappingID]; !strings.Contains(c.Refusal, "1 items in a table") {
 				t.Errorf("got %+v", c)
 			}
@@ -414,10 +416,10 @@ func TestSweepKeepsANoticeUntilItsTimeout_E9(t *testing.T) {
 	scenario(t, defaults, nil, func(w *world) {
 		ctx, s := w.T.Context(), newFleet(w).timedStore()
 		errCreate := s.Create(ctx)
-		errPost := s.Post(ctx, "epoch", mappingstate.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
+		errPost := assignments.Store(s).Post(ctx, "epoch", assignments.Notice{Left: map[uint32]time.Duration{0: 16 * time.Minute}})
 		w.after(15*time.Minute, func() {
-			errSweep := s.Sweep(ctx, func(string, int) bool { return false })
-			if r, err := s.Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {
+			errSweep := assignments.Store(s).Sweep(ctx, func(string, int) bool { return false })
+			if r, err := assignments.Store(s).Roster(ctx); r.Notices["epoch"].Left[0] != time.Minute {
 				t.Error(r, errCreate, errPost, errSweep, err)
 			}
 		})

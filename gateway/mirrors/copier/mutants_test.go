@@ -10,20 +10,20 @@ const dir = "gateway/mirrors/copier/"
 
 // The rule of each mutant is the invariant that TestSchedules must report.
 var allMutants = []mutants.Mutant{
-	{Name: "gap-not-counted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "if mayLack {", "if false {"}}},
+	{Name: "gap-not-counted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "if hasGap {", "if false {"}}},
 	{Name: "gap-not-saved-first", Rule: "M1", Edits: []mutants.Edit{{dir + "status.go", "return m.save(ctx)", "return nil"}}},
-	{Name: "gap-at-each-join", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.owedMs() < nowMs-safeAgeMs, false", "true, true"}}},
+	{Name: "gap-at-each-join", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "mayLack: s.owedMs() < nowMs-safeAgeMs", "mayLack: true, retentionWasLower: true"}}},
 	{Name: "old-backlog-trusted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", " || s.owedMs() < nowMs-safeAgeMs)", ")"}}},
 	{Name: "doubted-page-stored", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "	previous := s.dropped\n", "	if beganMs > 0 {\n		return &doubtedPage{beganMs: beganMs}\n	}\n	previous := s.dropped\n"}}},
-	{Name: "raised-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "max(s.NowMs()-s.surveyed.retentionMs, expiredMs)", "s.NowMs() - s.surveyed.retentionMs"}}},
-	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.surveyed.describedMs >= nowMs", "true"}}},
+	{Name: "raised-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "max(s.cfg.NowMs()-s.mirror.surveyed.retentionMs, expiredMs)", "s.cfg.NowMs() - s.mirror.surveyed.retentionMs"}}},
+	{Name: "lowered-retention-hides-gap", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "s.mirror.surveyed.describedMs >= nowMs", "true"}}},
 	{Name: "expired-records-again", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "expiredMs+clockSlackMs", "0"}}},
-	{Name: "failed-append-skipped", Rule: "M1", Edits: []mutants.Edit{{dir + "shard.go", "s.reader, s.found, s.missed = reader{}, false, nil", "s.found = false"}}},
+	{Name: "failed-append-skipped", Rule: "M1", Edits: []mutants.Edit{{dir + "shard.go", "s.restartFromLog()", "s.found = false"}}},
 	{Name: "append-at-any-offset", Rule: "M3", Edits: []mutants.Edit{{
-		dir + "shard.go", "		n := len(origins)\n", "		n := len(origins)\n		s.end, _, _ = s.Last(ctx, s.shardID(s.number))\n",
+		dir + "shard.go", "		n := len(origins)\n", "		n := len(origins)\n		s.end, _, _ = s.cfg.Last(ctx, s.mirror.shardID(s.number))\n",
 	}}},
 	{Name: "cursor-keeps-old-record", Rule: "M3", Edits: []mutants.Edit{{dir + "shard.go", "if o == end-1 {", "if o == b.Base() {"}}},
-	{Name: "listing-ends-shard", Rule: "M4", Edits: []mutants.Edit{{dir + "shard.go", "s.caughtUpMs); atEnd {", "s.caughtUpMs); true {"}}},
+	{Name: "listing-ends-shard", Rule: "M4", Edits: []mutants.Edit{{dir + "shard.go", "if page.atEnd {\n		s.sourceEnd", "if true {\n		s.sourceEnd"}}},
 	{Name: "one-parent-suffices", Rule: "M4", Edits: []mutants.Edit{
 		{dir + "survey.go", `return ended[p] == ""`, `return ended[child.Parents[0]] == ""`},
 		{dir + "survey.go", "r.SourceEnds[p] = ended[p]", "r.SourceEnds[p] = source.Find(listed, p).End"},
@@ -33,21 +33,21 @@ var allMutants = []mutants.Mutant{
 		{dir + "survey.go", "r.SourceEnds[p] = ended[p]", "r.SourceEnds[p] = source.Find(listed, p).End"},
 	}},
 	{Name: "parent-stays-open", Rule: "M4", Edits: []mutants.Edit{{"metadata/apply_seal.go", "re.GetParents() {\n		end(n)", "re.GetParents()[:1] {\n		end(n)"}}},
-	{Name: "future-times-stay", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "return latestMs > m.NowMs()+AheadMs", "return latestMs < 0"}}},
+	{Name: "future-times-stay", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "return latestMs > m.cfg.NowMs()+AheadMs", "return latestMs < 0"}}},
 	{Name: "promotion-ignores-renewal", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "e.shard(n).GetRenewedS())", "0)"}}},
-	{Name: "new-stream-renews", Rule: "M7", Edits: []mutants.Edit{{dir + "shard.go", "s.surveyed.confirmedMs > sinceMs", "sinceMs > 0"}}},
+	{Name: "new-stream-renews", Rule: "M7", Edits: []mutants.Edit{{dir + "shard.go", "s.mirror.surveyed.confirmedMs > sinceMs", "sinceMs > 0"}}},
 	{Name: "table-does-not-wait", Rule: "M5", Edits: []mutants.Edit{{dir + "tables.go", "m.status.CompleteMs > scannedMs", "scannedMs > 0"}}},
 	{Name: "complete-ignores-a-shard", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "range m.surveyed.open {", "range m.surveyed.open[:min(1, len(m.surveyed.open))] {"}}},
 	{Name: "complete-ignores-children", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "completeMs = 0", "continue"}}},
 	{Name: "any-page-catches-up", Rule: "M5", Edits: []mutants.Edit{
-		{dir + "shard.go", "s.note(len(records) > 0, hasCaughtUp,", "s.note(len(records) > 0, hasCaughtUp || atTip && !isFirst,"},
-		{dir + "shard.go", "max(s.throughMs, s.caughtUpMs); atEnd", "max(s.throughMs, s.caughtUpMs-60_000); atEnd"},
+		{dir + "shard.go", "hasCaughtUp := page.hasCaughtUp()", "hasCaughtUp := page.hasCaughtUp() || page.atTip && !page.isFirst"},
+		{dir + "shard.go", "max(s.throughMs, s.caughtUpMs)", "max(s.throughMs, s.caughtUpMs-60_000)"},
 	}},
 	{Name: "released-table-written", Rule: "M5", Edits: []mutants.Edit{{"internal/leasestore/store.go", `return invalid("The table %s is no longer a copy of this mirror", name)`, "return nil"}}},
 	{Name: "promotion-omits-a-shard", Rule: "M6", Edits: []mutants.Edit{{"metadata/mirror.go", "if e.shard(p.number).GetMirrored() {", "if len(plan.parents) == 0 {"}}},
 	{Name: "promotion-ignores-clock", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "(max(CreatedSecond(e.shard(n)), e.shard(n).GetRenewedS())+1)*1000, ", ""}}},
-	{Name: "old-iterator-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "join.go", "nowMs-s.polledMs > trustMs || ", ""}}},
-	{Name: "slow-call-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "shard.go", "!s.joined, s.doubt()", "!s.joined, s.doubted"}}},
+	{Name: "old-iterator-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "join.go", "nowMs-s.reader.polledMs > trustMs || ", ""}}},
+	{Name: "slow-call-trusted", Rule: "M[157]", Edits: []mutants.Edit{{dir + "shard.go", "s.updateDoubt() //", "//"}}},
 	{Name: "missing-record-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "join.go", "s.last.ArrivalMs >= nowMs-safeAgeMs", "s.last.ArrivalMs >= s.horizonMs(expiredMs)"}}},
 	{Name: "error-not-shown", Rule: "M7", Edits: []mutants.Edit{{dir + "status.go", "m.status.Error = shown", ""}}},
 	{Name: "old-listing-breaks", Rule: "M7", Edits: []mutants.Edit{{dir + "mirror.go", "confirmMs = 5000", "confirmMs = 0"}}},
@@ -95,10 +95,24 @@ var leaderMutants = []mutants.Mutant{
 	}},
 }
 
+const assignDir = "gateway/assign/"
+
+// The tests in spread_test.go must catch these.
+var spreadMutants = []mutants.Mutant{
+	{Name: "mirrors-stay", Rule: "mirrors move for balance", Edits: []mutants.Edit{{assignDir + "spread.go", "!t.Pinned", "false"}}},
+	{Name: "role-ignored", Rule: "a successor has the role", Edits: []mutants.Edit{{dir + "copier.go", `"mirror/" + v.Mirror.Id`, `"mirror"`}}},
+	{Name: "moves-never-end", Rule: "a move narrows a difference", Edits: []mutants.Edit{{assignDir + "spread.go", "load[next.name] >= 2", "load[next.name] >= 0"}}},
+	{Name: "stream-noted", Rule: "a mirror's assignment names no stream", Edits: []mutants.Edit{{dir + "copier.go", "v.Name,", "v.Name, Stream: v.Id,"}}},
+	{Name: "lapsed-not-spared", Rule: "an outage moves no assignment", Edits: []mutants.Edit{{assignDir + "loop.go", "= 2 * BeatEvery", "= 0"}}},
+}
+
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
 	for _, m := range allMutants {
 		m.Catch(t, false, m.Rule+`(?:, M\d)?: .*`, "-run=^TestSchedules$/("+rare[m.Name]+")", ".", "-runs=8000")
+	}
+	for _, m := range spreadMutants {
+		m.Catch(t, false, `spread: .*`, "-run=^TestMirrors", ".")
 	}
 	for _, m := range leaderMutants {
 		m.Catch(t, false, `--- FAIL: Test\w+_M3\w*`, "-run=^TestBubbleMirroredShardTakesOnlyItsNextRecords", "shardstream/broker")

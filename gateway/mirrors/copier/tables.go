@@ -10,7 +10,7 @@ import (
 	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/foreign"
-	"shardstream/internal/mappingstate"
+	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -21,11 +21,11 @@ const scanEvery = 10 * time.Second
 // keepCopying copies a lease table until it is released.
 func (m *mirror) keepCopying(ctx context.Context, name string) {
 	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
-		v := m.Metadata.Load().Stream(m.id)
+		v := m.cfg.Metadata.Load().Stream(m.id)
 		if v == nil || !slices.Contains(v.Mirror.GetTables(), name) {
 			return
 		}
-		began, beganMs := time.Now(), m.NowMs()
+		began, beganMs := time.Now(), m.cfg.NowMs()
 		items, err := m.copyTable(ctx, name)
 		pause = max(firstPause, scanEvery-time.Since(began))
 		m.mu.Lock()
@@ -48,7 +48,7 @@ func (m *mirror) keepCopying(ctx context.Context, name string) {
 
 // copyTable writes a scan only when the mirror has all that the source had at the scan's end (M5).
 func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
-	from, err := m.Source(m.stored)
+	from, err := m.cfg.Source(m.stored)
 	if err != nil {
 		return 0, err
 	}
@@ -56,22 +56,22 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	scannedMs := m.NowMs()
-	wait.Wake(m.urge)
+	scannedMs := m.cfg.NowMs()
+	wait.Wake(m.surveyNow)
 	if err := m.await(ctx, func() bool {
 		m.sumLocked()
 		return m.status.CompleteMs > scannedMs
 	}); err != nil {
 		return 0, err
 	}
-	local := m.Store.Copy(m.stored.Id, name)
+	local := mirrorstate.Store(m.cfg.Store).Copy(m.stored.Id, name)
 	t, err := local.Describe(ctx)
-	v := m.Metadata.Load().Stream(m.id)
+	v := m.cfg.Metadata.Load().Stream(m.id)
 	switch {
 	case err != nil:
 		return 0, redact.InCluster("cannot read it", err)
 	case t == nil || v == nil:
-		return 0, redact.Public(mappingstate.ErrNotCopy)
+		return 0, redact.Public(mirrorstate.ErrNotCopy)
 	case len(items) == 0 && t.Items > 0: // a running application always has a lease
 		return 0, redact.Public(errors.New("the source's table has become empty, so the mirror keeps its last copy"))
 	}
@@ -83,7 +83,8 @@ func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
 	}); err != nil {
 		return 0, redact.Public(err)
 	}
-	if err = local.Replace(ctx, m.epoch, items); err != nil && !errors.Is(err, mappingstate.ErrNotCopy) {
+	err = local.Replace(ctx, m.epoch, items)
+	if err != nil && !errors.Is(err, mirrorstate.ErrNotCopy) {
 		return len(items), redact.InCluster("cannot write it", err)
 	}
 	return len(items), redact.Public(err)

@@ -10,7 +10,7 @@ const dir = "gateway/mirrors/copier/"
 
 // The rule of each mutant is the invariant that TestSchedules must report.
 var allMutants = []mutants.Mutant{
-	{Name: "gap-not-counted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "if hasGap {", "if false {"}}},
+	{Name: "gap-not-counted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "if hasGap {", "if hasGap && false {"}}},
 	{Name: "gap-not-saved-first", Rule: "M1", Edits: []mutants.Edit{{dir + "status.go", "return m.save(ctx)", "return nil"}}},
 	{Name: "gap-at-each-join", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", "mayLack: s.owedMs() < nowMs-safeAgeMs", "mayLack: true, retentionWasLower: true"}}},
 	{Name: "old-backlog-trusted", Rule: "M1", Edits: []mutants.Edit{{dir + "join.go", " || s.owedMs() < nowMs-safeAgeMs)", ")"}}},

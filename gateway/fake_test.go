@@ -58,12 +58,13 @@ type fakeBroker struct {
 	silentWatches bool
 
 	// onAppend and onRead can fail a call by returning a non-zero kind.
-	onAppend func(node string, shard stream.ShardID) (stream.Kind, error)
-	onRead   func(stream.ShardID) stream.Kind
-	appends  []*pb.AppendRequest // received requests, with only the batches' headers
-	reads    []*pb.ReadRequest
-	locates  []*pb.LocateRequest
-	repeats  int // number of batches recognised as repeats
+	onAppend     func(node string, shard stream.ShardID) (stream.Kind, error)
+	onRead       func(stream.ShardID) stream.Kind
+	appends      []*pb.AppendRequest // received requests, with only the batches' headers
+	reads        []*pb.ReadRequest
+	readDeadline time.Time // of the last read
+	locates      []*pb.LocateRequest
+	repeats      int // number of batches recognised as repeats
 
 	// resharding keeps a resharded stream UPDATING until the test calls finish.
 	// If refuse is set, the next Reshard returns it.
@@ -543,9 +544,10 @@ func (f *fakeBroker) fill(t *testing.T, id uint64, records int) {
 	}
 }
 
-func (d fakeData) Read(_ context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
+func (d fakeData) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.readDeadline, _ = ctx.Deadline()
 	d.reads = append(d.reads, in)
 	id := shardOf(in.Shard)
 	if d.onRead != nil {

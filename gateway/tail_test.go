@@ -187,3 +187,15 @@ func TestReplayFromTimeAhead(t *testing.T) {
 		t.Errorf("%d records before the time, %d after it, %d skipped; want 0, 2 and 0", early, late, skipped)
 	}
 }
+
+// TestTailLimitsEachRead checks that an unresponsive leader can't hold a poll for the whole request timeout.
+func TestTailLimitsEachRead(t *testing.T) {
+	e := newEnv(t, func(c *Config, _ *fakeBroker) { c.RequestTimeout = time.Minute })
+	e.broker.fill(t, e.create("s", 1), 1)
+	e.pollTail("s", tail.Request{})
+	e.broker.mu.Lock()
+	defer e.broker.mu.Unlock()
+	if deadline := e.broker.readDeadline; deadline.IsZero() || time.Until(deadline) > 10*time.Second {
+		t.Errorf("the read may last until %v", deadline)
+	}
+}

@@ -46,7 +46,7 @@ func (c queueCall) atQueueLeader(f func(context.Context, pb.DataClient) (pb.Erro
 		if err != nil {
 			return err
 		}
-		err = c.Leaders.CallOnce(c.Context(), q.Metadata, stream.ShardID{Stream: stream.StreamID(c.ledger)}, f)
+		err = c.OnceAtLeader(q.Metadata, stream.ShardID{Stream: stream.StreamID(c.ledger)}, f)
 		if operation.KindOf(err) == stream.NotFound {
 			// Either the leader's or the gateway's metadata lags.
 			if _, err = c.Metacache.Linearizable(c.Context()); err == nil {

@@ -122,7 +122,7 @@ func (q *inquiry) askShard(number uint32) stream.Kind {
 func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request *pb.FindRepeatRequest) (*pb.FindRepeatResponse, stream.Kind) {
 	id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: request.Shard.Shard}
 	var found *pb.FindRepeatResponse
-	err := c.Leaders.CallOnce(c.Context(), m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := c.OnceAtLeader(m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.FindRepeat(ctx, request)
 		found = r
 		return r.GetError(), r.GetDetail(), err
@@ -245,7 +245,7 @@ func (q *inquiry) askRetries(id stream.ShardID, s *shardRetries) *map[[16]byte]s
 		RequestId: make([]byte, 16), InvocationId: make([]byte, 16), Retried: true,
 	}
 	known := make(map[[16]byte]struct{})
-	err := q.c.Leaders.CallOnce(q.c.Context(), q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	err := q.c.OnceAtLeader(q.m, id, func(ctx context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		r, err := data.FindRepeat(ctx, request)
 		for ids := r.GetRetried(); len(ids) >= 16; ids = ids[16:] {
 			known[[16]byte(ids)] = struct{}{}

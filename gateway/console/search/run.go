@@ -45,7 +45,7 @@ func (s *step) run() {
 
 // atLeader makes one call to a shard's leader, which ends with ctx at the latest.
 func (s *step) atLeader(ctx context.Context, sh *shard, f func(context.Context, pb.DataClient) (pb.ErrorKind, string, error)) error {
-	return s.call.Leaders.CallOnce(s.call.Context(), s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
+	return s.call.OnceAtLeader(s.view, s.target(sh.Shard).ID(), func(routed context.Context, data pb.DataClient) (pb.ErrorKind, string, error) {
 		routed, cancel := context.WithCancel(routed)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()

@@ -85,7 +85,7 @@ func (p *poll) readAll(shards []*shard) error {
 		}
 		p.cursor.turn = uint64(s.Number) + 1
 		c := p.call.Fork()
-		c.Deadline, _ = ctx.Deadline()
+		c.Deadline, _ = ctx.Deadline() // OnceAtLeader takes its limit from here
 		wg.Go(func() {
 			defer func() { <-slots }()
 			bytes, err := p.read(ctx, c, s, bytesPerRecord*int(s.share))
@@ -117,7 +117,7 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 	var answer shardread.Answer
 	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
-	err = c.Leaders.CallOnce(c.Context(), p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
+	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		request := shardread.Request{Shard: p.target(s).ID(), From: s.next, Records: int(s.share), Bytes: maxBytes, Large: large}
 		answer, err = shardread.Read(ctx, data, request)
 		return 0, "", err

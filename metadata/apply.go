@@ -59,6 +59,8 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 		return d.removeStream(op.RemoveStream)
 	case *pb.Command_ProtectStream:
 		return d.protectStream(op.ProtectStream)
+	case *pb.Command_FenceStream:
+		return d.fenceStream(op.FenceStream)
 	case *pb.Command_TrimStream:
 		return d.trimStream(op.TrimStream)
 	case *pb.Command_SetMaxSize:

@@ -175,10 +175,10 @@ func (d *draft) endReshard(id uint64) {
 			sh.CreatedMs = created[n]
 		}
 	}
-	s := d.editStream(id)
-	if s.GetMirror().GetPromoting() {
-		s.Mirror = nil
+	if d.Stream(id).GetMirror().GetPromoting() {
+		d.endMirror(id)
 	}
+	s := d.editStream(id)
 	s.Status, s.TransitionAfterMs, s.Reshard = pb.StreamStatus_STREAM_STATUS_ACTIVE, 0, nil
 	d.recount(d.entry(id))
 }

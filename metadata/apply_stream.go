@@ -56,6 +56,9 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 	}
 	if n := c.GetNewMirror(); n != nil {
 		d.attachMirror(s, shards, n)
+		if n.GetReplaces() != 0 {
+			d.replaceStream(s, n)
+		}
 	}
 	if c.GetLeaseStore() {
 		// The empty Queue makes gateways of feature level 7 hide this ledger from clients too.
@@ -113,6 +116,9 @@ func (d *draft) checkCreation(c *pb.CreateStream) *pb.CommandResult {
 	}
 	if hours := retentionOf(c); hours < minRetentionHours || hours > maxRetentionHours {
 		return refuse(stream.Invalid, "retention of %d hours is not between %d and %d", hours, minRetentionHours, maxRetentionHours)
+	}
+	if c.GetNewMirror().GetReplaces() != 0 {
+		return d.checkReplacement(c)
 	}
 	if old := d.StreamByName(c.GetName()); old != nil {
 		res := refuse(stream.AlreadyExists, "stream %q exists", c.GetName())

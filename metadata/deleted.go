@@ -112,8 +112,12 @@ func (d *draft) hide(s *pb.Stream) *pb.CommandResult {
 	if isHidden(s) || d.now < s.GetDeletion().GetTransitionAfterMs() {
 		return wrongState(s)
 	}
-	d.rename(s.GetId(), fmt.Sprintf("%s%s/%d", hiddenPrefix, s.GetName(), s.GetId()))
+	d.rename(s.GetId(), hiddenName(s))
 	return &pb.CommandResult{StreamId: s.GetId()}
+}
+
+func hiddenName(s *pb.Stream) string {
+	return fmt.Sprintf("%s%s/%d", hiddenPrefix, s.GetName(), s.GetId())
 }
 
 // rename changes a stream's name to a free one, and returns a copy of the stream that the caller may change.

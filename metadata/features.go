@@ -59,6 +59,9 @@ const (
 	FeatureBackupLevels = 13
 	// FeatureDiskSpace is the feature level that adds trims, size limits, and groups for disks of different sizes.
 	FeatureDiskSpace = FeatureBackupLevels
+	// FeatureFailover is the feature level that adds promotions that keep their shards, standby consumers, fences,
+	// mirrors that replace a stream, and changes of a mirror's settings.
+	FeatureFailover = FeatureBackupLevels
 )
 
 // FeatureLevel is the feature level of this release.
@@ -127,6 +130,8 @@ func levelOfOp(c *pb.Command) uint32 {
 		return FeatureCompression
 	case *pb.Command_TrimStream, *pb.Command_SetMaxSize:
 		return FeatureDiskSpace
+	case *pb.Command_FenceStream:
+		return FeatureFailover
 	case *pb.Command_FinishUpgrade:
 		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
 			return level
@@ -144,6 +149,8 @@ func levelOfFields(c *pb.Command) uint32 {
 	inSyncChanges := c.GetAlterInSync().GetChanges()
 	_, setsDistribution := update.GetChange().(*pb.UpdateStream_AutoDistribution)
 	switch {
+	case hasFailoverFields(c):
+		return FeatureFailover
 	case len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0:
 		return FeatureDiskSpace
 	case c.GetNoteBackup().GetOutcome().GetFeatureLevel() != 0:
@@ -169,10 +176,25 @@ func levelOfFields(c *pb.Command) uint32 {
 	return 0
 }
 
+// hasFailoverFields reports whether a command sets a field that FeatureFailover has added.
+func hasFailoverFields(c *pb.Command) bool {
+	follow, newMirror := c.GetFollowSource(), c.GetCreateStream().GetNewMirror()
+	switch {
+	case follow.GetPromote(), follow.GetResumable(), follow.GetUpdate() != nil, len(follow.GetStandbys()) > 0:
+		return true
+	case newMirror.GetReplaces() != 0, newMirror.GetMirror().GetShardRate() != 0, newMirror.GetMirror().GetCoversRole():
+		return true
+	}
+	return createsStandby(c)
+}
+
 // ClearUnknown clears the fields of a command that some brokers do not know yet.
 func (s *State) ClearUnknown(c *pb.Command) {
 	if r := c.GetRegisterBroker(); r != nil && !s.AllHave(FeatureExpected) {
 		r.ExpectedIncarnation = nil
+	}
+	if f := c.GetFollowSource(); f != nil && !s.AllHave(FeatureFailover) {
+		f.Resumable = false
 	}
 	if d := c.GetDeleteStream(); d != nil && !s.AllHave(FeatureRecovery) {
 		d.KeepMs = 0

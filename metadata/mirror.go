@@ -155,23 +155,6 @@ func (s *State) planMirror(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRe
 	return plan, cmp.Or(checkSourceCover(after), res)
 }
 
-// planPromotion replaces each open mirrored shard. The new shards begin in a later second, so their numbers are
-// higher than all copied ones (M6). After Refound, no such shard is left.
-func planPromotion(e *entry) (*reshardPlan, *pb.CommandResult) {
-	if e.stream.GetMirror() == nil {
-		return nil, refuse(stream.Invalid, "stream %q is no mirror", e.stream.GetName())
-	}
-	plan, r := &reshardPlan{}, rescaling{next: NextNumber(e.shards)}
-	for _, p := range openPieces(e.shards) {
-		if e.shard(p.number).GetMirrored() {
-			plan.parents = append(plan.parents, p.number)
-			r.renew(p)
-		}
-	}
-	plan.made = r.made
-	return plan, nil
-}
-
 // reshardMirror completes a Reshard that has added its shards, if it has any.
 func (d *draft) reshardMirror(c *pb.Reshard, plan *reshardPlan) {
 	id := c.GetStreamId()
@@ -183,7 +166,7 @@ func (d *draft) reshardMirror(c *pb.Reshard, plan *reshardPlan) {
 		d.noteNumbers(d.editStream(id), d.Shards(id))
 	case c.GetKind() != pb.ReshardKind_RESHARD_KIND_PROMOTE:
 	case len(plan.made) == 0:
-		d.editStream(id).Mirror = nil
+		d.endMirror(id)
 	default:
 		d.editMirror(id).Promoting = true
 	}
@@ -195,10 +178,11 @@ func (d *draft) editMirror(id uint64) *pb.Mirror {
 	return s.Mirror
 }
 
-// breakMirror stops a stream's copy for good, if the stream is a mirror. The first reason stays.
+// breakMirror stops a stream's copy permanently, if the stream is a mirror. The first such reason stays.
 func (d *draft) breakMirror(id uint64, why string) {
-	if m := d.Stream(id).GetMirror(); m != nil && m.GetBroken() == "" {
-		d.editMirror(id).Broken = why
+	if m := d.Stream(id).GetMirror(); m != nil && (m.GetBroken() == "" || m.GetResumable()) {
+		edited := d.editMirror(id)
+		edited.Broken, edited.Resumable = why, false
 	}
 }
 
@@ -209,35 +193,90 @@ func (d *draft) noteLoss(sh *pb.Shard) {
 
 func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
-	switch hours := c.GetRetentionHours(); {
+	var refusal *pb.CommandResult
+	switch {
 	case s.GetMirror() == nil:
 		return refuse(stream.NotFound, "no mirror %d", c.GetStreamId())
 	case c.GetBroken() != "":
-		d.breakMirror(s.GetId(), c.GetBroken())
-	case c.GetRelease() != "":
-		if i := slices.Index(s.GetMirror().GetTables(), c.GetRelease()); i >= 0 {
+		if s.GetMirror().GetBroken() == "" {
 			m := d.editMirror(s.GetId())
-			m.Tables, m.Released = slices.Delete(m.Tables, i, i+1), append(m.Released, c.GetRelease())
+			m.Broken, m.Resumable = c.GetBroken(), c.GetResumable()
 		}
+	case c.GetRelease() != "":
+		d.releaseTable(s, c.GetRelease())
+	case c.GetPromote():
+		refusal = d.promote(s)
+	case c.GetUpdate() != nil:
+		refusal = d.updateMirror(s, c.GetUpdate())
 	case !MirrorRuns(s):
 		return wrongState(s)
-	case c.GetRenewed() != nil: // it precedes the records, so a promotion knows how late its shards must begin (M6)
-		if sh := d.Shard(s.GetId(), c.GetRenewed().GetNumber()); sh.GetMirrored() && sh.GetRenewedS() < c.GetRenewed().GetCreatedS() {
-			d.editShard(s.GetId(), sh.GetNumber()).RenewedS = c.GetRenewed().GetCreatedS()
-		}
-	case c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 || hours > maxRetentionHours:
-		return refuse(stream.Invalid, "the source's settings are not valid")
+	case c.GetRenewed() != nil:
+		d.noteRenewed(s, c.GetRenewed())
+	case len(c.GetStandbys()) > 0:
+		refusal = d.moveStandbys(s, c.GetStandbys())
 	default:
-		expired := ExpiredBefore(d.cluster, s, d.now)
-		s = d.editStream(s.GetId())
-		if s.Mode, s.MaxRecordKib = c.GetMode(), c.GetMaxRecordKib(); hours > s.GetRetentionHours() {
-			s.RetentionHours, s.ExpiredBeforeMs = hours, expired
-		}
-		if res := d.setDistribution(s, c.GetAutoDistribution()); res != nil {
-			return res
-		}
+		refusal = d.takeSettings(s, c)
 	}
-	return &pb.CommandResult{StreamId: s.GetId()}
+	return cmp.Or(refusal, &pb.CommandResult{StreamId: s.GetId()})
+}
+
+func (d *draft) releaseTable(s *pb.Stream, table string) {
+	if i := slices.Index(s.GetMirror().GetTables(), table); i >= 0 {
+		m := d.editMirror(s.GetId())
+		m.Tables, m.Released = slices.Delete(m.Tables, i, i+1), append(m.Released, table)
+	}
+}
+
+// noteRenewed precedes the records that have a later second of creation, so a promotion knows how late its own second must be (M6).
+func (d *draft) noteRenewed(s *pb.Stream, renewed *pb.SourceShard) {
+	if sh := d.Shard(s.GetId(), renewed.GetNumber()); sh.GetMirrored() && sh.GetRenewedS() < renewed.GetCreatedS() {
+		d.editShard(s.GetId(), sh.GetNumber()).RenewedS = renewed.GetCreatedS()
+	}
+}
+
+// takeSettings gives a mirror the settings of its source.
+func (d *draft) takeSettings(s *pb.Stream, c *pb.FollowSource) *pb.CommandResult {
+	hours := c.GetRetentionHours()
+	if c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 || hours > maxRetentionHours {
+		return refuse(stream.Invalid, "the source's settings are not valid")
+	}
+	expired := ExpiredBefore(d.cluster, s, d.now)
+	s = d.editStream(s.GetId())
+	s.Mode, s.MaxRecordKib = c.GetMode(), c.GetMaxRecordKib()
+	if hours > s.GetRetentionHours() {
+		s.RetentionHours, s.ExpiredBeforeMs = hours, expired
+	}
+	return d.setDistribution(s, c.GetAutoDistribution())
+}
+
+// MaxMirrorTables is how many lease tables a mirror can copy.
+const MaxMirrorTables = 20
+
+func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult {
+	if s.GetMirror().GetPromoting() || IsDeleted(s) {
+		return wrongState(s)
+	}
+	m := d.editMirror(s.GetId())
+	if u.GetResume() && m.GetBroken() != "" {
+		if !m.GetResumable() {
+			return refuse(stream.Invalid, "the mirror can't resume: %s", m.GetBroken())
+		}
+		m.Broken, m.Resumable = "", false
+	}
+	m.ShardRate = *cmp.Or(u.ShardRate, &m.ShardRate)
+	m.PollMs = *cmp.Or(u.PollMs, &m.PollMs)
+	m.CoversRole = *cmp.Or(u.CoversRole, &m.CoversRole)
+
+	changed := slices.Concat(u.GetAddTables(), u.GetRemoveTables())
+	isChanged := func(table string) bool { return slices.Contains(changed, table) }
+	m.Released = slices.DeleteFunc(m.Released, isChanged)
+	m.Tables = append(slices.DeleteFunc(m.Tables, isChanged), u.GetAddTables()...)
+	slices.Sort(m.Tables)
+	m.Tables = slices.Compact(m.Tables)
+	if len(m.Tables) > MaxMirrorTables {
+		return refuse(stream.Invalid, "a mirror copies at most %d lease tables", MaxMirrorTables)
+	}
+	return nil
 }
 
 // forOlderGateway returns a shard for a gateway that takes offsets from sequence numbers. Such a gateway would

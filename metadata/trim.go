@@ -44,7 +44,7 @@ func (d *draft) trimStream(c *pb.TrimStream) *pb.CommandResult {
 		return refusal
 	case limit != 0 && limit != s.GetMaxBytes():
 		return refuse(stream.Stale, "the size limit of stream %s has changed", s.GetName())
-	case limit == 0 && TrimObstacle(s) != "":
+	case (limit == 0 || s.GetMirror() != nil) && TrimObstacle(s) != "":
 		return refuse(stream.Invalid, "%s", TrimObstacle(s))
 	case c.GetBeforeMs() > d.now-TrimLag.Milliseconds():
 		return refuse(stream.Invalid, "a trim needs a time in the past, and the cluster time is %s", time.UnixMilli(d.now).UTC().Format(time.RFC3339))

@@ -17,7 +17,7 @@ import (
 //	  8    4  CRC32C of bytes 12..length
 //	 12    1  version (1)
 //	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go);
-//	          8 = origins extend the header (origin.go)
+//	          8 = origins, or 16 = a renewed second extends the header (origin.go)
 //	 14    2  attempt of the SDK (amz-sdk-request), 0 if it sent none
 //	 16    8  stream id
 //	 24    4  shard number
@@ -59,8 +59,11 @@ const (
 	// FlagOrigins marks a batch of a mirrored shard.
 	FlagOrigins = 8
 
+	// FlagRenewed marks a batch that clients have put into a promoted shard.
+	FlagRenewed = 16
+
 	// KnownFlags has the flags of a batch that this release can read.
-	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins
+	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins | FlagRenewed
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -187,12 +190,13 @@ func (b Batch) Excerpt(from Offset, limit int) Batch {
 	case from == b.Base() && len(b) <= limit:
 		return slices.Clone(b)
 	}
-	each := (b.headerLen() - BatchHeaderSize) / b.Count() // bytes of an origin
+	fixed := b.fixedLen()
+	each := (b.headerLen() - fixed) / b.Count() // bytes of an origin
 	start, size, count := b.headerLen(), 0, 0
 	for o, r := range b.Records() {
 		if n := RecordHeaderSize + len(r.PartitionKey) + len(r.Data); o < from {
 			start += n
-		} else if BatchHeaderSize+(count+1)*each+size+n <= limit {
+		} else if fixed+(count+1)*each+size+n <= limit {
 			size, count = size+n, count+1
 		} else {
 			break
@@ -201,8 +205,8 @@ func (b Batch) Excerpt(from Offset, limit int) Batch {
 	if count == 0 {
 		return nil
 	}
-	origins := b[BatchHeaderSize+int(from-b.Base())*each:][:count*each]
-	part := slices.Concat(b[:BatchHeaderSize], origins, b[start:start+size])
+	origins := b[fixed+int(from-b.Base())*each:][:count*each]
+	part := slices.Concat(b[:fixed], origins, b[start:start+size])
 	FinishBatch(part, count)
 	part.Stamp(b.Epoch(), from, b.Arrival())
 	return part
@@ -290,6 +294,9 @@ func CheckUnstamped(b []byte) (Batch, error) {
 func (b Batch) checkRecords() error {
 	if uint32(b[13])&^KnownFlags != 0 || b.Codec() == S2|Zstd || b.Encrypted() != (b.DataKey() != 0) {
 		return fmt.Errorf("flags %#x with data key %d", b[13], b.DataKey())
+	}
+	if b.HasOrigins() && b.IsRenewed() {
+		return fmt.Errorf("flags %#x with both origins and a renewed second", b[13])
 	}
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
 	case b.isPlain() && rest >= 0:

@@ -18,6 +18,11 @@ import (
 // decides when the records expire.
 const originSize = 32
 
+// A batch with FlagRenewed has records that clients have put after a mirror's promotion. RenewedSize bytes extend its
+// header: the creation second of their sequence numbers, which is later than that of each copied record (M6). Each batch
+// carries that second, so its numbers stay the same even if a recovery or a restore loses the promotion in the metadata.
+const RenewedSize = 8
+
 // Origin is what clients know a record by, besides its shard. In a shard, numbers increase, and arrival
 // times never decrease.
 type Origin struct {
@@ -49,22 +54,49 @@ func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Or
 	return b
 }
 
-// HasOrigins reports whether the batch belongs to a mirrored shard.
+// WithRenewed adds a renewed second to a batch that NewBatch or NewEncryptedBatch has begun, before its first record.
+func (b Batch) WithRenewed(second int64) Batch {
+	b = append(b, make([]byte, RenewedSize)...) // what an encrypted batch has after its header is still unwritten
+	b[13] |= FlagRenewed
+	binary.LittleEndian.PutUint64(b[BatchHeaderSize:], uint64(second))
+	return b
+}
+
+// IsRenewed reports whether the batch has a renewed second.
+func (b Batch) IsRenewed() bool { return b[13]&FlagRenewed != 0 }
+
+// Renewed returns the batch's renewed second, or 0.
+func (b Batch) Renewed() int64 {
+	if !b.IsRenewed() {
+		return 0
+	}
+	return int64(binary.LittleEndian.Uint64(b[BatchHeaderSize:]))
+}
+
+// HasOrigins reports whether the batch has copies of a source's records.
 func (b Batch) HasOrigins() bool { return b[13]&FlagOrigins != 0 }
+
+// fixedLen returns the length of the header without its origins.
+func (b Batch) fixedLen() int {
+	if b.IsRenewed() {
+		return BatchHeaderSize + RenewedSize
+	}
+	return BatchHeaderSize
+}
 
 // headerLen returns the length of the header with its origins.
 func (b Batch) headerLen() int {
 	if b.HasOrigins() {
 		return BatchHeaderSize + originSize*b.Count()
 	}
-	return BatchHeaderSize
+	return b.fixedLen()
 }
 
 // Origin returns the origin of the record at an offset of the batch. It works on a batch of any form. Readers
 // must take numbers and times from here, because a mirrored record has those of its source (M2).
 func (b Batch) Origin(o Offset) Origin {
 	if !b.HasOrigins() {
-		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival()}
+		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival(), Created: b.Renewed()}
 	}
 	at := b[BatchHeaderSize+originSize*int(o-b.Base()):]
 	return Origin{

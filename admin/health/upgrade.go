@@ -60,6 +60,7 @@ var newFeatures = map[uint32][]string{
 	metadata.FeatureBackupLevels: {
 		"stream trim, and size limits of streams",
 		"groups of brokers that follow the sizes of their disks",
+		"promotions that keep a mirror's shards open, standby consumers, stream fence, mirror update, and mirror create --all and --replace",
 		"the warning about backups that an older release makes",
 	},
 }

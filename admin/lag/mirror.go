@@ -42,6 +42,10 @@ type Mirror struct {
 	CreatedMs int64       `json:"createdMs"`
 	FromMs    int64       `json:"fromMs,omitempty"`
 	PollMs    uint32      `json:"pollMs"`
+	// ShardRate is the bytes a second that the copy may read from each shard. 0 means the default, and -1 no limit.
+	ShardRate  int64 `json:"shardRate,omitempty"`
+	CoversRole bool  `json:"coversRole,omitempty"` // each stream of the role should have a mirror
+	Resumable  bool  `json:"resumable,omitempty"`  // an operator can resume the broken mirror
 
 	// Problem says why the status can't be read. The members below are unknown then, except for names and troubles.
 	Problem string `json:"problem,omitempty"`
@@ -49,6 +53,10 @@ type Mirror struct {
 	NowMs   int64  `json:"nowMs"`
 	// LagSeconds is the time since the slowest shard last caught up, or the age of its last copied record if that is less.
 	LagSeconds float64 `json:"lagSeconds"`
+	// LagIsUnknown means that a shard has not reported its position yet. LagSeconds is then only a lower bound.
+	LagIsUnknown bool `json:"lagIsUnknown,omitempty"`
+	// SourceIsMirror means that the source is a mirror itself. LagSeconds omits its lag.
+	SourceIsMirror bool `json:"sourceIsMirror,omitempty"`
 	// CaughtUpMs is a time at which the source had no record or shard that the mirror lacks now, or 0.
 	CaughtUpMs   int64         `json:"caughtUpMs"`
 	Error        string        `json:"error,omitempty"` // why attempts fail now
@@ -57,6 +65,36 @@ type Mirror struct {
 	LastGaps     []MirrorGap   `json:"lastGaps,omitempty"`
 	Tables       []MirrorTable `json:"tables"`
 	Troubles     []Trouble     `json:"troubles,omitempty"`
+
+	Standbys []MirrorStandby `json:"standbys,omitempty"`
+	Lacks    []MirrorLack    `json:"lacks,omitempty"`
+	// LacksUnknown says why Lacks may be incomplete.
+	LacksUnknown string          `json:"lacksUnknown,omitempty"`
+	Coverage     *MirrorCoverage `json:"coverage,omitempty"` // only one mirror of a role has it
+}
+
+// MirrorStandby is a mapping, a queue or a channel that begins at the promotion.
+type MirrorStandby struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+	ID   string `json:"id"`
+	// FollowedMs is when it last got the position of its counterpart at the source, or 0 if it never did.
+	FollowedMs int64   `json:"followedMs"`
+	AgeSeconds float64 `json:"ageSeconds"` // of that position
+}
+
+// MirrorLack is a consumer, a lease table or a policy that the source has, and the mirror does not.
+type MirrorLack struct {
+	Kind string `json:"kind"`
+	Name string `json:"name,omitempty"`
+}
+
+// MirrorCoverage lists the streams of a role that have no mirror.
+type MirrorCoverage struct {
+	AtMs    int64    `json:"atMs"` // of the listing; 0 if there was none
+	Count   uint32   `json:"count"`
+	Streams []string `json:"streams,omitempty"` // the first ones by name
+	Error   string   `json:"error,omitempty"`
 }
 
 // MirrorGap is a place at which records may have expired before their copy. A number is empty if no record is on that side.
@@ -75,7 +113,11 @@ type MirrorTable struct {
 	AgeSeconds float64 `json:"ageSeconds"`
 	ScannedMs  int64   `json:"scannedMs"`
 	Items      uint32  `json:"items"`
-	Error      string  `json:"error,omitempty"`
+	// ActiveMs is when a scan last showed a running worker at the source, or 0.
+	ActiveMs int64 `json:"activeMs,omitempty"`
+	// Unmirrored lists the streams that the table's items name, and that have no mirror.
+	Unmirrored []string `json:"unmirrored,omitempty"`
+	Error      string   `json:"error,omitempty"`
 }
 
 // Mirrors returns all mirrors, by name. It calls the lease store only if there are some.
@@ -103,7 +145,8 @@ func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int6
 	m := &Mirror{
 		Stream: s.Name, Source: stored.Source, Role: stored.RoleArn, State: mirrorState(s), Broken: stored.Broken,
 		CreatedMs: stored.CreatedMs, FromMs: stored.FromMs, PollMs: stored.PollMs, Tables: []MirrorTable{},
-		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(),
+		ShardRate: stored.ShardRate, CoversRole: stored.CoversRole, Resumable: stored.Resumable,
+		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(), LagIsUnknown: saved.GetThroughMs() == 0, SourceIsMirror: saved.GetSourceIsMirror(),
 	}
 	if saved.MirrorStatus == nil {
 		saved.Age = time.Duration(max(0, nowMs-stored.CreatedMs)) * time.Millisecond
@@ -125,6 +168,7 @@ func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int6
 	for _, name := range stored.Tables {
 		t := saved.GetTables()[name]
 		table := MirrorTable{Name: name, AgeSeconds: since(t.GetScannedMs()), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
+		table.ActiveMs, table.Unmirrored = t.GetActiveMs(), t.GetUnmirrored()
 		if attended {
 			table.Error = t.GetError().GetText()
 		}
@@ -163,6 +207,9 @@ func (m *Mirror) findTroubles(attended bool) {
 	failing := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.Error != "" })
 	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
 	switch {
+	case m.State == MirrorBroken && m.Resumable:
+		add(Broken, "if the source has the copied history again: shardstream mirror update "+m.Stream+" --resume; otherwise delete the stream "+
+			"and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force", "has stopped: %s", m.Broken)
 	case m.State == MirrorBroken:
 		add(Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
 			"has stopped for good: %s", m.Broken)

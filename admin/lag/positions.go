@@ -35,7 +35,8 @@ func (a *application) findStream(m *metadata.View, name string) {
 		if !slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) }) && (a.layout.kind != Harlow || strings.HasSuffix(a.name, "-"+name)) {
 			fitting = append(fitting, name)
 			if slices.ContainsFunc(a.leases, func(l shardLease) bool {
-				return l.hasSequence() && l.sequence.Created == metadata.CreatedSecond(s.Shard(l.shard))
+				sh := s.Shard(l.shard)
+				return l.hasSequence() && (l.sequence.Created == metadata.CreatedSecond(sh) || l.sequence.Created == metadata.SecondOfPuts(sh))
 			}) {
 				proven = append(proven, name)
 			}

@@ -124,7 +124,7 @@ func (g Guard) Authorize(ctx context.Context, method string, request any) error 
 
 // isForOwners reports whether both a stream's owner, through a gateway, and an operator may send a command.
 func isForOwners(c *pb.Command) bool {
-	return c.GetSetCompression() != nil || c.GetTrimStream() != nil || c.GetSetMaxSize() != nil
+	return c.GetSetCompression() != nil || c.GetTrimStream() != nil || c.GetSetMaxSize() != nil || c.GetFenceStream() != nil
 }
 
 // Caller identifies the client of a gRPC connection. It is empty for a client without TLS.

@@ -49,7 +49,7 @@ func ForCallers(c *pb.Command) bool {
 	case *pb.Command_CreateStream, *pb.Command_DeleteStream, *pb.Command_SetRetention, *pb.Command_AddTags, *pb.Command_RemoveTags,
 		*pb.Command_RegisterConsumer, *pb.Command_DeregisterConsumer, *pb.Command_SetPolicy, *pb.Command_UpdateStream, *pb.Command_SetCommitment,
 		*pb.Command_CreateChannel, *pb.Command_ChangeChannel, *pb.Command_PutMapping, *pb.Command_NoteBackup,
-		*pb.Command_SetQuotas, *pb.Command_SetCompression, *pb.Command_FollowSource, *pb.Command_SetMaxSize:
+		*pb.Command_SetQuotas, *pb.Command_SetCompression, *pb.Command_FollowSource, *pb.Command_SetMaxSize, *pb.Command_FenceStream:
 		return true
 	case *pb.Command_TrimStream:
 		return o.TrimStream.GetForMaxBytes() == 0 // such a trim ignores the stream's protection

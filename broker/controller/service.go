@@ -224,6 +224,9 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if d := cmd.GetDeleteStream(); d != nil {
 		d.KeepMs = s.KeepDeleted.Milliseconds() // whatever the caller has asked for
 	}
+	if n := cmd.GetCreateStream().GetNewMirror(); n.GetReplaces() != 0 {
+		n.KeepMs = s.KeepDeleted.Milliseconds()
+	}
 	stampCommand(state, &s.loads, s.Control.Clock.AgreedMs(), cmd)
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {
 		return s.Control.Meta.Propose(ctx, cmd)

@@ -70,8 +70,9 @@ type leadership struct {
 
 	trimTo, trimAt stream.Offset // see TrimTo; trimTo is 0 if no trim waits
 
-	first, last *waiter // puts that are not committed, in the order of their offsets
-	uncommitted int64   // bytes of these puts
+	first, last *waiter       // puts that are not committed, in the order of their offsets
+	uncommitted int64         // bytes of these puts
+	copyEnd     stream.Offset // the end of the last batch with origins that this leader has appended
 }
 
 // waiter is a put that is not committed yet.
@@ -362,8 +363,8 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 	if !r.view.Open && !o.Rewrite {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s accepts no records now", r.key.Shard)
 	}
-	if b.HasOrigins() != r.view.Mirrored {
-		return 0, 0, stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
+	if err := r.checkNumbering(b); err != nil {
+		return 0, 0, err
 	}
 	if r.repeats.from > 0 && (o.Repeat || b.Attempt() > 1) {
 		return 0, 0, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
@@ -400,6 +401,9 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		return 0, 0, err
 	}
 	r.repeats.add(b, now)
+	if b.HasOrigins() {
+		l.copyEnd = b.End()
+	}
 	l.await(r, &waiter{end: b.End(), bytes: int64(len(b)), since: now, done: done})
 	if len(l.cursors) > 0 {
 		r.needTick()
@@ -413,6 +417,21 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 		}
 	}
 	return base, arrival, nil
+}
+
+// checkNumbering refuses a batch whose sequence numbers could sort before those in the log. A mirrored shard takes only
+// copies until its promotion, and then only puts with its renewed second (M3, M6).
+func (r *Replica) checkNumbering(b stream.Batch) error {
+	const op = "replica.Append"
+	switch {
+	case b.IsRenewed() && r.view.Mirrored:
+		return stream.Errorf(stream.Stale, op, "the leader of shard %s does not know its promotion yet", r.key.Shard)
+	case b.HasOrigins() != r.view.Mirrored:
+		return stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
+	case b.Renewed() != r.view.Renewed: // clients retry a 500, maybe at another gateway
+		return stream.Errorf(stream.Internal, op, "shard %s was promoted, and this gateway can't number its records: upgrade the gateway", r.key.Shard)
+	}
+	return nil
 }
 
 // PeerUp begins new handshakes with the followers on a node. The caller has opened new streams to

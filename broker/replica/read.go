@@ -50,6 +50,28 @@ func (r *Replica) settled(op string) (stream.Offset, error) {
 // a new leader's high watermark may be lower than that of the previous leader (I12).
 func (r *Replica) Latest() (stream.Offset, error) { return r.settled("replica.Latest") }
 
+// AfterCopy returns a committed offset that no copied record follows. Kinds: those of Latest; Stale if the leader still
+// takes copies; Unavailable while a copied batch may be uncommitted.
+func (r *Replica) AfterCopy() (stream.Offset, error) {
+	const op = "replica.AfterCopy"
+	r.mu.Lock()
+	copies, copyEnd := r.view.Mirrored, stream.Offset(0)
+	if r.lead != nil {
+		copyEnd = r.lead.copyEnd
+	}
+	r.unlock()
+	hw, err := r.settled(op)
+	switch {
+	case err != nil:
+		return 0, err
+	case copies:
+		return 0, stream.Errorf(stream.Stale, op, "the leader of shard %s does not know its promotion yet", r.key.Shard)
+	case hw < copyEnd:
+		return 0, stream.Errorf(stream.Unavailable, op, "the last copied records of shard %s are not committed yet", r.key.Shard)
+	}
+	return hw, nil
+}
+
 // Start returns the first visible offset. Committed records that arrived before the cutoff (Unix
 // ms) are not visible (I17).
 func (r *Replica) Start(cutoff int64) (stream.Offset, error) {

@@ -184,10 +184,13 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	}
 	if m := of.GetMirror(); m != nil && !b.HasOrigins() {
 		kind := stream.Invalid
-		if m.Promoting || m.Broken != "" { // the gateway may already know the promotion's end
+		if m.Promoting || m.Broken != "" || b.IsRenewed() { // the gateway may already know the promotion's end
 			kind = stream.Stale
 		}
 		return stream.Errorf(kind, "broker.Append", "stream %s is a mirror, and is read-only until an operator promotes it", of.Name)
+	}
+	if of.GetFencedMs() != 0 {
+		return stream.Errorf(stream.Stale, "broker.Append", "stream %s is fenced", of.Name) // a gateway that knows the fence sends no put
 	}
 	if err := s.Host.checkNotTrimmed(of, options.Now); err != nil {
 		return err

@@ -38,6 +38,8 @@ func (s *Data) locate(ctx context.Context, req *pb.LocateRequest) (o stream.Offs
 	case pb.Position_POSITION_AT_OFFSET:
 		o = stream.Offset(req.Offset)
 		number, err = s.Host.numberBefore(ctx, h, o)
+	case pb.Position_POSITION_END_OF_COPY:
+		o, number, err = s.Host.endOfCopy(ctx, h)
 	default:
 		err = stream.Errorf(stream.Invalid, "broker.Locate", "unknown position %d", req.Position)
 	}

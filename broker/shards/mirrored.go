@@ -20,11 +20,27 @@ func (h *Host) metadataOf(s *hosted) *pb.Shard {
 
 // findTime returns the offset of the first visible record that clients see as arrived at or after a time, Unix ms.
 func (h *Host) findTime(ctx context.Context, s *hosted, ms int64) (stream.Offset, error) {
-	if !h.metadataOf(s).GetMirrored() {
+	sh := h.metadataOf(s)
+	promoted := metadata.PromotedSecond(sh)
+	if !sh.GetMirrored() || promoted != 0 && ms > promoted*1000+maxSourceAheadMs {
 		return h.Archive.FindTime(ctx, h.whole(s), ms)
 	}
-	return h.findOrigin(ctx, s, stream.MaxCounter, func(o stream.Origin) bool { return o.ArrivalMs >= ms })
+	// If the source's clock was ahead, times go back at a promotion. So the copied records and the later ones need a search each.
+	isOwn := func(o stream.Origin) bool { return promoted != 0 && o.Created == promoted }
+	first, err := h.findOrigin(ctx, s, stream.MaxCounter, func(o stream.Origin) bool { return o.ArrivalMs >= ms || isOwn(o) })
+	if err != nil || promoted == 0 {
+		return first, err
+	}
+	b, err := h.batchFrom(ctx, s, first)
+	if err != nil || b == nil || b.HasOrigins() {
+		return first, err
+	}
+	own, err := h.Archive.FindTime(ctx, h.whole(s), ms)
+	return max(first, own), err
 }
+
+// maxSourceAheadMs is how far a source's clock may be ahead of this cluster's.
+const maxSourceAheadMs = 5 * 60_000
 
 // findNumber returns the offset of the first visible record whose sequence number is at least, or above, a number of
 // the shard. The search begins at the offset near.
@@ -33,7 +49,20 @@ func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after b
 	if err != nil {
 		return 0, &stream.Error{Kind: stream.Invalid, Op: "broker.Locate", Err: err}
 	}
-	created := h.metadataOf(s).GetCreatedMs() / 1000
+	sh := h.metadataOf(s)
+	switch promoted := metadata.PromotedSecond(sh); {
+	case promoted == 0 || n.Created < promoted:
+	case n.Created > promoted || n.Counter == 0:
+		// The source has made this number after the promotion. It must skip none of this cluster's records.
+		n.SequenceNumber = stream.StartSequence(n.Shard, promoted)
+	default: // a number of this cluster has the offset, as in any other shard
+		end, err := s.Latest()
+		if !after && !n.Behind {
+			n.Counter--
+		}
+		return min(stream.Offset(n.Counter), end), err
+	}
+	created := metadata.CreatedSecond(sh)
 	return h.findOrigin(ctx, s, near, func(o stream.Origin) bool {
 		order := o.Sequence(n.Shard, created).Compare(n.SequenceNumber)
 		return order > 0 || order == 0 && !after
@@ -110,6 +139,24 @@ func (h *Host) numberBefore(ctx context.Context, s *hosted, o stream.Offset) (st
 		n.Created, n.Counter, n.Behind = next.Created, next.Counter-1, true
 	}
 	return n.String(), err
+}
+
+// endOfCopy returns the offset after the last copied record of a shard that takes no more copies, and that record's
+// sequence number. The number is empty if no copied record is visible.
+func (h *Host) endOfCopy(ctx context.Context, s *hosted) (end stream.Offset, number string, err error) {
+	if _, err := s.AfterCopy(); err != nil {
+		return 0, "", err
+	}
+	sh := h.metadataOf(s)
+	end, err = h.findOrigin(ctx, s, stream.MaxCounter, func(o stream.Origin) bool { return o.Created == metadata.PromotedSecond(sh) })
+	if err != nil || end == 0 {
+		return 0, "", err
+	}
+	b, err := h.batchFrom(ctx, s, end-1)
+	if err != nil || b == nil || b.Base() >= end {
+		return end, "", err
+	}
+	return end, b.Origin(end-1).Sequence(sh.GetNumber(), metadata.CreatedSecond(sh)).String(), nil
 }
 
 // checkpointHints has the last offsets of a shard's readers, by their index in a query. A wrong hint costs only time.

@@ -26,7 +26,11 @@ func forReader(batches []stream.Batch, known uint32) (_ []stream.Batch, err erro
 		if b.Flags()&unknown == 0 {
 			continue
 		}
-		if batches[i], err = b.Plain(); err == nil && batches[i].Flags()&unknown != 0 {
+		batches[i], err = b.Plain()
+		if b.IsRenewed() && unknown&stream.FlagRenewed != 0 {
+			err = stream.Errorf(stream.Internal, "broker.Read", "shard %s has records from after a mirror's promotion, "+
+				"which this gateway or command can't read: upgrade it to the brokers' release", b.Shard())
+		} else if err == nil && batches[i].Flags()&unknown != 0 {
 			err = stream.Errorf(stream.Internal, "broker.Read", "shard %s has records that are both compressed and encrypted, "+
 				"which this gateway or command can't read: update it to the brokers' release", b.Shard())
 		}

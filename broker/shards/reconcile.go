@@ -311,7 +311,8 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		Version: shard.Version, Epoch: stream.Epoch(shard.Epoch), Leader: stream.ReplicaID(shard.Leader), MinInSync: int(shard.MinInSync),
 		CreatedMs: max(shard.CreatedMs, metadata.ArchivedMs(shard)), // an empty log does not know the last arrival time (I20)
 		Open:      shard.State == pb.ShardState_SHARD_STATE_OPEN,
-		Mirrored:  shard.Mirrored,
+		Mirrored:  metadata.TakesCopies(shard),
+		Renewed:   metadata.PromotedSecond(shard),
 		// A sealed shard only waits for the other parents of its reshard.
 		Sealing: shard.State == pb.ShardState_SHARD_STATE_SEALING && !shard.Sealed,
 		InSync:  make([]stream.ReplicaID, len(shard.InSync)), Members: make([]replica.Member, 0, len(shard.Replicas)),

@@ -67,7 +67,7 @@ func (k *Keeper) check(ctx context.Context, ids []uint64) {
 	cluster := k.Cluster()
 	var streams []*metadata.Stream
 	for _, id := range ids {
-		if s := cluster.Meta.Stream(id); s != nil && s.MaxBytes > 0 {
+		if s := cluster.Meta.Stream(id); s != nil && s.MaxBytes > 0 && s.Mirror == nil { // a mirror has its limit for after its promotion
 			streams = append(streams, s)
 			if k.within[id] == nil {
 				k.within[id] = &sizeRange{limit: s.MaxBytes}

@@ -175,18 +175,29 @@ func putTarget(c *operation.Call, a address.Stream, largest int) (*metadata.View
 		return v != nil && v.Status != pb.StreamStatus_STREAM_STATUS_CREATING
 	}
 	v, account := a.Find(m)
-	if !exists(v) || v.Mirror != nil || largest > maxRecordSize(v) {
+	if !exists(v) || readOnly(v) != nil || largest > maxRecordSize(v) {
 		if m, failure = c.Linearizable(); failure != nil {
 			return nil, nil, "", failure
 		}
 		if v, account = a.Find(m); !exists(v) {
 			return nil, nil, "", kinesis.StreamNotFound(a.Name, account)
 		}
-		if v.Mirror != nil {
-			return nil, nil, "", kinesis.StreamIsMirror(v.Name)
+		if failure := readOnly(v); failure != nil {
+			return nil, nil, "", failure
 		}
 	}
 	return m, v, account, nil
+}
+
+// readOnly returns the error for a put to a mirror or to a fenced stream, and nil for any other stream.
+func readOnly(v *metadata.Stream) *kinesis.Error {
+	switch {
+	case v.Mirror != nil:
+		return kinesis.StreamIsMirror(v.Name)
+	case v.FencedMs != 0:
+		return kinesis.StreamIsFenced(v.Name)
+	}
+	return nil
 }
 
 func maxRecordSize(v *metadata.Stream) int { return int(v.MaxRecordKib) << 10 }
@@ -277,7 +288,7 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 		}
 		slot := &p.slots[to.Index]
 		if *slot == 0 {
-			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, route: to.Index, size: stream.BatchHeaderSize})
+			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, route: to.Index, size: stream.BatchHeaderSize + stream.RenewedSize})
 			*slot = int32(len(p.groups))
 			prefetch.Value(to.Shard) // for build
 		}
@@ -321,7 +332,7 @@ func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
 	}
 	for i := range p.groups {
 		g := &p.groups[i]
-		g.number, g.created = g.shard.Number, metadata.CreatedSecond(g.shard)
+		g.number, g.created = g.shard.Number, metadata.SecondOfPuts(g.shard)
 		id := stream.ShardID{Stream: stream.StreamID(v.Id), Number: g.number}
 		switch {
 		case g.compresses:
@@ -332,6 +343,9 @@ func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
 			g.batch = stream.NewEncryptedBatch(make([]byte, 0, size+decodeSlack), id, p.request, p.invocation, p.attempt, p.keyID, g.count)
 		default:
 			g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
+		}
+		if g.shard.Promoted {
+			g.batch = g.batch.WithRenewed(g.created)
 		}
 	}
 	for i := range p.records {

@@ -52,7 +52,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 		m = c.Metacache.Load()
 		next := m.Stream(v.Id)
 		gone := !v.IsSame(next)
-		if !waited || gone {
+		if !waited || gone || next.FencedMs != 0 { // the SDK's retry gets the error for a fenced stream
 			if gone {
 				again, c.Missing = stream.NotFound, v
 			}

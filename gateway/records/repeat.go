@@ -146,7 +146,7 @@ func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatRespons
 	offset := stream.Offset(r.BaseOffset)
 	for _, ordinal := range r.Ordinals {
 		if i := int(ordinal); i < len(p.records) && !p.records[i].done && (p.survey.needed || metadata.HashRange(s).Contains(p.records[i].hash)) {
-			p.succeed(counts, i, stream.RecordSequence(s.Number, metadata.CreatedSecond(s), offset, r.ArrivalMs/1000))
+			p.succeed(counts, i, stream.RecordSequence(s.Number, metadata.SecondOfPuts(s), offset, r.ArrivalMs/1000))
 		}
 		offset++
 	}

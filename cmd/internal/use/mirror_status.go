@@ -107,6 +107,9 @@ func (r mirrorRow) print(w io.Writer) {
 	fmt.Fprintf(w, "mirror %s: %s, created %s\n", r.Stream, r.State, text.Time(r.CreatedMs))
 	r.printTroubles(line)
 	line("source", fmt.Sprintf("%s, from %s, polled every %v", r.Source, from, time.Duration(r.PollMs)*time.Millisecond))
+	if r.SourceIsMirror {
+		line("", "the source is a mirror itself, and the lag below omits its lag")
+	}
 	line("role", r.Role)
 	line("lag", r.lagText())
 	if r.Problem != "" {
@@ -140,7 +143,7 @@ func (r mirrorRow) printTroubles(line func(name, value string)) {
 }
 
 func (r mirrorRow) lagText() string {
-	if r.Problem != "" {
+	if r.Problem != "" || r.LagIsUnknown {
 		return "unknown"
 	}
 	return time.Duration(r.LagSeconds * float64(time.Second)).Round(100 * time.Millisecond).String()

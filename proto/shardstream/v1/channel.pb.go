@@ -10,11 +10,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -106,6 +107,8 @@ type Channel struct {
 	Mark          *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                        // the last one that the channel has left; absent: unknown
 	ExpiredMs     int64                     `protobuf:"varint,17,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`            // when totals.expired last rose; level 12
 	DeadLetterMs  int64                     `protobuf:"varint,18,opt,name=dead_letter_ms,json=deadLetterMs,proto3" json:"dead_letter_ms,omitempty"` // when totals.dead_letters last rose; level 12
+	Standby       bool                      `protobuf:"varint,19,opt,name=standby,proto3" json:"standby,omitempty"`                                 // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation    uint32                    `protobuf:"varint,20,opt,name=generation,proto3" json:"generation,omitempty"`                           // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +265,20 @@ func (x *Channel) GetExpiredMs() int64 {
 func (x *Channel) GetDeadLetterMs() int64 {
 	if x != nil {
 		return x.DeadLetterMs
+	}
+	return 0
+}
+
+func (x *Channel) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
+func (x *Channel) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -1752,7 +1769,7 @@ var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\x84\a\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xbe\a\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1775,7 +1792,11 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\x04mark\x18\x10 \x01(\v2\x1b.shardstream.v1.ChannelMarkR\x04mark\x12\x1d\n" +
 	"\n" +
 	"expired_ms\x18\x11 \x01(\x03R\texpiredMs\x12$\n" +
-	"\x0edead_letter_ms\x18\x12 \x01(\x03R\fdeadLetterMs\x1a7\n" +
+	"\x0edead_letter_ms\x18\x12 \x01(\x03R\fdeadLetterMs\x12\x18\n" +
+	"\astandby\x18\x13 \x01(\bR\astandby\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x14 \x01(\rR\n" +
+	"generation\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +

@@ -10,11 +10,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -295,6 +296,7 @@ type Command struct {
 	//	*Command_FinishUpgrade
 	//	*Command_TrimStream
 	//	*Command_SetMaxSize
+	//	*Command_FenceStream
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -900,6 +902,15 @@ func (x *Command) GetSetMaxSize() *SetMaxSize {
 	return nil
 }
 
+func (x *Command) GetFenceStream() *FenceStream {
+	if x != nil {
+		if x, ok := x.Op.(*Command_FenceStream); ok {
+			return x.FenceStream
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1148,6 +1159,10 @@ type Command_SetMaxSize struct {
 	SetMaxSize *SetMaxSize `protobuf:"bytes,76,opt,name=set_max_size,json=setMaxSize,proto3,oneof"`
 }
 
+type Command_FenceStream struct {
+	FenceStream *FenceStream `protobuf:"bytes,77,opt,name=fence_stream,json=fenceStream,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Op() {}
 
 func (*Command_RegisterBroker) isCommand_Op() {}
@@ -1269,6 +1284,8 @@ func (*Command_FinishUpgrade) isCommand_Op() {}
 func (*Command_TrimStream) isCommand_Op() {}
 
 func (*Command_SetMaxSize) isCommand_Op() {}
+
+func (*Command_FenceStream) isCommand_Op() {}
 
 // InitCluster is the first command of a cluster. Later ones are refused.
 type InitCluster struct {
@@ -1574,8 +1591,10 @@ type NewMirror struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Mirror          *Mirror                `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	SourceCreatedMs int64                  `protobuf:"varint,2,opt,name=source_created_ms,json=sourceCreatedMs,proto3" json:"source_created_ms,omitempty"`
-	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`         // shard_count shards, by number, which cover each hash key once
-	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"` // absent: the copy is not encrypted
+	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`                // shard_count shards, by number, which cover each hash key once
+	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`        // absent: the copy is not encrypted
+	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`           // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
+	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // set by the raft leader: how long the cluster keeps the replaced stream
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1636,6 +1655,20 @@ func (x *NewMirror) GetEncryption() *StartEncryption {
 		return x.Encryption
 	}
 	return nil
+}
+
+func (x *NewMirror) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *NewMirror) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
 }
 
 // SourceShard describes a shard of a mirror's source.
@@ -1718,8 +1751,13 @@ type FollowSource struct {
 	RetentionHours   uint32                 `protobuf:"varint,6,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"` // a mirror never lowers its retention (M7)
 	Release          string                 `protobuf:"bytes,7,opt,name=release,proto3" json:"release,omitempty"`                                      // the table; the settings do not count then
 	Renewed          *SourceShard           `protobuf:"bytes,8,opt,name=renewed,proto3" json:"renewed,omitempty"`                                      // raises that shard's renewed_s to created_s; the settings do not count then
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The fields below need feature level 13. With promote, update or standbys, the settings do not count.
+	Resumable     bool               `protobuf:"varint,9,opt,name=resumable,proto3" json:"resumable,omitempty"` // belongs to broken
+	Promote       bool               `protobuf:"varint,10,opt,name=promote,proto3" json:"promote,omitempty"`    // ends the mirror, and keeps its shards open
+	Update        *MirrorUpdate      `protobuf:"bytes,11,opt,name=update,proto3" json:"update,omitempty"`
+	Standbys      []*StandbyPosition `protobuf:"bytes,12,rep,name=standbys,proto3" json:"standbys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowSource) Reset() {
@@ -1808,6 +1846,172 @@ func (x *FollowSource) GetRenewed() *SourceShard {
 	return nil
 }
 
+func (x *FollowSource) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
+func (x *FollowSource) GetPromote() bool {
+	if x != nil {
+		return x.Promote
+	}
+	return false
+}
+
+func (x *FollowSource) GetUpdate() *MirrorUpdate {
+	if x != nil {
+		return x.Update
+	}
+	return nil
+}
+
+func (x *FollowSource) GetStandbys() []*StandbyPosition {
+	if x != nil {
+		return x.Standbys
+	}
+	return nil
+}
+
+// MirrorUpdate changes the settings of a mirror. Absent fields stay as they are. Feature level 13.
+type MirrorUpdate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ShardRate     *int64                 `protobuf:"varint,1,opt,name=shard_rate,json=shardRate,proto3,oneof" json:"shard_rate,omitempty"`
+	PollMs        *uint32                `protobuf:"varint,2,opt,name=poll_ms,json=pollMs,proto3,oneof" json:"poll_ms,omitempty"`
+	CoversRole    *bool                  `protobuf:"varint,3,opt,name=covers_role,json=coversRole,proto3,oneof" json:"covers_role,omitempty"`
+	AddTables     []string               `protobuf:"bytes,4,rep,name=add_tables,json=addTables,proto3" json:"add_tables,omitempty"`          // also released ones
+	RemoveTables  []string               `protobuf:"bytes,5,rep,name=remove_tables,json=removeTables,proto3" json:"remove_tables,omitempty"` // also released ones
+	Resume        bool                   `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`                                // continues a broken mirror, if it is resumable
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorUpdate) Reset() {
+	*x = MirrorUpdate{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorUpdate) ProtoMessage() {}
+
+func (x *MirrorUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorUpdate.ProtoReflect.Descriptor instead.
+func (*MirrorUpdate) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MirrorUpdate) GetShardRate() int64 {
+	if x != nil && x.ShardRate != nil {
+		return *x.ShardRate
+	}
+	return 0
+}
+
+func (x *MirrorUpdate) GetPollMs() uint32 {
+	if x != nil && x.PollMs != nil {
+		return *x.PollMs
+	}
+	return 0
+}
+
+func (x *MirrorUpdate) GetCoversRole() bool {
+	if x != nil && x.CoversRole != nil {
+		return *x.CoversRole
+	}
+	return false
+}
+
+func (x *MirrorUpdate) GetAddTables() []string {
+	if x != nil {
+		return x.AddTables
+	}
+	return nil
+}
+
+func (x *MirrorUpdate) GetRemoveTables() []string {
+	if x != nil {
+		return x.RemoveTables
+	}
+	return nil
+}
+
+func (x *MirrorUpdate) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
+// StandbyPosition replaces the offsets at which a standby consumer will begin. Feature level 13.
+type StandbyPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                                                                       // of a mapping, a queue or a channel
+	Offsets       map[uint32]uint64      `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by shard; other shards begin at offset 0
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyPosition) Reset() {
+	*x = StandbyPosition{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyPosition) ProtoMessage() {}
+
+func (x *StandbyPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyPosition.ProtoReflect.Descriptor instead.
+func (*StandbyPosition) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StandbyPosition) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StandbyPosition) GetOffsets() map[uint32]uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
 // NewQueue is part of CreateStream. The result's field current is the queue's creation time.
 type NewQueue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1821,7 +2025,7 @@ type NewQueue struct {
 
 func (x *NewQueue) Reset() {
 	*x = NewQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +2037,7 @@ func (x *NewQueue) String() string {
 func (*NewQueue) ProtoMessage() {}
 
 func (x *NewQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[7]
+	mi := &file_shardstream_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2050,7 @@ func (x *NewQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewQueue.ProtoReflect.Descriptor instead.
 func (*NewQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NewQueue) GetQueue() *Queue {
@@ -1886,7 +2090,7 @@ type ReplicaNodes struct {
 
 func (x *ReplicaNodes) Reset() {
 	*x = ReplicaNodes{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2102,7 @@ func (x *ReplicaNodes) String() string {
 func (*ReplicaNodes) ProtoMessage() {}
 
 func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[8]
+	mi := &file_shardstream_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2115,7 @@ func (x *ReplicaNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNodes.ProtoReflect.Descriptor instead.
 func (*ReplicaNodes) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaNodes) GetNodeIds() []string {
@@ -1933,7 +2137,7 @@ type ReplicasCreated struct {
 
 func (x *ReplicasCreated) Reset() {
 	*x = ReplicasCreated{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2149,7 @@ func (x *ReplicasCreated) String() string {
 func (*ReplicasCreated) ProtoMessage() {}
 
 func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[9]
+	mi := &file_shardstream_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2162,7 @@ func (x *ReplicasCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasCreated.ProtoReflect.Descriptor instead.
 func (*ReplicasCreated) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicasCreated) GetNodeId() string {
@@ -1999,7 +2203,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2215,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[10]
+	mi := &file_shardstream_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2228,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaRef) GetStreamId() uint64 {
@@ -2073,7 +2277,7 @@ type ActivateStream struct {
 
 func (x *ActivateStream) Reset() {
 	*x = ActivateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2289,7 @@ func (x *ActivateStream) String() string {
 func (*ActivateStream) ProtoMessage() {}
 
 func (x *ActivateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[11]
+	mi := &file_shardstream_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2302,7 @@ func (x *ActivateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateStream.ProtoReflect.Descriptor instead.
 func (*ActivateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ActivateStream) GetStreamId() uint64 {
@@ -2123,7 +2327,7 @@ type DeleteStream struct {
 
 func (x *DeleteStream) Reset() {
 	*x = DeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2339,7 @@ func (x *DeleteStream) String() string {
 func (*DeleteStream) ProtoMessage() {}
 
 func (x *DeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[12]
+	mi := &file_shardstream_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2352,7 @@ func (x *DeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStream.ProtoReflect.Descriptor instead.
 func (*DeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteStream) GetName() string {
@@ -2197,7 +2401,7 @@ type RemoveStream struct {
 
 func (x *RemoveStream) Reset() {
 	*x = RemoveStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2413,7 @@ func (x *RemoveStream) String() string {
 func (*RemoveStream) ProtoMessage() {}
 
 func (x *RemoveStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[13]
+	mi := &file_shardstream_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2426,7 @@ func (x *RemoveStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveStream.ProtoReflect.Descriptor instead.
 func (*RemoveStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveStream) GetStreamId() uint64 {
@@ -2243,7 +2447,7 @@ type ProtectStream struct {
 
 func (x *ProtectStream) Reset() {
 	*x = ProtectStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2459,7 @@ func (x *ProtectStream) String() string {
 func (*ProtectStream) ProtoMessage() {}
 
 func (x *ProtectStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[14]
+	mi := &file_shardstream_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2472,7 @@ func (x *ProtectStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectStream.ProtoReflect.Descriptor instead.
 func (*ProtectStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ProtectStream) GetName() string {
@@ -2285,6 +2489,59 @@ func (x *ProtectStream) GetProtected() bool {
 	return false
 }
 
+// FenceStream makes a stream refuse puts, or take them again. Feature level 13.
+type FenceStream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Fenced        bool                   `protobuf:"varint,2,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceStream) Reset() {
+	*x = FenceStream{}
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceStream) ProtoMessage() {}
+
+func (x *FenceStream) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceStream.ProtoReflect.Descriptor instead.
+func (*FenceStream) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FenceStream) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FenceStream) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
+}
+
 // TrimStream makes a stream's records before a time expire now. Feature level 13.
 type TrimStream struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2297,7 +2554,7 @@ type TrimStream struct {
 
 func (x *TrimStream) Reset() {
 	*x = TrimStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2566,7 @@ func (x *TrimStream) String() string {
 func (*TrimStream) ProtoMessage() {}
 
 func (x *TrimStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[15]
+	mi := &file_shardstream_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2579,7 @@ func (x *TrimStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimStream.ProtoReflect.Descriptor instead.
 func (*TrimStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrimStream) GetStreamId() uint64 {
@@ -2357,7 +2614,7 @@ type SetMaxSize struct {
 
 func (x *SetMaxSize) Reset() {
 	*x = SetMaxSize{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2626,7 @@ func (x *SetMaxSize) String() string {
 func (*SetMaxSize) ProtoMessage() {}
 
 func (x *SetMaxSize) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[16]
+	mi := &file_shardstream_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2639,7 @@ func (x *SetMaxSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxSize.ProtoReflect.Descriptor instead.
 func (*SetMaxSize) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetMaxSize) GetStreamId() uint64 {
@@ -2410,7 +2667,7 @@ type SetCompression struct {
 
 func (x *SetCompression) Reset() {
 	*x = SetCompression{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2679,7 @@ func (x *SetCompression) String() string {
 func (*SetCompression) ProtoMessage() {}
 
 func (x *SetCompression) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[17]
+	mi := &file_shardstream_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2692,7 @@ func (x *SetCompression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCompression.ProtoReflect.Descriptor instead.
 func (*SetCompression) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetCompression) GetName() string {
@@ -2463,7 +2720,7 @@ type UndeleteStream struct {
 
 func (x *UndeleteStream) Reset() {
 	*x = UndeleteStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2732,7 @@ func (x *UndeleteStream) String() string {
 func (*UndeleteStream) ProtoMessage() {}
 
 func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[18]
+	mi := &file_shardstream_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2745,7 @@ func (x *UndeleteStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteStream.ProtoReflect.Descriptor instead.
 func (*UndeleteStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndeleteStream) GetStreamId() uint64 {
@@ -2517,7 +2774,7 @@ type PurgeStream struct {
 
 func (x *PurgeStream) Reset() {
 	*x = PurgeStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2786,7 @@ func (x *PurgeStream) String() string {
 func (*PurgeStream) ProtoMessage() {}
 
 func (x *PurgeStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[19]
+	mi := &file_shardstream_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2799,7 @@ func (x *PurgeStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeStream.ProtoReflect.Descriptor instead.
 func (*PurgeStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PurgeStream) GetStreamId() uint64 {
@@ -2571,7 +2828,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2840,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[20]
+	mi := &file_shardstream_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2853,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetRetention) GetStreamId() uint64 {
@@ -2640,7 +2897,7 @@ type AddTags struct {
 
 func (x *AddTags) Reset() {
 	*x = AddTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +2909,7 @@ func (x *AddTags) String() string {
 func (*AddTags) ProtoMessage() {}
 
 func (x *AddTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[21]
+	mi := &file_shardstream_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +2922,7 @@ func (x *AddTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddTags.ProtoReflect.Descriptor instead.
 func (*AddTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddTags) GetStreamId() uint64 {
@@ -2715,7 +2972,7 @@ type RemoveTags struct {
 
 func (x *RemoveTags) Reset() {
 	*x = RemoveTags{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2984,7 @@ func (x *RemoveTags) String() string {
 func (*RemoveTags) ProtoMessage() {}
 
 func (x *RemoveTags) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[22]
+	mi := &file_shardstream_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2997,7 @@ func (x *RemoveTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTags.ProtoReflect.Descriptor instead.
 func (*RemoveTags) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemoveTags) GetStreamId() uint64 {
@@ -2782,7 +3039,7 @@ type ConsumerRef struct {
 
 func (x *ConsumerRef) Reset() {
 	*x = ConsumerRef{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +3051,7 @@ func (x *ConsumerRef) String() string {
 func (*ConsumerRef) ProtoMessage() {}
 
 func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[23]
+	mi := &file_shardstream_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +3064,7 @@ func (x *ConsumerRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerRef.ProtoReflect.Descriptor instead.
 func (*ConsumerRef) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ConsumerRef) GetName() string {
@@ -2838,7 +3095,7 @@ type RegisterConsumer struct {
 
 func (x *RegisterConsumer) Reset() {
 	*x = RegisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +3107,7 @@ func (x *RegisterConsumer) String() string {
 func (*RegisterConsumer) ProtoMessage() {}
 
 func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[24]
+	mi := &file_shardstream_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +3120,7 @@ func (x *RegisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumer.ProtoReflect.Descriptor instead.
 func (*RegisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RegisterConsumer) GetStreamId() uint64 {
@@ -2919,7 +3176,7 @@ type DeregisterConsumer struct {
 
 func (x *DeregisterConsumer) Reset() {
 	*x = DeregisterConsumer{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3188,7 @@ func (x *DeregisterConsumer) String() string {
 func (*DeregisterConsumer) ProtoMessage() {}
 
 func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[25]
+	mi := &file_shardstream_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3201,7 @@ func (x *DeregisterConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumer.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeregisterConsumer) GetStreamId() uint64 {
@@ -2979,7 +3236,7 @@ type AdvanceConsumers struct {
 
 func (x *AdvanceConsumers) Reset() {
 	*x = AdvanceConsumers{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3248,7 @@ func (x *AdvanceConsumers) String() string {
 func (*AdvanceConsumers) ProtoMessage() {}
 
 func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[26]
+	mi := &file_shardstream_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3261,7 @@ func (x *AdvanceConsumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceConsumers.ProtoReflect.Descriptor instead.
 func (*AdvanceConsumers) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdvanceConsumers) GetStreamId() uint64 {
@@ -3026,7 +3283,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3295,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[27]
+	mi := &file_shardstream_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3308,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetPolicy) GetStreamId() uint64 {
@@ -3099,7 +3356,7 @@ type UpdateStream struct {
 
 func (x *UpdateStream) Reset() {
 	*x = UpdateStream{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3368,7 @@ func (x *UpdateStream) String() string {
 func (*UpdateStream) ProtoMessage() {}
 
 func (x *UpdateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[28]
+	mi := &file_shardstream_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3381,7 @@ func (x *UpdateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStream.ProtoReflect.Descriptor instead.
 func (*UpdateStream) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UpdateStream) GetStreamId() uint64 {
@@ -3284,7 +3541,7 @@ type SetMode struct {
 
 func (x *SetMode) Reset() {
 	*x = SetMode{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3553,7 @@ func (x *SetMode) String() string {
 func (*SetMode) ProtoMessage() {}
 
 func (x *SetMode) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[29]
+	mi := &file_shardstream_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3566,7 @@ func (x *SetMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMode.ProtoReflect.Descriptor instead.
 func (*SetMode) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetMode) GetMode() StreamMode {
@@ -3351,7 +3608,7 @@ type SetQueue struct {
 
 func (x *SetQueue) Reset() {
 	*x = SetQueue{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3620,7 @@ func (x *SetQueue) String() string {
 func (*SetQueue) ProtoMessage() {}
 
 func (x *SetQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[30]
+	mi := &file_shardstream_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3633,7 @@ func (x *SetQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQueue.ProtoReflect.Descriptor instead.
 func (*SetQueue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetQueue) GetVisibilityS() uint32 {
@@ -3402,7 +3659,7 @@ type SetWarm struct {
 
 func (x *SetWarm) Reset() {
 	*x = SetWarm{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3671,7 @@ func (x *SetWarm) String() string {
 func (*SetWarm) ProtoMessage() {}
 
 func (x *SetWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[31]
+	mi := &file_shardstream_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3684,7 @@ func (x *SetWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWarm.ProtoReflect.Descriptor instead.
 func (*SetWarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetWarm) GetMibps() uint32 {
@@ -3446,7 +3703,7 @@ type ShardMetrics struct {
 
 func (x *ShardMetrics) Reset() {
 	*x = ShardMetrics{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3458,7 +3715,7 @@ func (x *ShardMetrics) String() string {
 func (*ShardMetrics) ProtoMessage() {}
 
 func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[32]
+	mi := &file_shardstream_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3471,7 +3728,7 @@ func (x *ShardMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardMetrics.ProtoReflect.Descriptor instead.
 func (*ShardMetrics) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ShardMetrics) GetMetrics() []ShardMetric {
@@ -3492,7 +3749,7 @@ type StartEncryption struct {
 
 func (x *StartEncryption) Reset() {
 	*x = StartEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3761,7 @@ func (x *StartEncryption) String() string {
 func (*StartEncryption) ProtoMessage() {}
 
 func (x *StartEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[33]
+	mi := &file_shardstream_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3774,7 @@ func (x *StartEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartEncryption.ProtoReflect.Descriptor instead.
 func (*StartEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StartEncryption) GetKeyId() string {
@@ -3550,7 +3807,7 @@ type StopEncryption struct {
 
 func (x *StopEncryption) Reset() {
 	*x = StopEncryption{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3819,7 @@ func (x *StopEncryption) String() string {
 func (*StopEncryption) ProtoMessage() {}
 
 func (x *StopEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[34]
+	mi := &file_shardstream_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3832,7 @@ func (x *StopEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopEncryption.ProtoReflect.Descriptor instead.
 func (*StopEncryption) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StopEncryption) GetDailyLimit() uint32 {
@@ -3595,7 +3852,7 @@ type EndUpdate struct {
 
 func (x *EndUpdate) Reset() {
 	*x = EndUpdate{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3864,7 @@ func (x *EndUpdate) String() string {
 func (*EndUpdate) ProtoMessage() {}
 
 func (x *EndUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[35]
+	mi := &file_shardstream_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3877,7 @@ func (x *EndUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndUpdate.ProtoReflect.Descriptor instead.
 func (*EndUpdate) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EndUpdate) GetStreamId() uint64 {
@@ -3641,7 +3898,7 @@ type SetCommitment struct {
 
 func (x *SetCommitment) Reset() {
 	*x = SetCommitment{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3910,7 @@ func (x *SetCommitment) String() string {
 func (*SetCommitment) ProtoMessage() {}
 
 func (x *SetCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[36]
+	mi := &file_shardstream_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3923,7 @@ func (x *SetCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCommitment.ProtoReflect.Descriptor instead.
 func (*SetCommitment) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetCommitment) GetEnabled() bool {
@@ -3693,7 +3950,7 @@ type SetQuotas struct {
 
 func (x *SetQuotas) Reset() {
 	*x = SetQuotas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3962,7 @@ func (x *SetQuotas) String() string {
 func (*SetQuotas) ProtoMessage() {}
 
 func (x *SetQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[37]
+	mi := &file_shardstream_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3975,7 @@ func (x *SetQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotas.ProtoReflect.Descriptor instead.
 func (*SetQuotas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetQuotas) GetQuotas() []*Quota {
@@ -3741,7 +3998,7 @@ type MarkSuspect struct {
 
 func (x *MarkSuspect) Reset() {
 	*x = MarkSuspect{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +4010,7 @@ func (x *MarkSuspect) String() string {
 func (*MarkSuspect) ProtoMessage() {}
 
 func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[38]
+	mi := &file_shardstream_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +4023,7 @@ func (x *MarkSuspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkSuspect.ProtoReflect.Descriptor instead.
 func (*MarkSuspect) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MarkSuspect) GetNodeId() string {
@@ -3802,7 +4059,7 @@ type AcceptLoss struct {
 
 func (x *AcceptLoss) Reset() {
 	*x = AcceptLoss{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4071,7 @@ func (x *AcceptLoss) String() string {
 func (*AcceptLoss) ProtoMessage() {}
 
 func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[39]
+	mi := &file_shardstream_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4084,7 @@ func (x *AcceptLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLoss.ProtoReflect.Descriptor instead.
 func (*AcceptLoss) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AcceptLoss) GetBy() string {
@@ -3856,7 +4113,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3868,7 +4125,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[40]
+	mi := &file_shardstream_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3881,7 +4138,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LostRange) GetReplica() *ReplicaRef {
@@ -3929,7 +4186,7 @@ type FenceBroker struct {
 
 func (x *FenceBroker) Reset() {
 	*x = FenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4198,7 @@ func (x *FenceBroker) String() string {
 func (*FenceBroker) ProtoMessage() {}
 
 func (x *FenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[41]
+	mi := &file_shardstream_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4211,7 @@ func (x *FenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceBroker.ProtoReflect.Descriptor instead.
 func (*FenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FenceBroker) GetNodeId() string {
@@ -3997,7 +4254,7 @@ type UnfenceBroker struct {
 
 func (x *UnfenceBroker) Reset() {
 	*x = UnfenceBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4266,7 @@ func (x *UnfenceBroker) String() string {
 func (*UnfenceBroker) ProtoMessage() {}
 
 func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[42]
+	mi := &file_shardstream_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4279,7 @@ func (x *UnfenceBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfenceBroker.ProtoReflect.Descriptor instead.
 func (*UnfenceBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UnfenceBroker) GetNodeId() string {
@@ -4054,7 +4311,7 @@ type AlterInSync struct {
 
 func (x *AlterInSync) Reset() {
 	*x = AlterInSync{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4323,7 @@ func (x *AlterInSync) String() string {
 func (*AlterInSync) ProtoMessage() {}
 
 func (x *AlterInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[43]
+	mi := &file_shardstream_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4336,7 @@ func (x *AlterInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterInSync.ProtoReflect.Descriptor instead.
 func (*AlterInSync) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AlterInSync) GetNodeId() string {
@@ -4126,7 +4383,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4395,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[44]
+	mi := &file_shardstream_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4408,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *InSyncChange) GetStreamId() uint64 {
@@ -4241,7 +4498,7 @@ type FinishUpgrade struct {
 
 func (x *FinishUpgrade) Reset() {
 	*x = FinishUpgrade{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4510,7 @@ func (x *FinishUpgrade) String() string {
 func (*FinishUpgrade) ProtoMessage() {}
 
 func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[45]
+	mi := &file_shardstream_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4523,7 @@ func (x *FinishUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgrade.ProtoReflect.Descriptor instead.
 func (*FinishUpgrade) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FinishUpgrade) GetLevel() uint32 {
@@ -4289,7 +4546,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4558,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[46]
+	mi := &file_shardstream_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4571,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *KeepCopy) GetStreamId() uint64 {
@@ -4358,7 +4615,7 @@ type ReleaseCopy struct {
 
 func (x *ReleaseCopy) Reset() {
 	*x = ReleaseCopy{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4627,7 @@ func (x *ReleaseCopy) String() string {
 func (*ReleaseCopy) ProtoMessage() {}
 
 func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[47]
+	mi := &file_shardstream_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4640,7 @@ func (x *ReleaseCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCopy.ProtoReflect.Descriptor instead.
 func (*ReleaseCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReleaseCopy) GetStreamId() uint64 {
@@ -4423,7 +4680,7 @@ type MoveLeaders struct {
 
 func (x *MoveLeaders) Reset() {
 	*x = MoveLeaders{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4435,7 +4692,7 @@ func (x *MoveLeaders) String() string {
 func (*MoveLeaders) ProtoMessage() {}
 
 func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[48]
+	mi := &file_shardstream_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4448,7 +4705,7 @@ func (x *MoveLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaders.ProtoReflect.Descriptor instead.
 func (*MoveLeaders) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MoveLeaders) GetMoves() []*ReplicaChange {
@@ -4471,7 +4728,7 @@ type ReplicaChange struct {
 
 func (x *ReplicaChange) Reset() {
 	*x = ReplicaChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4483,7 +4740,7 @@ func (x *ReplicaChange) String() string {
 func (*ReplicaChange) ProtoMessage() {}
 
 func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[49]
+	mi := &file_shardstream_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4496,7 +4753,7 @@ func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
 func (*ReplicaChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReplicaChange) GetStreamId() uint64 {
@@ -4536,7 +4793,7 @@ type AddReplicas struct {
 
 func (x *AddReplicas) Reset() {
 	*x = AddReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4805,7 @@ func (x *AddReplicas) String() string {
 func (*AddReplicas) ProtoMessage() {}
 
 func (x *AddReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[50]
+	mi := &file_shardstream_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4818,7 @@ func (x *AddReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplicas.ProtoReflect.Descriptor instead.
 func (*AddReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AddReplicas) GetPlaces() []*ReplicaPlace {
@@ -4583,7 +4840,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4852,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[51]
+	mi := &file_shardstream_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4865,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReplicaPlace) GetStreamId() uint64 {
@@ -4648,7 +4905,7 @@ type DropReplicas struct {
 
 func (x *DropReplicas) Reset() {
 	*x = DropReplicas{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4917,7 @@ func (x *DropReplicas) String() string {
 func (*DropReplicas) ProtoMessage() {}
 
 func (x *DropReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[52]
+	mi := &file_shardstream_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4930,7 @@ func (x *DropReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplicas.ProtoReflect.Descriptor instead.
 func (*DropReplicas) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DropReplicas) GetReplicas() []*ReplicaChange {
@@ -4695,7 +4952,7 @@ type StopBroker struct {
 
 func (x *StopBroker) Reset() {
 	*x = StopBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4707,7 +4964,7 @@ func (x *StopBroker) String() string {
 func (*StopBroker) ProtoMessage() {}
 
 func (x *StopBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[53]
+	mi := &file_shardstream_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4720,7 +4977,7 @@ func (x *StopBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBroker.ProtoReflect.Descriptor instead.
 func (*StopBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StopBroker) GetNodeId() string {
@@ -4747,7 +5004,7 @@ type NoteFrames struct {
 
 func (x *NoteFrames) Reset() {
 	*x = NoteFrames{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +5016,7 @@ func (x *NoteFrames) String() string {
 func (*NoteFrames) ProtoMessage() {}
 
 func (x *NoteFrames) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[54]
+	mi := &file_shardstream_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +5029,7 @@ func (x *NoteFrames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteFrames.ProtoReflect.Descriptor instead.
 func (*NoteFrames) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NoteFrames) GetNotes() []*FrameNote {
@@ -4793,7 +5050,7 @@ type FrameNote struct {
 
 func (x *FrameNote) Reset() {
 	*x = FrameNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4805,7 +5062,7 @@ func (x *FrameNote) String() string {
 func (*FrameNote) ProtoMessage() {}
 
 func (x *FrameNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[55]
+	mi := &file_shardstream_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4818,7 +5075,7 @@ func (x *FrameNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FrameNote.ProtoReflect.Descriptor instead.
 func (*FrameNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FrameNote) GetNodeId() string {
@@ -4851,7 +5108,7 @@ type SetFactors struct {
 
 func (x *SetFactors) Reset() {
 	*x = SetFactors{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +5120,7 @@ func (x *SetFactors) String() string {
 func (*SetFactors) ProtoMessage() {}
 
 func (x *SetFactors) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[56]
+	mi := &file_shardstream_v1_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +5133,7 @@ func (x *SetFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFactors.ProtoReflect.Descriptor instead.
 func (*SetFactors) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetFactors) GetChanges() []*FactorChange {
@@ -4899,7 +5156,7 @@ type FactorChange struct {
 
 func (x *FactorChange) Reset() {
 	*x = FactorChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5168,7 @@ func (x *FactorChange) String() string {
 func (*FactorChange) ProtoMessage() {}
 
 func (x *FactorChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[57]
+	mi := &file_shardstream_v1_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5181,7 @@ func (x *FactorChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactorChange.ProtoReflect.Descriptor instead.
 func (*FactorChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FactorChange) GetStreamId() uint64 {
@@ -4999,7 +5256,7 @@ type Reshard struct {
 
 func (x *Reshard) Reset() {
 	*x = Reshard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5011,7 +5268,7 @@ func (x *Reshard) String() string {
 func (*Reshard) ProtoMessage() {}
 
 func (x *Reshard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[58]
+	mi := &file_shardstream_v1_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5024,7 +5281,7 @@ func (x *Reshard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
 func (*Reshard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{58}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Reshard) GetStreamId() uint64 {
@@ -5150,7 +5407,7 @@ type ShardPair struct {
 
 func (x *ShardPair) Reset() {
 	*x = ShardPair{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5419,7 @@ func (x *ShardPair) String() string {
 func (*ShardPair) ProtoMessage() {}
 
 func (x *ShardPair) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[59]
+	mi := &file_shardstream_v1_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5432,7 @@ func (x *ShardPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardPair.ProtoReflect.Descriptor instead.
 func (*ShardPair) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{59}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ShardPair) GetLow() uint32 {
@@ -5203,7 +5460,7 @@ type NoteDemand struct {
 
 func (x *NoteDemand) Reset() {
 	*x = NoteDemand{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5472,7 @@ func (x *NoteDemand) String() string {
 func (*NoteDemand) ProtoMessage() {}
 
 func (x *NoteDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[60]
+	mi := &file_shardstream_v1_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5485,7 @@ func (x *NoteDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteDemand.ProtoReflect.Descriptor instead.
 func (*NoteDemand) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{60}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NoteDemand) GetNotes() []*DemandNote {
@@ -5249,7 +5506,7 @@ type DemandNote struct {
 
 func (x *DemandNote) Reset() {
 	*x = DemandNote{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5261,7 +5518,7 @@ func (x *DemandNote) String() string {
 func (*DemandNote) ProtoMessage() {}
 
 func (x *DemandNote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[61]
+	mi := &file_shardstream_v1_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5274,7 +5531,7 @@ func (x *DemandNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandNote.ProtoReflect.Descriptor instead.
 func (*DemandNote) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{61}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DemandNote) GetStreamId() uint64 {
@@ -5308,7 +5565,7 @@ type SealParents struct {
 
 func (x *SealParents) Reset() {
 	*x = SealParents{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5320,7 +5577,7 @@ func (x *SealParents) String() string {
 func (*SealParents) ProtoMessage() {}
 
 func (x *SealParents) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[62]
+	mi := &file_shardstream_v1_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5333,7 +5590,7 @@ func (x *SealParents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealParents.ProtoReflect.Descriptor instead.
 func (*SealParents) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{62}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SealParents) GetStreamId() uint64 {
@@ -5359,7 +5616,7 @@ type SealShards struct {
 
 func (x *SealShards) Reset() {
 	*x = SealShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +5628,7 @@ func (x *SealShards) String() string {
 func (*SealShards) ProtoMessage() {}
 
 func (x *SealShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[63]
+	mi := &file_shardstream_v1_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +5641,7 @@ func (x *SealShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealShards.ProtoReflect.Descriptor instead.
 func (*SealShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{63}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SealShards) GetNodeId() string {
@@ -5422,7 +5679,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5691,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[64]
+	mi := &file_shardstream_v1_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5704,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{64}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Seal) GetStreamId() uint64 {
@@ -5506,7 +5763,7 @@ type JoinArchive struct {
 
 func (x *JoinArchive) Reset() {
 	*x = JoinArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5518,7 +5775,7 @@ func (x *JoinArchive) String() string {
 func (*JoinArchive) ProtoMessage() {}
 
 func (x *JoinArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[65]
+	mi := &file_shardstream_v1_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5531,7 +5788,7 @@ func (x *JoinArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinArchive.ProtoReflect.Descriptor instead.
 func (*JoinArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{65}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *JoinArchive) GetNodeId() string {
@@ -5576,7 +5833,7 @@ type ArchiveShards struct {
 
 func (x *ArchiveShards) Reset() {
 	*x = ArchiveShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5588,7 +5845,7 @@ func (x *ArchiveShards) String() string {
 func (*ArchiveShards) ProtoMessage() {}
 
 func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[66]
+	mi := &file_shardstream_v1_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5601,7 +5858,7 @@ func (x *ArchiveShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveShards.ProtoReflect.Descriptor instead.
 func (*ArchiveShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{66}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ArchiveShards) GetNodeId() string {
@@ -5651,7 +5908,7 @@ type ArchiveChange struct {
 
 func (x *ArchiveChange) Reset() {
 	*x = ArchiveChange{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5663,7 +5920,7 @@ func (x *ArchiveChange) String() string {
 func (*ArchiveChange) ProtoMessage() {}
 
 func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[67]
+	mi := &file_shardstream_v1_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5676,7 +5933,7 @@ func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
 func (*ArchiveChange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{67}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ArchiveChange) GetStreamId() uint64 {
@@ -5762,7 +6019,7 @@ type StampArchive struct {
 
 func (x *StampArchive) Reset() {
 	*x = StampArchive{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +6031,7 @@ func (x *StampArchive) String() string {
 func (*StampArchive) ProtoMessage() {}
 
 func (x *StampArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[68]
+	mi := &file_shardstream_v1_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +6044,7 @@ func (x *StampArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StampArchive.ProtoReflect.Descriptor instead.
 func (*StampArchive) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{68}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StampArchive) GetStamp() *ArchiveStamp {
@@ -5824,7 +6081,7 @@ type GiveUpChunks struct {
 
 func (x *GiveUpChunks) Reset() {
 	*x = GiveUpChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +6093,7 @@ func (x *GiveUpChunks) String() string {
 func (*GiveUpChunks) ProtoMessage() {}
 
 func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[69]
+	mi := &file_shardstream_v1_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +6106,7 @@ func (x *GiveUpChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpChunks.ProtoReflect.Descriptor instead.
 func (*GiveUpChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{69}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GiveUpChunks) GetBy() string {
@@ -5891,7 +6148,7 @@ type LostChunks struct {
 
 func (x *LostChunks) Reset() {
 	*x = LostChunks{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5903,7 +6160,7 @@ func (x *LostChunks) String() string {
 func (*LostChunks) ProtoMessage() {}
 
 func (x *LostChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[70]
+	mi := &file_shardstream_v1_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5916,7 +6173,7 @@ func (x *LostChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostChunks.ProtoReflect.Descriptor instead.
 func (*LostChunks) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{70}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LostChunks) GetStreamId() uint64 {
@@ -5988,7 +6245,7 @@ type ExpireShards struct {
 
 func (x *ExpireShards) Reset() {
 	*x = ExpireShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6000,7 +6257,7 @@ func (x *ExpireShards) String() string {
 func (*ExpireShards) ProtoMessage() {}
 
 func (x *ExpireShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[71]
+	mi := &file_shardstream_v1_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6013,7 +6270,7 @@ func (x *ExpireShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireShards.ProtoReflect.Descriptor instead.
 func (*ExpireShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{71}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ExpireShards) GetStreamId() uint64 {
@@ -6042,7 +6299,7 @@ type ForgetShards struct {
 
 func (x *ForgetShards) Reset() {
 	*x = ForgetShards{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6054,7 +6311,7 @@ func (x *ForgetShards) String() string {
 func (*ForgetShards) ProtoMessage() {}
 
 func (x *ForgetShards) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[72]
+	mi := &file_shardstream_v1_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6067,7 +6324,7 @@ func (x *ForgetShards) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetShards.ProtoReflect.Descriptor instead.
 func (*ForgetShards) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{72}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ForgetShards) GetStreamId() uint64 {
@@ -6096,7 +6353,7 @@ type DrainBroker struct {
 
 func (x *DrainBroker) Reset() {
 	*x = DrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6108,7 +6365,7 @@ func (x *DrainBroker) String() string {
 func (*DrainBroker) ProtoMessage() {}
 
 func (x *DrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[73]
+	mi := &file_shardstream_v1_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6121,7 +6378,7 @@ func (x *DrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBroker.ProtoReflect.Descriptor instead.
 func (*DrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{73}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DrainBroker) GetNodeId() string {
@@ -6140,7 +6397,7 @@ type UndrainBroker struct {
 
 func (x *UndrainBroker) Reset() {
 	*x = UndrainBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6409,7 @@ func (x *UndrainBroker) String() string {
 func (*UndrainBroker) ProtoMessage() {}
 
 func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[74]
+	mi := &file_shardstream_v1_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6422,7 @@ func (x *UndrainBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainBroker.ProtoReflect.Descriptor instead.
 func (*UndrainBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{74}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UndrainBroker) GetNodeId() string {
@@ -6187,7 +6444,7 @@ type EnterMaintenance struct {
 
 func (x *EnterMaintenance) Reset() {
 	*x = EnterMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6199,7 +6456,7 @@ func (x *EnterMaintenance) String() string {
 func (*EnterMaintenance) ProtoMessage() {}
 
 func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[75]
+	mi := &file_shardstream_v1_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6212,7 +6469,7 @@ func (x *EnterMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnterMaintenance.ProtoReflect.Descriptor instead.
 func (*EnterMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{75}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EnterMaintenance) GetNodeId() string {
@@ -6232,7 +6489,7 @@ type LeaveMaintenance struct {
 
 func (x *LeaveMaintenance) Reset() {
 	*x = LeaveMaintenance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6244,7 +6501,7 @@ func (x *LeaveMaintenance) String() string {
 func (*LeaveMaintenance) ProtoMessage() {}
 
 func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[76]
+	mi := &file_shardstream_v1_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6257,7 +6514,7 @@ func (x *LeaveMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveMaintenance.ProtoReflect.Descriptor instead.
 func (*LeaveMaintenance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{76}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaveMaintenance) GetNodeId() string {
@@ -6280,7 +6537,7 @@ type RemoveBroker struct {
 
 func (x *RemoveBroker) Reset() {
 	*x = RemoveBroker{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6292,7 +6549,7 @@ func (x *RemoveBroker) String() string {
 func (*RemoveBroker) ProtoMessage() {}
 
 func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[77]
+	mi := &file_shardstream_v1_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6305,7 +6562,7 @@ func (x *RemoveBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBroker.ProtoReflect.Descriptor instead.
 func (*RemoveBroker) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{77}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RemoveBroker) GetNodeId() string {
@@ -6336,7 +6593,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6348,7 +6605,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[78]
+	mi := &file_shardstream_v1_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6361,7 +6618,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{78}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Rebalance) GetEnd() bool {
@@ -6388,7 +6645,7 @@ type SetGrouping struct {
 
 func (x *SetGrouping) Reset() {
 	*x = SetGrouping{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6400,7 +6657,7 @@ func (x *SetGrouping) String() string {
 func (*SetGrouping) ProtoMessage() {}
 
 func (x *SetGrouping) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[79]
+	mi := &file_shardstream_v1_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6413,7 +6670,7 @@ func (x *SetGrouping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGrouping.ProtoReflect.Descriptor instead.
 func (*SetGrouping) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{79}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetGrouping) GetGrouping() *Grouping {
@@ -6447,7 +6704,7 @@ type RecoverShard struct {
 
 func (x *RecoverShard) Reset() {
 	*x = RecoverShard{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6716,7 @@ func (x *RecoverShard) String() string {
 func (*RecoverShard) ProtoMessage() {}
 
 func (x *RecoverShard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[80]
+	mi := &file_shardstream_v1_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6729,7 @@ func (x *RecoverShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShard.ProtoReflect.Descriptor instead.
 func (*RecoverShard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{80}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RecoverShard) GetStreamId() uint64 {
@@ -6574,7 +6831,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6586,7 +6843,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[81]
+	mi := &file_shardstream_v1_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6599,7 +6856,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{81}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6711,7 +6968,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6723,7 +6980,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[82]
+	mi := &file_shardstream_v1_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6736,7 +6993,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{82}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotChunk) GetPart() isSnapshotChunk_Part {
@@ -6836,7 +7093,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[83]
+	mi := &file_shardstream_v1_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6848,7 +7105,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[83]
+	mi := &file_shardstream_v1_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6861,7 +7118,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{83}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotHeader) GetFormatVersion() uint32 {
@@ -6896,7 +7153,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_shardstream_v1_command_proto_msgTypes[84]
+	mi := &file_shardstream_v1_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +7165,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_command_proto_msgTypes[84]
+	mi := &file_shardstream_v1_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +7178,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{84}
+	return file_shardstream_v1_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotEnd) GetStreams() uint64 {
@@ -6949,7 +7206,7 @@ var File_shardstream_v1_command_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\x85!\n" +
+	"\x1cshardstream/v1/command.proto\x12\x0eshardstream.v1\x1a\x1bshardstream/v1/backup.proto\x1a\x1cshardstream/v1/channel.proto\x1a\x1cshardstream/v1/mapping.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\xc7!\n" +
 	"\aCommand\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\"\n" +
 	"\rtime_may_jump\x18\x02 \x01(\bR\vtimeMayJump\x12@\n" +
@@ -7028,7 +7285,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\vtrim_stream\x18K \x01(\v2\x1a.shardstream.v1.TrimStreamH\x00R\n" +
 	"trimStream\x12>\n" +
 	"\fset_max_size\x18L \x01(\v2\x1a.shardstream.v1.SetMaxSizeH\x00R\n" +
-	"setMaxSizeB\x04\n" +
+	"setMaxSize\x12@\n" +
+	"\ffence_stream\x18M \x01(\v2\x1b.shardstream.v1.FenceStreamH\x00R\vfenceStreamB\x04\n" +
 	"\x02op\"\x98\x01\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
@@ -7065,19 +7323,21 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"new_mirror\x18\x0e \x01(\v2\x19.shardstream.v1.NewMirrorR\tnewMirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x02\n" +
 	"\tNewMirror\x12.\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11source_created_ms\x18\x02 \x01(\x03R\x0fsourceCreatedMs\x123\n" +
 	"\x06shards\x18\x03 \x03(\v2\x1b.shardstream.v1.SourceShardR\x06shards\x12?\n" +
 	"\n" +
 	"encryption\x18\x04 \x01(\v2\x1f.shardstream.v1.StartEncryptionR\n" +
-	"encryption\"\x8d\x01\n" +
+	"encryption\x12\x1a\n" +
+	"\breplaces\x18\x05 \x01(\x04R\breplaces\x12\x17\n" +
+	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\"\x8d\x01\n" +
 	"\vSourceShard\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +
 	"\aparents\x18\x03 \x03(\rR\aparents\x12\x1b\n" +
-	"\tcreated_s\x18\x04 \x01(\x03R\bcreatedS\"\xc0\x02\n" +
+	"\tcreated_s\x18\x04 \x01(\x03R\bcreatedS\"\xeb\x03\n" +
 	"\fFollowSource\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06broken\x18\x02 \x01(\tR\x06broken\x12.\n" +
@@ -7086,7 +7346,32 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\x0emax_record_kib\x18\x05 \x01(\rR\fmaxRecordKib\x12'\n" +
 	"\x0fretention_hours\x18\x06 \x01(\rR\x0eretentionHours\x12\x18\n" +
 	"\arelease\x18\a \x01(\tR\arelease\x125\n" +
-	"\arenewed\x18\b \x01(\v2\x1b.shardstream.v1.SourceShardR\arenewed\"\x9b\x01\n" +
+	"\arenewed\x18\b \x01(\v2\x1b.shardstream.v1.SourceShardR\arenewed\x12\x1c\n" +
+	"\tresumable\x18\t \x01(\bR\tresumable\x12\x18\n" +
+	"\apromote\x18\n" +
+	" \x01(\bR\apromote\x124\n" +
+	"\x06update\x18\v \x01(\v2\x1c.shardstream.v1.MirrorUpdateR\x06update\x12;\n" +
+	"\bstandbys\x18\f \x03(\v2\x1f.shardstream.v1.StandbyPositionR\bstandbys\"\xfd\x01\n" +
+	"\fMirrorUpdate\x12\"\n" +
+	"\n" +
+	"shard_rate\x18\x01 \x01(\x03H\x00R\tshardRate\x88\x01\x01\x12\x1c\n" +
+	"\apoll_ms\x18\x02 \x01(\rH\x01R\x06pollMs\x88\x01\x01\x12$\n" +
+	"\vcovers_role\x18\x03 \x01(\bH\x02R\n" +
+	"coversRole\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"add_tables\x18\x04 \x03(\tR\taddTables\x12#\n" +
+	"\rremove_tables\x18\x05 \x03(\tR\fremoveTables\x12\x16\n" +
+	"\x06resume\x18\x06 \x01(\bR\x06resumeB\r\n" +
+	"\v_shard_rateB\n" +
+	"\n" +
+	"\b_poll_msB\x0e\n" +
+	"\f_covers_role\"\xa5\x01\n" +
+	"\x0fStandbyPosition\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12F\n" +
+	"\aoffsets\x18\x02 \x03(\v2,.shardstream.v1.StandbyPosition.OffsetsEntryR\aoffsets\x1a:\n" +
+	"\fOffsetsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x01\n" +
 	"\bNewQueue\x12+\n" +
 	"\x05queue\x18\x01 \x01(\v2\x15.shardstream.v1.QueueR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12%\n" +
@@ -7121,7 +7406,10 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"A\n" +
 	"\rProtectStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"j\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"9\n" +
+	"\vFenceStream\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06fenced\x18\x02 \x01(\bR\x06fenced\"j\n" +
 	"\n" +
 	"TrimStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +
@@ -7534,7 +7822,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -7545,245 +7833,253 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*NewMirror)(nil),          // 6: shardstream.v1.NewMirror
 	(*SourceShard)(nil),        // 7: shardstream.v1.SourceShard
 	(*FollowSource)(nil),       // 8: shardstream.v1.FollowSource
-	(*NewQueue)(nil),           // 9: shardstream.v1.NewQueue
-	(*ReplicaNodes)(nil),       // 10: shardstream.v1.ReplicaNodes
-	(*ReplicasCreated)(nil),    // 11: shardstream.v1.ReplicasCreated
-	(*ReplicaRef)(nil),         // 12: shardstream.v1.ReplicaRef
-	(*ActivateStream)(nil),     // 13: shardstream.v1.ActivateStream
-	(*DeleteStream)(nil),       // 14: shardstream.v1.DeleteStream
-	(*RemoveStream)(nil),       // 15: shardstream.v1.RemoveStream
-	(*ProtectStream)(nil),      // 16: shardstream.v1.ProtectStream
-	(*TrimStream)(nil),         // 17: shardstream.v1.TrimStream
-	(*SetMaxSize)(nil),         // 18: shardstream.v1.SetMaxSize
-	(*SetCompression)(nil),     // 19: shardstream.v1.SetCompression
-	(*UndeleteStream)(nil),     // 20: shardstream.v1.UndeleteStream
-	(*PurgeStream)(nil),        // 21: shardstream.v1.PurgeStream
-	(*SetRetention)(nil),       // 22: shardstream.v1.SetRetention
-	(*AddTags)(nil),            // 23: shardstream.v1.AddTags
-	(*RemoveTags)(nil),         // 24: shardstream.v1.RemoveTags
-	(*ConsumerRef)(nil),        // 25: shardstream.v1.ConsumerRef
-	(*RegisterConsumer)(nil),   // 26: shardstream.v1.RegisterConsumer
-	(*DeregisterConsumer)(nil), // 27: shardstream.v1.DeregisterConsumer
-	(*AdvanceConsumers)(nil),   // 28: shardstream.v1.AdvanceConsumers
-	(*SetPolicy)(nil),          // 29: shardstream.v1.SetPolicy
-	(*UpdateStream)(nil),       // 30: shardstream.v1.UpdateStream
-	(*SetMode)(nil),            // 31: shardstream.v1.SetMode
-	(*SetQueue)(nil),           // 32: shardstream.v1.SetQueue
-	(*SetWarm)(nil),            // 33: shardstream.v1.SetWarm
-	(*ShardMetrics)(nil),       // 34: shardstream.v1.ShardMetrics
-	(*StartEncryption)(nil),    // 35: shardstream.v1.StartEncryption
-	(*StopEncryption)(nil),     // 36: shardstream.v1.StopEncryption
-	(*EndUpdate)(nil),          // 37: shardstream.v1.EndUpdate
-	(*SetCommitment)(nil),      // 38: shardstream.v1.SetCommitment
-	(*SetQuotas)(nil),          // 39: shardstream.v1.SetQuotas
-	(*MarkSuspect)(nil),        // 40: shardstream.v1.MarkSuspect
-	(*AcceptLoss)(nil),         // 41: shardstream.v1.AcceptLoss
-	(*LostRange)(nil),          // 42: shardstream.v1.LostRange
-	(*FenceBroker)(nil),        // 43: shardstream.v1.FenceBroker
-	(*UnfenceBroker)(nil),      // 44: shardstream.v1.UnfenceBroker
-	(*AlterInSync)(nil),        // 45: shardstream.v1.AlterInSync
-	(*InSyncChange)(nil),       // 46: shardstream.v1.InSyncChange
-	(*FinishUpgrade)(nil),      // 47: shardstream.v1.FinishUpgrade
-	(*KeepCopy)(nil),           // 48: shardstream.v1.KeepCopy
-	(*ReleaseCopy)(nil),        // 49: shardstream.v1.ReleaseCopy
-	(*MoveLeaders)(nil),        // 50: shardstream.v1.MoveLeaders
-	(*ReplicaChange)(nil),      // 51: shardstream.v1.ReplicaChange
-	(*AddReplicas)(nil),        // 52: shardstream.v1.AddReplicas
-	(*ReplicaPlace)(nil),       // 53: shardstream.v1.ReplicaPlace
-	(*DropReplicas)(nil),       // 54: shardstream.v1.DropReplicas
-	(*StopBroker)(nil),         // 55: shardstream.v1.StopBroker
-	(*NoteFrames)(nil),         // 56: shardstream.v1.NoteFrames
-	(*FrameNote)(nil),          // 57: shardstream.v1.FrameNote
-	(*SetFactors)(nil),         // 58: shardstream.v1.SetFactors
-	(*FactorChange)(nil),       // 59: shardstream.v1.FactorChange
-	(*Reshard)(nil),            // 60: shardstream.v1.Reshard
-	(*ShardPair)(nil),          // 61: shardstream.v1.ShardPair
-	(*NoteDemand)(nil),         // 62: shardstream.v1.NoteDemand
-	(*DemandNote)(nil),         // 63: shardstream.v1.DemandNote
-	(*SealParents)(nil),        // 64: shardstream.v1.SealParents
-	(*SealShards)(nil),         // 65: shardstream.v1.SealShards
-	(*Seal)(nil),               // 66: shardstream.v1.Seal
-	(*JoinArchive)(nil),        // 67: shardstream.v1.JoinArchive
-	(*ArchiveShards)(nil),      // 68: shardstream.v1.ArchiveShards
-	(*ArchiveChange)(nil),      // 69: shardstream.v1.ArchiveChange
-	(*StampArchive)(nil),       // 70: shardstream.v1.StampArchive
-	(*GiveUpChunks)(nil),       // 71: shardstream.v1.GiveUpChunks
-	(*LostChunks)(nil),         // 72: shardstream.v1.LostChunks
-	(*ExpireShards)(nil),       // 73: shardstream.v1.ExpireShards
-	(*ForgetShards)(nil),       // 74: shardstream.v1.ForgetShards
-	(*DrainBroker)(nil),        // 75: shardstream.v1.DrainBroker
-	(*UndrainBroker)(nil),      // 76: shardstream.v1.UndrainBroker
-	(*EnterMaintenance)(nil),   // 77: shardstream.v1.EnterMaintenance
-	(*LeaveMaintenance)(nil),   // 78: shardstream.v1.LeaveMaintenance
-	(*RemoveBroker)(nil),       // 79: shardstream.v1.RemoveBroker
-	(*Rebalance)(nil),          // 80: shardstream.v1.Rebalance
-	(*SetGrouping)(nil),        // 81: shardstream.v1.SetGrouping
-	(*RecoverShard)(nil),       // 82: shardstream.v1.RecoverShard
-	(*CommandResult)(nil),      // 83: shardstream.v1.CommandResult
-	(*SnapshotChunk)(nil),      // 84: shardstream.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 85: shardstream.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),        // 86: shardstream.v1.SnapshotEnd
-	nil,                        // 87: shardstream.v1.CreateStream.TagsEntry
-	nil,                        // 88: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 89: shardstream.v1.RegisterConsumer.TagsEntry
-	nil,                        // 90: shardstream.v1.Reshard.SourceEndsEntry
-	(*CreateChannel)(nil),      // 91: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 92: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 93: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 94: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 95: shardstream.v1.Limits
-	(*Broker)(nil),             // 96: shardstream.v1.Broker
-	(StreamMode)(0),            // 97: shardstream.v1.StreamMode
-	(*Mirror)(nil),             // 98: shardstream.v1.Mirror
-	(*HashRange)(nil),          // 99: shardstream.v1.HashRange
-	(*Queue)(nil),              // 100: shardstream.v1.Queue
-	(Compression)(0),           // 101: shardstream.v1.Compression
-	(ShardMetric)(0),           // 102: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 103: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 104: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 105: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 106: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 107: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 108: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 109: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 110: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 111: shardstream.v1.Stream
-	(*Shard)(nil),              // 112: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 113: shardstream.v1.ClusterInfo
+	(*MirrorUpdate)(nil),       // 9: shardstream.v1.MirrorUpdate
+	(*StandbyPosition)(nil),    // 10: shardstream.v1.StandbyPosition
+	(*NewQueue)(nil),           // 11: shardstream.v1.NewQueue
+	(*ReplicaNodes)(nil),       // 12: shardstream.v1.ReplicaNodes
+	(*ReplicasCreated)(nil),    // 13: shardstream.v1.ReplicasCreated
+	(*ReplicaRef)(nil),         // 14: shardstream.v1.ReplicaRef
+	(*ActivateStream)(nil),     // 15: shardstream.v1.ActivateStream
+	(*DeleteStream)(nil),       // 16: shardstream.v1.DeleteStream
+	(*RemoveStream)(nil),       // 17: shardstream.v1.RemoveStream
+	(*ProtectStream)(nil),      // 18: shardstream.v1.ProtectStream
+	(*FenceStream)(nil),        // 19: shardstream.v1.FenceStream
+	(*TrimStream)(nil),         // 20: shardstream.v1.TrimStream
+	(*SetMaxSize)(nil),         // 21: shardstream.v1.SetMaxSize
+	(*SetCompression)(nil),     // 22: shardstream.v1.SetCompression
+	(*UndeleteStream)(nil),     // 23: shardstream.v1.UndeleteStream
+	(*PurgeStream)(nil),        // 24: shardstream.v1.PurgeStream
+	(*SetRetention)(nil),       // 25: shardstream.v1.SetRetention
+	(*AddTags)(nil),            // 26: shardstream.v1.AddTags
+	(*RemoveTags)(nil),         // 27: shardstream.v1.RemoveTags
+	(*ConsumerRef)(nil),        // 28: shardstream.v1.ConsumerRef
+	(*RegisterConsumer)(nil),   // 29: shardstream.v1.RegisterConsumer
+	(*DeregisterConsumer)(nil), // 30: shardstream.v1.DeregisterConsumer
+	(*AdvanceConsumers)(nil),   // 31: shardstream.v1.AdvanceConsumers
+	(*SetPolicy)(nil),          // 32: shardstream.v1.SetPolicy
+	(*UpdateStream)(nil),       // 33: shardstream.v1.UpdateStream
+	(*SetMode)(nil),            // 34: shardstream.v1.SetMode
+	(*SetQueue)(nil),           // 35: shardstream.v1.SetQueue
+	(*SetWarm)(nil),            // 36: shardstream.v1.SetWarm
+	(*ShardMetrics)(nil),       // 37: shardstream.v1.ShardMetrics
+	(*StartEncryption)(nil),    // 38: shardstream.v1.StartEncryption
+	(*StopEncryption)(nil),     // 39: shardstream.v1.StopEncryption
+	(*EndUpdate)(nil),          // 40: shardstream.v1.EndUpdate
+	(*SetCommitment)(nil),      // 41: shardstream.v1.SetCommitment
+	(*SetQuotas)(nil),          // 42: shardstream.v1.SetQuotas
+	(*MarkSuspect)(nil),        // 43: shardstream.v1.MarkSuspect
+	(*AcceptLoss)(nil),         // 44: shardstream.v1.AcceptLoss
+	(*LostRange)(nil),          // 45: shardstream.v1.LostRange
+	(*FenceBroker)(nil),        // 46: shardstream.v1.FenceBroker
+	(*UnfenceBroker)(nil),      // 47: shardstream.v1.UnfenceBroker
+	(*AlterInSync)(nil),        // 48: shardstream.v1.AlterInSync
+	(*InSyncChange)(nil),       // 49: shardstream.v1.InSyncChange
+	(*FinishUpgrade)(nil),      // 50: shardstream.v1.FinishUpgrade
+	(*KeepCopy)(nil),           // 51: shardstream.v1.KeepCopy
+	(*ReleaseCopy)(nil),        // 52: shardstream.v1.ReleaseCopy
+	(*MoveLeaders)(nil),        // 53: shardstream.v1.MoveLeaders
+	(*ReplicaChange)(nil),      // 54: shardstream.v1.ReplicaChange
+	(*AddReplicas)(nil),        // 55: shardstream.v1.AddReplicas
+	(*ReplicaPlace)(nil),       // 56: shardstream.v1.ReplicaPlace
+	(*DropReplicas)(nil),       // 57: shardstream.v1.DropReplicas
+	(*StopBroker)(nil),         // 58: shardstream.v1.StopBroker
+	(*NoteFrames)(nil),         // 59: shardstream.v1.NoteFrames
+	(*FrameNote)(nil),          // 60: shardstream.v1.FrameNote
+	(*SetFactors)(nil),         // 61: shardstream.v1.SetFactors
+	(*FactorChange)(nil),       // 62: shardstream.v1.FactorChange
+	(*Reshard)(nil),            // 63: shardstream.v1.Reshard
+	(*ShardPair)(nil),          // 64: shardstream.v1.ShardPair
+	(*NoteDemand)(nil),         // 65: shardstream.v1.NoteDemand
+	(*DemandNote)(nil),         // 66: shardstream.v1.DemandNote
+	(*SealParents)(nil),        // 67: shardstream.v1.SealParents
+	(*SealShards)(nil),         // 68: shardstream.v1.SealShards
+	(*Seal)(nil),               // 69: shardstream.v1.Seal
+	(*JoinArchive)(nil),        // 70: shardstream.v1.JoinArchive
+	(*ArchiveShards)(nil),      // 71: shardstream.v1.ArchiveShards
+	(*ArchiveChange)(nil),      // 72: shardstream.v1.ArchiveChange
+	(*StampArchive)(nil),       // 73: shardstream.v1.StampArchive
+	(*GiveUpChunks)(nil),       // 74: shardstream.v1.GiveUpChunks
+	(*LostChunks)(nil),         // 75: shardstream.v1.LostChunks
+	(*ExpireShards)(nil),       // 76: shardstream.v1.ExpireShards
+	(*ForgetShards)(nil),       // 77: shardstream.v1.ForgetShards
+	(*DrainBroker)(nil),        // 78: shardstream.v1.DrainBroker
+	(*UndrainBroker)(nil),      // 79: shardstream.v1.UndrainBroker
+	(*EnterMaintenance)(nil),   // 80: shardstream.v1.EnterMaintenance
+	(*LeaveMaintenance)(nil),   // 81: shardstream.v1.LeaveMaintenance
+	(*RemoveBroker)(nil),       // 82: shardstream.v1.RemoveBroker
+	(*Rebalance)(nil),          // 83: shardstream.v1.Rebalance
+	(*SetGrouping)(nil),        // 84: shardstream.v1.SetGrouping
+	(*RecoverShard)(nil),       // 85: shardstream.v1.RecoverShard
+	(*CommandResult)(nil),      // 86: shardstream.v1.CommandResult
+	(*SnapshotChunk)(nil),      // 87: shardstream.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 88: shardstream.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),        // 89: shardstream.v1.SnapshotEnd
+	nil,                        // 90: shardstream.v1.CreateStream.TagsEntry
+	nil,                        // 91: shardstream.v1.StandbyPosition.OffsetsEntry
+	nil,                        // 92: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 93: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 94: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 95: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 96: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 97: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 98: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 99: shardstream.v1.Limits
+	(*Broker)(nil),             // 100: shardstream.v1.Broker
+	(StreamMode)(0),            // 101: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 102: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 103: shardstream.v1.HashRange
+	(*Queue)(nil),              // 104: shardstream.v1.Queue
+	(Compression)(0),           // 105: shardstream.v1.Compression
+	(ShardMetric)(0),           // 106: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 107: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 108: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 109: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 110: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 111: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 112: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 113: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 114: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 115: shardstream.v1.Stream
+	(*Shard)(nil),              // 116: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 117: shardstream.v1.ClusterInfo
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
 	4,   // 1: shardstream.v1.Command.register_broker:type_name -> shardstream.v1.RegisterBroker
 	5,   // 2: shardstream.v1.Command.create_stream:type_name -> shardstream.v1.CreateStream
-	11,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
-	13,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
-	14,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
-	15,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
-	22,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
-	23,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
-	24,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
-	40,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
-	41,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
-	43,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
-	44,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
-	45,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
-	50,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
-	52,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
-	54,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
-	55,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
-	58,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
-	56,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
-	60,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
-	64,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
-	65,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
-	73,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
-	75,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
-	76,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
-	79,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
-	80,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
-	82,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
-	26,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
-	27,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
-	28,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
-	29,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
-	30,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
-	37,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
-	38,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
-	62,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
-	39,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
-	77,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
-	78,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
-	16,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
-	20,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
-	21,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	91,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	92,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
-	67,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
-	68,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	93,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
-	70,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
-	71,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
-	74,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
-	81,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	94,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
-	48,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
-	49,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
-	19,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
+	13,  // 3: shardstream.v1.Command.replicas_created:type_name -> shardstream.v1.ReplicasCreated
+	15,  // 4: shardstream.v1.Command.activate_stream:type_name -> shardstream.v1.ActivateStream
+	16,  // 5: shardstream.v1.Command.delete_stream:type_name -> shardstream.v1.DeleteStream
+	17,  // 6: shardstream.v1.Command.remove_stream:type_name -> shardstream.v1.RemoveStream
+	25,  // 7: shardstream.v1.Command.set_retention:type_name -> shardstream.v1.SetRetention
+	26,  // 8: shardstream.v1.Command.add_tags:type_name -> shardstream.v1.AddTags
+	27,  // 9: shardstream.v1.Command.remove_tags:type_name -> shardstream.v1.RemoveTags
+	43,  // 10: shardstream.v1.Command.mark_suspect:type_name -> shardstream.v1.MarkSuspect
+	44,  // 11: shardstream.v1.Command.accept_loss:type_name -> shardstream.v1.AcceptLoss
+	46,  // 12: shardstream.v1.Command.fence_broker:type_name -> shardstream.v1.FenceBroker
+	47,  // 13: shardstream.v1.Command.unfence_broker:type_name -> shardstream.v1.UnfenceBroker
+	48,  // 14: shardstream.v1.Command.alter_in_sync:type_name -> shardstream.v1.AlterInSync
+	53,  // 15: shardstream.v1.Command.move_leaders:type_name -> shardstream.v1.MoveLeaders
+	55,  // 16: shardstream.v1.Command.add_replicas:type_name -> shardstream.v1.AddReplicas
+	57,  // 17: shardstream.v1.Command.drop_replicas:type_name -> shardstream.v1.DropReplicas
+	58,  // 18: shardstream.v1.Command.stop_broker:type_name -> shardstream.v1.StopBroker
+	61,  // 19: shardstream.v1.Command.set_factors:type_name -> shardstream.v1.SetFactors
+	59,  // 20: shardstream.v1.Command.note_frames:type_name -> shardstream.v1.NoteFrames
+	63,  // 21: shardstream.v1.Command.reshard:type_name -> shardstream.v1.Reshard
+	67,  // 22: shardstream.v1.Command.seal_parents:type_name -> shardstream.v1.SealParents
+	68,  // 23: shardstream.v1.Command.seal_shards:type_name -> shardstream.v1.SealShards
+	76,  // 24: shardstream.v1.Command.expire_shards:type_name -> shardstream.v1.ExpireShards
+	78,  // 25: shardstream.v1.Command.drain_broker:type_name -> shardstream.v1.DrainBroker
+	79,  // 26: shardstream.v1.Command.undrain_broker:type_name -> shardstream.v1.UndrainBroker
+	82,  // 27: shardstream.v1.Command.remove_broker:type_name -> shardstream.v1.RemoveBroker
+	83,  // 28: shardstream.v1.Command.rebalance:type_name -> shardstream.v1.Rebalance
+	85,  // 29: shardstream.v1.Command.recover_shard:type_name -> shardstream.v1.RecoverShard
+	29,  // 30: shardstream.v1.Command.register_consumer:type_name -> shardstream.v1.RegisterConsumer
+	30,  // 31: shardstream.v1.Command.deregister_consumer:type_name -> shardstream.v1.DeregisterConsumer
+	31,  // 32: shardstream.v1.Command.advance_consumers:type_name -> shardstream.v1.AdvanceConsumers
+	32,  // 33: shardstream.v1.Command.set_policy:type_name -> shardstream.v1.SetPolicy
+	33,  // 34: shardstream.v1.Command.update_stream:type_name -> shardstream.v1.UpdateStream
+	40,  // 35: shardstream.v1.Command.end_update:type_name -> shardstream.v1.EndUpdate
+	41,  // 36: shardstream.v1.Command.set_commitment:type_name -> shardstream.v1.SetCommitment
+	65,  // 37: shardstream.v1.Command.note_demand:type_name -> shardstream.v1.NoteDemand
+	42,  // 38: shardstream.v1.Command.set_quotas:type_name -> shardstream.v1.SetQuotas
+	80,  // 39: shardstream.v1.Command.enter_maintenance:type_name -> shardstream.v1.EnterMaintenance
+	81,  // 40: shardstream.v1.Command.leave_maintenance:type_name -> shardstream.v1.LeaveMaintenance
+	18,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
+	23,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
+	24,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
+	95,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	96,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	70,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
+	71,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
+	97,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	73,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
+	74,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
+	77,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
+	84,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
+	98,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	51,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
+	52,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
+	22,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
 	8,   // 57: shardstream.v1.Command.follow_source:type_name -> shardstream.v1.FollowSource
-	47,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
-	17,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
-	18,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
-	95,  // 61: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	96,  // 62: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
-	9,   // 63: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	97,  // 64: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
-	87,  // 65: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
-	10,  // 66: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
-	6,   // 67: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
-	98,  // 68: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
-	7,   // 69: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
-	35,  // 70: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	99,  // 71: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	97,  // 72: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	7,   // 73: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
-	100, // 74: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	12,  // 75: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	101, // 76: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	88,  // 77: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	25,  // 78: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	25,  // 79: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	89,  // 80: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	25,  // 81: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	25,  // 82: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	32,  // 83: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	31,  // 84: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	33,  // 85: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	34,  // 86: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	35,  // 87: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	36,  // 88: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	97,  // 89: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	102, // 90: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	103, // 91: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	12,  // 92: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	42,  // 93: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	12,  // 94: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	46,  // 95: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	104, // 96: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	104, // 97: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	51,  // 98: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	53,  // 99: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	51,  // 100: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	57,  // 101: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	59,  // 102: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 103: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	10,  // 104: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	61,  // 105: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 106: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	90,  // 107: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	63,  // 108: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	105, // 109: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	66,  // 110: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	69,  // 111: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	106, // 112: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	107, // 113: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	72,  // 114: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	108, // 115: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	42,  // 116: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	109, // 117: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	110, // 118: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	109, // 119: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 120: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	85,  // 121: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	111, // 122: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	112, // 123: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	96,  // 124: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	86,  // 125: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	113, // 126: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	127, // [127:127] is the sub-list for method output_type
-	127, // [127:127] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	50,  // 58: shardstream.v1.Command.finish_upgrade:type_name -> shardstream.v1.FinishUpgrade
+	20,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
+	21,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
+	19,  // 61: shardstream.v1.Command.fence_stream:type_name -> shardstream.v1.FenceStream
+	99,  // 62: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	100, // 63: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	11,  // 64: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
+	101, // 65: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	90,  // 66: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
+	12,  // 67: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
+	6,   // 68: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
+	102, // 69: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	7,   // 70: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
+	38,  // 71: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
+	103, // 72: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	101, // 73: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	7,   // 74: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	9,   // 75: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
+	10,  // 76: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
+	91,  // 77: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
+	104, // 78: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	14,  // 79: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	105, // 80: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	92,  // 81: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	28,  // 82: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 83: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	93,  // 84: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	28,  // 85: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 86: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	35,  // 87: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	34,  // 88: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	36,  // 89: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	37,  // 90: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	38,  // 91: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	39,  // 92: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	101, // 93: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	106, // 94: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	107, // 95: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	14,  // 96: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	45,  // 97: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	14,  // 98: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	49,  // 99: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	108, // 100: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	108, // 101: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	54,  // 102: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	56,  // 103: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	54,  // 104: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	60,  // 105: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	62,  // 106: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 107: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	12,  // 108: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	64,  // 109: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 110: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	94,  // 111: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	66,  // 112: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	109, // 113: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	69,  // 114: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	72,  // 115: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	110, // 116: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	111, // 117: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	75,  // 118: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	112, // 119: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	45,  // 120: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	113, // 121: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	114, // 122: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	113, // 123: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 124: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	88,  // 125: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	115, // 126: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	116, // 127: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	100, // 128: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	89,  // 129: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	117, // 130: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	131, // [131:131] is the sub-list for method output_type
+	131, // [131:131] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -7858,10 +8154,12 @@ func file_shardstream_v1_command_proto_init() {
 		(*Command_FinishUpgrade)(nil),
 		(*Command_TrimStream)(nil),
 		(*Command_SetMaxSize)(nil),
+		(*Command_FenceStream)(nil),
 	}
 	file_shardstream_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[28].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[7].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[12].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[31].OneofWrappers = []any{
 		(*UpdateStream_SetQueue)(nil),
 		(*UpdateStream_SetMode)(nil),
 		(*UpdateStream_MaxRecordKib)(nil),
@@ -7871,8 +8169,8 @@ func file_shardstream_v1_command_proto_init() {
 		(*UpdateStream_StopEncryption)(nil),
 		(*UpdateStream_AutoDistribution)(nil),
 	}
-	file_shardstream_v1_command_proto_msgTypes[30].OneofWrappers = []any{}
-	file_shardstream_v1_command_proto_msgTypes[82].OneofWrappers = []any{
+	file_shardstream_v1_command_proto_msgTypes[33].OneofWrappers = []any{}
+	file_shardstream_v1_command_proto_msgTypes[85].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Stream)(nil),
 		(*SnapshotChunk_Shard)(nil),
@@ -7885,7 +8183,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   89,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -9,11 +9,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -35,6 +36,7 @@ const (
 	Position_POSITION_AT_NUMBER    Position = 5 // the first record whose sequence number is at least number
 	Position_POSITION_AFTER_NUMBER Position = 6 // the first record whose sequence number is above number
 	Position_POSITION_AT_OFFSET    Position = 7 // offset; the call only asks for the answer's number
+	Position_POSITION_END_OF_COPY  Position = 8 // the first record after those of a promoted shard's source; number is that of the last copied record
 )
 
 // Enum value maps for Position.
@@ -48,6 +50,7 @@ var (
 		5: "POSITION_AT_NUMBER",
 		6: "POSITION_AFTER_NUMBER",
 		7: "POSITION_AT_OFFSET",
+		8: "POSITION_END_OF_COPY",
 	}
 	Position_value = map[string]int32{
 		"POSITION_UNKNOWN":      0,
@@ -58,6 +61,7 @@ var (
 		"POSITION_AT_NUMBER":    5,
 		"POSITION_AFTER_NUMBER": 6,
 		"POSITION_AT_OFFSET":    7,
+		"POSITION_END_OF_COPY":  8,
 	}
 )
 
@@ -2376,7 +2380,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12.\n" +
 	"\x04lost\x18\x03 \x03(\v2\x1a.shardstream.v1.LostChunksR\x04lost\x12\x16\n" +
 	"\x06chunks\x18\x04 \x01(\x04R\x06chunks\x12\x12\n" +
-	"\x04next\x18\x05 \x01(\x04R\x04next*\xc4\x01\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next*\xde\x01\n" +
 	"\bPosition\x12\x14\n" +
 	"\x10POSITION_UNKNOWN\x10\x00\x12\x19\n" +
 	"\x15POSITION_TRIM_HORIZON\x10\x01\x12\x13\n" +
@@ -2385,7 +2389,8 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\rPOSITION_NONE\x10\x04\x12\x16\n" +
 	"\x12POSITION_AT_NUMBER\x10\x05\x12\x19\n" +
 	"\x15POSITION_AFTER_NUMBER\x10\x06\x12\x16\n" +
-	"\x12POSITION_AT_OFFSET\x10\a2\xaa\b\n" +
+	"\x12POSITION_AT_OFFSET\x10\a\x12\x18\n" +
+	"\x14POSITION_END_OF_COPY\x10\b2\xaa\b\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +

@@ -10,11 +10,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -96,6 +97,8 @@ type Mapping struct {
 	Settings          *MappingSettings  `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Where the mapping begins, by shard. Other shards begin at offset 0. Use metadata.MappingPosition.
 	Starts        map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Standby       bool                      `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`       // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation    uint32                    `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"` // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +194,20 @@ func (x *Mapping) GetStarts() map[uint32]*ChannelCursor {
 		return x.Starts
 	}
 	return nil
+}
+
+func (x *Mapping) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
+func (x *Mapping) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // MappingSettings has the API's members, with all defaults filled in.
@@ -445,6 +462,7 @@ type MappingCheckpoint struct {
 	WrittenMs     int64          `protobuf:"varint,12,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"`       // set when the checkpoint is loaded, from the store's time of the write
 	Replay        *MappingReplay `protobuf:"bytes,16,opt,name=replay,proto3" json:"replay,omitempty"`                               // absent if a successor needs only the cursor
 	ThrottledMs   int64          `protobuf:"varint,17,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"` // when the shard last waited for the read rate of its stream's tenant
+	Generation    uint32         `protobuf:"varint,40,opt,name=generation,proto3" json:"generation,omitempty"`                      // of the mapping; a checkpoint of another generation does not count
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -573,6 +591,13 @@ func (x *MappingCheckpoint) GetReplay() *MappingReplay {
 func (x *MappingCheckpoint) GetThrottledMs() int64 {
 	if x != nil {
 		return x.ThrottledMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -753,7 +778,7 @@ var File_shardstream_v1_mapping_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xa5\x04\n" +
+	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xdf\x04\n" +
 	"\aMapping\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x18\n" +
@@ -766,7 +791,12 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"modifiedMs\x125\n" +
 	"\x04tags\x18\a \x03(\v2!.shardstream.v1.Mapping.TagsEntryR\x04tags\x12;\n" +
 	"\bsettings\x18\b \x01(\v2\x1f.shardstream.v1.MappingSettingsR\bsettings\x12;\n" +
-	"\x06starts\x18\t \x03(\v2#.shardstream.v1.Mapping.StartsEntryR\x06starts\x1a7\n" +
+	"\x06starts\x18\t \x03(\v2#.shardstream.v1.Mapping.StartsEntryR\x06starts\x12\x18\n" +
+	"\astandby\x18\n" +
+	" \x01(\bR\astandby\x12\x1e\n" +
+	"\n" +
+	"generation\x18\v \x01(\rR\n" +
+	"generation\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aX\n" +
@@ -800,7 +830,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xba\x04\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xda\x04\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -820,7 +850,10 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"written_ms\x18\f \x01(\x03R\twrittenMs\x125\n" +
 	"\x06replay\x18\x10 \x01(\v2\x1d.shardstream.v1.MappingReplayR\x06replay\x12!\n" +
-	"\fthrottled_ms\x18\x11 \x01(\x03R\vthrottledMs\"\x99\x01\n" +
+	"\fthrottled_ms\x18\x11 \x01(\x03R\vthrottledMs\x12\x1e\n" +
+	"\n" +
+	"generation\x18( \x01(\rR\n" +
+	"generation\"\x99\x01\n" +
 	"\rMappingReplay\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\rR\x04part\x12\x12\n" +

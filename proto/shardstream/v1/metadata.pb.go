@@ -10,11 +10,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1632,6 +1633,7 @@ type Stream struct {
 	Mirror           *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                              // set while the stream is a mirror. Feature level 12.
 	TrimmedBeforeMs  int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`  // the owner has given up the records before this time, Unix ms. Feature level 13.
 	MaxBytes         int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                         // the size limit of one copy of all shards; 0: none. Feature level 13.
+	FencedMs         int64       `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                         // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1932,6 +1934,13 @@ func (x *Stream) GetMaxBytes() int64 {
 	return 0
 }
 
+func (x *Stream) GetFencedMs() int64 {
+	if x != nil {
+		return x.FencedMs
+	}
+	return 0
+}
+
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
 // change, so brokers and the controller treat it like any stream. Gateways see it as DELETING
 // until RemoveStream renames it to "deleted/<name>/<id>". Then they no longer see it.
@@ -2013,6 +2022,8 @@ type Queue struct {
 	Starts      map[uint32]*QueueStart `protobuf:"bytes,3,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by shard; the queue delivers all records of other shards
 	VisibilityS uint32                 `protobuf:"varint,4,opt,name=visibility_s,json=visibilityS,proto3" json:"visibility_s,omitempty"`
 	MaxReceives uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"` // 0: no record becomes a dead letter
+	Standby     bool                   `protobuf:"varint,9,opt,name=standby,proto3" json:"standby,omitempty"`                            // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation  uint32                 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`                     // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	// Only DescribeQueue uses the other fields.
 	Position      string `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`                        // the type of the starting position, as the API names it
 	PositionMs    int64  `protobuf:"varint,7,opt,name=position_ms,json=positionMs,proto3" json:"position_ms,omitempty"` // of AT_TIMESTAMP, Unix ms
@@ -2082,6 +2093,20 @@ func (x *Queue) GetVisibilityS() uint32 {
 func (x *Queue) GetMaxReceives() uint32 {
 	if x != nil {
 		return x.MaxReceives
+	}
+	return 0
+}
+
+func (x *Queue) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
+func (x *Queue) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -2621,9 +2646,12 @@ type Shard struct {
 	LastCopies []*LastCopy `protobuf:"bytes,30,rep,name=last_copies,json=lastCopies,proto3" json:"last_copies,omitempty"` // feature level 12
 	// The shard is a copy, and its batches have origins. That outlasts a promotion. created_ms is the last
 	// millisecond of the source's second of creation, and closed_ms is this cluster's time. Feature level 12.
-	Mirrored      bool   `protobuf:"varint,31,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
-	SourceEnd     string `protobuf:"bytes,32,opt,name=source_end,json=sourceEnd,proto3" json:"source_end,omitempty"` // the EndingSequenceNumber at the source; empty unless the source has closed the shard
-	RenewedS      int64  `protobuf:"varint,33,opt,name=renewed_s,json=renewedS,proto3" json:"renewed_s,omitempty"`   // no record's origin has a later second of creation; 0 if all have the shard's own
+	Mirrored  bool   `protobuf:"varint,31,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	SourceEnd string `protobuf:"bytes,32,opt,name=source_end,json=sourceEnd,proto3" json:"source_end,omitempty"` // the EndingSequenceNumber at the source; empty unless the source has closed the shard
+	RenewedS  int64  `protobuf:"varint,33,opt,name=renewed_s,json=renewedS,proto3" json:"renewed_s,omitempty"`   // no record's origin has a later second of creation; 0 if all have the shard's own
+	// A promotion has ended the copy, and the shard takes puts. Their sequence numbers have renewed_s as their second of
+	// creation. Feature level 13.
+	Promoted      bool `protobuf:"varint,34,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2838,6 +2866,13 @@ func (x *Shard) GetRenewedS() int64 {
 		return x.RenewedS
 	}
 	return 0
+}
+
+func (x *Shard) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
 }
 
 // LastCopy is a copy with committed records that its shard has lost. Its broker keeps it
@@ -3147,7 +3182,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\x9e\r\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xbb\r\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3190,7 +3225,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\vcompression\x18% \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\x12.\n" +
 	"\x06mirror\x18& \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11trimmed_before_ms\x18' \x01(\x03R\x0ftrimmedBeforeMs\x12\x1b\n" +
-	"\tmax_bytes\x18( \x01(\x03R\bmaxBytes\x1a7\n" +
+	"\tmax_bytes\x18( \x01(\x03R\bmaxBytes\x12\x1b\n" +
+	"\tfenced_ms\x18) \x01(\x03R\bfencedMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
@@ -3198,13 +3234,18 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +
 	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\x12.\n" +
-	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xec\x02\n" +
+	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xa6\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
 	"\x06starts\x18\x03 \x03(\v2!.shardstream.v1.Queue.StartsEntryR\x06starts\x12!\n" +
 	"\fvisibility_s\x18\x04 \x01(\rR\vvisibilityS\x12!\n" +
-	"\fmax_receives\x18\x05 \x01(\rR\vmaxReceives\x12\x1a\n" +
+	"\fmax_receives\x18\x05 \x01(\rR\vmaxReceives\x12\x18\n" +
+	"\astandby\x18\t \x01(\bR\astandby\x12\x1e\n" +
+	"\n" +
+	"generation\x18\n" +
+	" \x01(\rR\n" +
+	"generation\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\x12\x1f\n" +
 	"\vposition_ms\x18\a \x01(\x03R\n" +
 	"positionMs\x12\x1d\n" +
@@ -3258,7 +3299,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\x98\a\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xb4\a\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -3292,7 +3333,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bmirrored\x18\x1f \x01(\bR\bmirrored\x12\x1d\n" +
 	"\n" +
 	"source_end\x18  \x01(\tR\tsourceEnd\x12\x1b\n" +
-	"\trenewed_s\x18! \x01(\x03R\brenewedS\"\xca\x01\n" +
+	"\trenewed_s\x18! \x01(\x03R\brenewedS\x12\x1a\n" +
+	"\bpromoted\x18\" \x01(\bR\bpromoted\"\xca\x01\n" +
 	"\bLastCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +

@@ -5,16 +5,17 @@
 // source: shardstream/v1/mirror.proto
 
 // Mirrors, and the status that their gateways save. These messages are on disk, so fields may be added,
-// but never renumbered. All of them need feature level 12.
+// but never renumbered. All of them need feature level 12 or later.
 
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -26,17 +27,21 @@ const (
 
 // Mirror makes its stream a read-only copy of a stream elsewhere. A promotion removes it.
 type Mirror struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                 // random
-	RoleArn       string                 `protobuf:"bytes,2,opt,name=role_arn,json=roleArn,proto3" json:"role_arn,omitempty"`        // names an entry in the operator's configuration (M9)
-	Source        string                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`                         // the name or the ARN of the stream there
-	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"` // the stream itself has the source's time of creation
-	FromMs        int64                  `protobuf:"varint,5,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`          // the copy omits records that arrived earlier; 0: none
-	PollMs        uint32                 `protobuf:"varint,6,opt,name=poll_ms,json=pollMs,proto3" json:"poll_ms,omitempty"`
-	Tables        []string               `protobuf:"bytes,7,rep,name=tables,proto3" json:"tables,omitempty"`        // the lease tables that the mirror copies
-	Broken        string                 `protobuf:"bytes,8,opt,name=broken,proto3" json:"broken,omitempty"`        // why the copy has stopped for good; empty while it continues
-	Promoting     bool                   `protobuf:"varint,9,opt,name=promoting,proto3" json:"promoting,omitempty"` // the end of the stream's reshard is the end of the mirror
-	Released      []string               `protobuf:"bytes,10,rep,name=released,proto3" json:"released,omitempty"`   // the lease tables that it no longer copies
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                 // random
+	RoleArn   string                 `protobuf:"bytes,2,opt,name=role_arn,json=roleArn,proto3" json:"role_arn,omitempty"`        // names an entry in the operator's configuration (M9)
+	Source    string                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`                         // the name or the ARN of the stream there
+	CreatedMs int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"` // the stream itself has the source's time of creation
+	FromMs    int64                  `protobuf:"varint,5,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`          // the copy omits records that arrived earlier; 0: none
+	PollMs    uint32                 `protobuf:"varint,6,opt,name=poll_ms,json=pollMs,proto3" json:"poll_ms,omitempty"`
+	Tables    []string               `protobuf:"bytes,7,rep,name=tables,proto3" json:"tables,omitempty"`        // the lease tables that the mirror copies
+	Broken    string                 `protobuf:"bytes,8,opt,name=broken,proto3" json:"broken,omitempty"`        // why the copy has stopped for good; empty while it continues
+	Promoting bool                   `protobuf:"varint,9,opt,name=promoting,proto3" json:"promoting,omitempty"` // the end of the stream's reshard is the end of the mirror
+	Released  []string               `protobuf:"bytes,10,rep,name=released,proto3" json:"released,omitempty"`   // the lease tables that it no longer copies
+	// The fields below need feature level 13.
+	ShardRate     int64 `protobuf:"varint,11,opt,name=shard_rate,json=shardRate,proto3" json:"shard_rate,omitempty"`    // bytes of records a second that the copy may read from each shard; 0: the default; -1: no limit
+	CoversRole    bool  `protobuf:"varint,12,opt,name=covers_role,json=coversRole,proto3" json:"covers_role,omitempty"` // the operator wants a mirror of each stream that the role may read
+	Resumable     bool  `protobuf:"varint,13,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // the source has broken the mirror, and this cluster still has the whole copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +146,27 @@ func (x *Mirror) GetReleased() []string {
 	return nil
 }
 
+func (x *Mirror) GetShardRate() int64 {
+	if x != nil {
+		return x.ShardRate
+	}
+	return 0
+}
+
+func (x *Mirror) GetCoversRole() bool {
+	if x != nil {
+		return x.CoversRole
+	}
+	return false
+}
+
+func (x *Mirror) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
 // MirrorStatus is what the gateway that copies a mirror knows. The lease store holds it. Times are the cluster's, Unix ms.
 type MirrorStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -158,6 +184,9 @@ type MirrorStatus struct {
 	Gaps           uint64                  `protobuf:"varint,9,opt,name=gaps,proto3" json:"gaps,omitempty"`
 	LastGaps       []*MirrorGap            `protobuf:"bytes,10,rep,name=last_gaps,json=lastGaps,proto3" json:"last_gaps,omitempty"` // the newest last
 	Tables         map[string]*MirrorTable `protobuf:"bytes,11,rep,name=tables,proto3" json:"tables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	SourceIsMirror bool                    `protobuf:"varint,12,opt,name=source_is_mirror,json=sourceIsMirror,proto3" json:"source_is_mirror,omitempty"` // the source is a mirror itself, so its own lag adds to this one
+	Inventory      *MirrorInventory        `protobuf:"bytes,13,opt,name=inventory,proto3" json:"inventory,omitempty"`
+	Coverage       *MirrorCoverage         `protobuf:"bytes,14,opt,name=coverage,proto3" json:"coverage,omitempty"` // only one mirror of a role with covers_role has it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -265,6 +294,27 @@ func (x *MirrorStatus) GetLastGaps() []*MirrorGap {
 func (x *MirrorStatus) GetTables() map[string]*MirrorTable {
 	if x != nil {
 		return x.Tables
+	}
+	return nil
+}
+
+func (x *MirrorStatus) GetSourceIsMirror() bool {
+	if x != nil {
+		return x.SourceIsMirror
+	}
+	return false
+}
+
+func (x *MirrorStatus) GetInventory() *MirrorInventory {
+	if x != nil {
+		return x.Inventory
+	}
+	return nil
+}
+
+func (x *MirrorStatus) GetCoverage() *MirrorCoverage {
+	if x != nil {
+		return x.Coverage
 	}
 	return nil
 }
@@ -412,6 +462,8 @@ type MirrorTable struct {
 	ScannedMs     int64                  `protobuf:"varint,1,opt,name=scanned_ms,json=scannedMs,proto3" json:"scanned_ms,omitempty"` // when the last scan began that is copied completely; 0: none is
 	Items         uint32                 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
 	Error         *MirrorError           `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	ActiveMs      int64                  `protobuf:"varint,4,opt,name=active_ms,json=activeMs,proto3" json:"active_ms,omitempty"` // when a scan last showed that a worker at the source had renewed a lease; 0: none did
+	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`              // the streams that the table's items name, and that have no mirror here
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,11 +519,224 @@ func (x *MirrorTable) GetError() *MirrorError {
 	return nil
 }
 
+func (x *MirrorTable) GetActiveMs() int64 {
+	if x != nil {
+		return x.ActiveMs
+	}
+	return 0
+}
+
+func (x *MirrorTable) GetUnmirrored() []string {
+	if x != nil {
+		return x.Unmirrored
+	}
+	return nil
+}
+
+// MirrorInventory compares the consumers and the policy of a mirror with those of its source.
+type MirrorInventory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
+	Error         *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
+	Lacks         []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	Unknown       []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
+	FollowedMs    map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorInventory) Reset() {
+	*x = MirrorInventory{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorInventory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorInventory) ProtoMessage() {}
+
+func (x *MirrorInventory) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorInventory.ProtoReflect.Descriptor instead.
+func (*MirrorInventory) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MirrorInventory) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *MirrorInventory) GetError() *MirrorError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetLacks() []*MirrorLack {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetUnknown() []string {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetFollowedMs() map[string]int64 {
+	if x != nil {
+		return x.FollowedMs
+	}
+	return nil
+}
+
+// MirrorLack is something that a mirror's source has, and the mirror does not.
+type MirrorLack struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // mapping, queue, channel, fan-out consumer, lease table or policy
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // empty for the stream's policy
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorLack) Reset() {
+	*x = MirrorLack{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorLack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorLack) ProtoMessage() {}
+
+func (x *MirrorLack) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorLack.ProtoReflect.Descriptor instead.
+func (*MirrorLack) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MirrorLack) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *MirrorLack) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// MirrorCoverage lists the streams of a role that have no mirror.
+type MirrorCoverage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last listing; 0: there was none
+	Error         *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
+	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Streams       []string               `protobuf:"bytes,4,rep,name=streams,proto3" json:"streams,omitempty"` // the first ones by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorCoverage) Reset() {
+	*x = MirrorCoverage{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorCoverage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorCoverage) ProtoMessage() {}
+
+func (x *MirrorCoverage) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorCoverage.ProtoReflect.Descriptor instead.
+func (*MirrorCoverage) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MirrorCoverage) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *MirrorCoverage) GetError() *MirrorError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *MirrorCoverage) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *MirrorCoverage) GetStreams() []string {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
 var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\x86\x02\n" +
+	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xe4\x02\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brole_arn\x18\x02 \x01(\tR\aroleArn\x12\x16\n" +
@@ -484,7 +749,12 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06broken\x18\b \x01(\tR\x06broken\x12\x1c\n" +
 	"\tpromoting\x18\t \x01(\bR\tpromoting\x12\x1a\n" +
 	"\breleased\x18\n" +
-	" \x03(\tR\breleased\"\x82\x04\n" +
+	" \x03(\tR\breleased\x12\x1d\n" +
+	"\n" +
+	"shard_rate\x18\v \x01(\x03R\tshardRate\x12\x1f\n" +
+	"\vcovers_role\x18\f \x01(\bR\n" +
+	"coversRole\x12\x1c\n" +
+	"\tresumable\x18\r \x01(\bR\tresumable\"\xa7\x05\n" +
 	"\fMirrorStatus\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -499,7 +769,10 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x04gaps\x18\t \x01(\x04R\x04gaps\x126\n" +
 	"\tlast_gaps\x18\n" +
 	" \x03(\v2\x19.shardstream.v1.MirrorGapR\blastGaps\x12@\n" +
-	"\x06tables\x18\v \x03(\v2(.shardstream.v1.MirrorStatus.TablesEntryR\x06tables\x1aV\n" +
+	"\x06tables\x18\v \x03(\v2(.shardstream.v1.MirrorStatus.TablesEntryR\x06tables\x12(\n" +
+	"\x10source_is_mirror\x18\f \x01(\bR\x0esourceIsMirror\x12=\n" +
+	"\tinventory\x18\r \x01(\v2\x1f.shardstream.v1.MirrorInventoryR\tinventory\x12:\n" +
+	"\bcoverage\x18\x0e \x01(\v2\x1e.shardstream.v1.MirrorCoverageR\bcoverage\x1aV\n" +
 	"\vTablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorTableR\x05value:\x028\x01\"]\n" +
@@ -513,12 +786,35 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"u\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xb2\x01\n" +
 	"\vMirrorTable\x12\x1d\n" +
 	"\n" +
 	"scanned_ms\x18\x01 \x01(\x03R\tscannedMs\x12\x14\n" +
 	"\x05items\x18\x02 \x01(\rR\x05items\x121\n" +
-	"\x05error\x18\x03 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05errorB\xaa\x01\n" +
+	"\x05error\x18\x03 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x12\x1b\n" +
+	"\tactive_ms\x18\x04 \x01(\x03R\bactiveMs\x12\x1e\n" +
+	"\n" +
+	"unmirrored\x18\x05 \x03(\tR\n" +
+	"unmirrored\"\xb6\x02\n" +
+	"\x0fMirrorInventory\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
+	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
+	"\x05lacks\x18\x03 \x03(\v2\x1a.shardstream.v1.MirrorLackR\x05lacks\x12\x18\n" +
+	"\aunknown\x18\x04 \x03(\tR\aunknown\x12P\n" +
+	"\vfollowed_ms\x18\x05 \x03(\v2/.shardstream.v1.MirrorInventory.FollowedMsEntryR\n" +
+	"followedMs\x1a=\n" +
+	"\x0fFollowedMsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +
+	"\n" +
+	"MirrorLack\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x01\n" +
+	"\x0eMirrorCoverage\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
+	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x18\n" +
+	"\astreams\x18\x04 \x03(\tR\astreamsB\xaa\x01\n" +
 	"\x12com.shardstream.v1B\vMirrorProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -533,26 +829,36 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
-	(*Mirror)(nil),       // 0: shardstream.v1.Mirror
-	(*MirrorStatus)(nil), // 1: shardstream.v1.MirrorStatus
-	(*MirrorError)(nil),  // 2: shardstream.v1.MirrorError
-	(*MirrorGap)(nil),    // 3: shardstream.v1.MirrorGap
-	(*MirrorTable)(nil),  // 4: shardstream.v1.MirrorTable
-	nil,                  // 5: shardstream.v1.MirrorStatus.TablesEntry
+	(*Mirror)(nil),          // 0: shardstream.v1.Mirror
+	(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
+	(*MirrorError)(nil),     // 2: shardstream.v1.MirrorError
+	(*MirrorGap)(nil),       // 3: shardstream.v1.MirrorGap
+	(*MirrorTable)(nil),     // 4: shardstream.v1.MirrorTable
+	(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
+	(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
+	(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
+	nil,                     // 8: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                     // 9: shardstream.v1.MirrorInventory.FollowedMsEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
-	2, // 0: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
-	3, // 1: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
-	5, // 2: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
-	2, // 3: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
-	4, // 4: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
+	3,  // 1: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
+	8,  // 2: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
+	5,  // 3: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
+	7,  // 4: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
+	2,  // 5: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
+	2,  // 6: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
+	6,  // 7: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
+	9,  // 8: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
+	2,  // 9: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	4,  // 10: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -566,7 +872,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

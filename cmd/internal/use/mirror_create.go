@@ -1,0 +1,74 @@
+package use
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+)
+
+type mirrorCreateCmd struct {
+	mirrorFlags
+	Role   string        `required:"" env:"-" placeholder:"NAME" help:"Name or ARN of the role in the gateway's --delivery-roles that has the source's address and keys."`
+	Source string        `env:"-" placeholder:"NAME" help:"Name or ARN of the stream at the source (default: the mirror's name)."`
+	From   string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	Poll   time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
+	Leases []string      `env:"-" placeholder:"TABLE" help:"Lease tables to copy with their checkpoints, repeatable or comma-separated. Up to 20."`
+	KMSKey string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster."`
+}
+
+func (mirrorCreateCmd) Help() string {
+	return `The gateway checks the source and the tables first, so a missing right or a wrong name fails the command. The copy
+continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
+
+Examples:
+  shardstream mirror create orders --role aws-prod --leases billing,shipping
+  shardstream mirror create trial --role aws-prod --source orders --from 1h`
+}
+
+func (c *mirrorCreateCmd) Run(e *cli.Env) error {
+	settings, err := c.settings()
+	if err != nil {
+		return err
+	}
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if len(settings.Leases) > 0 && (settings.Latest || settings.FromMs > 0) {
+		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n",
+			c.From)
+	}
+	var made mirrorRow
+	if err := c.await(e, m, "is not known to exist", func(ctx context.Context, m sdk.Mirror) (err error) {
+		made.Mirror, err = m.Create(ctx, settings)
+		return err
+	}); err != nil {
+		return err
+	}
+	return c.Print(e, made, func(w io.Writer) {
+		fmt.Fprintf(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
+			m.Name, cell(made.Source), text.Plural(len(made.Tables), "lease table"))
+		made.printTroubles(detailLines(w))
+	})
+}
+
+func (c *mirrorCreateCmd) settings() (s sdk.MirrorSettings, err error) {
+	if !cli.ValidName(c.Name) {
+		return s, cli.Usagef("%q: a mirror's name has 1 to 128 letters, digits, _ . or -; --source takes the source's ARN", c.Name)
+	}
+	from, err := parsePosition(c.From)
+	s = sdk.MirrorSettings{
+		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
+		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey,
+	}
+	for _, table := range c.Leases {
+		s.Leases = append(s.Leases, strings.TrimSpace(table))
+	}
+	return s, err
+}

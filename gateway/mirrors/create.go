@@ -15,13 +15,11 @@ import (
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
-	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
-	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -169,20 +167,9 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 	if err != nil && !source.IsThrottle(err) {
 		return nil, nil, err
 	}
-	var tables []*pb.Table
-	for _, name := range mirror.Tables {
-		t, err := from.Table(ctx, name)
-		if err != nil {
-			return nil, nil, err
-		}
-		items, err := from.Items(ctx, name)
-		if err == nil {
-			err = lag.PrepareLeases(t, items, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("table %s: %w", name, err)
-		}
-		tables = append(tables, t)
+	tables, err := examineTables(ctx, from, mirror.Tables, listed)
+	if err != nil {
+		return nil, nil, err
 	}
 	s := described.Settings
 	return &pb.CreateStream{
@@ -192,52 +179,21 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 }
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
-func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) (failure *kinesis.Error) {
-	store, id := mirrorstate.Store(leases.OwnStore(c.Service)), command.NewMirror.Mirror.Id
-	inDoubt := false
-	defer func() {
-		for _, t := range tables {
-			if failure != nil && !inDoubt {
-				_ = store.Copy(id, t.Name).Delete(c.Context()) // otherwise the next mirror or client takes it
-			}
-		}
-	}()
-	for _, t := range tables {
-		t.Tags = map[string]string{lag.StreamTag: s.Name}
-		switch err := createCopy(c, store, id, t); {
-		case errors.Is(err, mirrorstate.ErrNotCopy):
-			return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it, unless another mirror copies it.", t.Name)
-		case err != nil:
-			return cannotMirror(c, http.StatusServiceUnavailable, fmt.Errorf("table %s: %w", t.Name, err))
-		}
-	}
-	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, s)
+func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) *kinesis.Error {
+	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, false)
 	if failure != nil {
-		inDoubt = failure.Status >= http.StatusInternalServerError
 		return failure
 	}
-	if r.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return cannotMirror(c, http.StatusConflict, errors.New(r.Detail))
+	r, failure := c.ProposeWithinQuota(&pb.Command{Op: &pb.Command_CreateStream{CreateStream: command}}, s)
+	if failure == nil && r.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		failure = cannotMirror(c, http.StatusConflict, errors.New(r.Detail))
+	}
+	if failure != nil {
+		if failure.Status < http.StatusInternalServerError { // otherwise the mirror may exist
+			undo()
+		}
+		return failure
 	}
 	c.AwaitTransition(r.StreamId)
 	return nil
-}
-
-// createCopy replaces a table that a deleted mirror has left and no client has written to.
-func createCopy(c *operation.Call, store mirrorstate.Store, mirror string, t *pb.Table) error {
-	local := store.Copy(mirror, t.Name)
-	old, err := local.Describe(c.Context())
-	if err != nil {
-		return err
-	}
-	if old.GetMirror() != "" {
-		m, err := c.Metacache.Linearizable(c.Context())
-		if err == nil && m.CopierOf(old.Mirror, t.Name) == nil {
-			err = store.Copy(old.Mirror, t.Name).Delete(c.Context())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return local.Create(c.Context(), t)
 }

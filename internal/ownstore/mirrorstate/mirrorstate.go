@@ -155,14 +155,5 @@ func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error
 			writes = append(writes, &pb.WriteItem{Kind: pb.WriteItem_KIND_DELETE, Table: c.table, Item: it.Item})
 		}
 	}
-	for len(writes) > 0 {
-		some := []*pb.WriteItem{assignments.Holds(c.mirror, epoch)}
-		for size := 0; len(writes) > 0 && len(some) < ownstore.MaxWrites && size < copyBytes; writes = writes[1:] {
-			some, size = append(some, writes[0]), size+proto.Size(writes[0])
-		}
-		if err := c.store.Write(ctx, some...); err != nil {
-			return err
-		}
-	}
-	return nil
+	return writeInParts(ctx, c.store, writes, assignments.Holds(c.mirror, epoch))
 }

@@ -1,0 +1,212 @@
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leases"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/operation"
+	"shardstream/internal/leasestore"
+	"shardstream/internal/ownstore"
+	"shardstream/internal/ownstore/mirrorstate"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	deleteTable kinesis.Op = "dynamodb:DeleteTable"
+
+	// claimPause is the time between two looks at a table that a concurrent request has created.
+	claimPause = 200 * time.Millisecond
+)
+
+// examineTables returns the definitions of a source's tables. It scans each table, so that a mistake fails here.
+func examineTables(ctx context.Context, from *source.Stream, names []string, listed []source.Shard) ([]*pb.Table, error) {
+	var tables []*pb.Table
+	for _, name := range names {
+		t, err := from.Table(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		items, err := from.Items(ctx, name)
+		if err == nil {
+			err = lag.PrepareLeases(t, items, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
+		}
+		if err != nil {
+			return nil, fmt.Errorf("table %s: %w", name, err)
+		}
+		tables = append(tables, t)
+	}
+	return tables, nil
+}
+
+// createCopies creates the locked tables of a mirror, before the command that names them. It removes from mirror.Tables
+// those that a mirror of the same role copies already. With replace, it replaces tables of clients, if the caller may
+// delete them, and keeps their tags.
+//
+// The caller runs undo if its command is certain to have failed. That deletes the copies, and restores the replaced tables.
+// After a failure, createCopies has done so itself. It can wait for other requests, so it renews the call's deadline.
+func createCopies(c *operation.Call, mirror *pb.Mirror, streamName string, tables []*pb.Table, replace bool) (undo func(), _ *kinesis.Error) {
+	var claims []*claim
+	undo = func() {
+		c.WaitAgain(context.WithoutCancel(c.Client))
+		for _, cl := range claims {
+			cl.undo()
+		}
+	}
+	// All requests take the tables in the same order, so no two wait for each other.
+	for _, t := range slices.SortedFunc(slices.Values(tables), func(a, b *pb.Table) int { return cmp.Compare(a.Name, b.Name) }) {
+		cl := &claim{c: c, store: tableStore(c), mirror: mirror, streamName: streamName, table: t, replace: replace}
+		claims = append(claims, cl)
+		if failure := cl.run(); failure != nil {
+			undo()
+			return func() {}, failure
+		}
+		if cl.isShared {
+			mirror.Tables = slices.DeleteFunc(slices.Clone(mirror.Tables), func(name string) bool { return name == t.Name })
+		}
+	}
+	return undo, nil
+}
+
+func tableStore(c *operation.Call) mirrorstate.Store {
+	return mirrorstate.Store(leases.OwnStore(c.Service))
+}
+
+// claim is a request's attempt to get a table copied. The lease store decides between concurrent requests:
+// the one that creates the table copies it.
+type claim struct {
+	c          *operation.Call
+	store      mirrorstate.Store
+	mirror     *pb.Mirror
+	streamName string
+	table      *pb.Table
+	replace    bool
+
+	isShared bool                       // a mirror copies the table already
+	replaced *mirrorstate.ReplacedTable // nil unless the claim has deleted a table of clients
+}
+
+func (cl *claim) run() *kinesis.Error {
+	c := cl.c
+	giveUp := time.Now().Add(2 * c.Config.RequestTimeout)
+	for {
+		c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
+		done, err := cl.try(c.Context())
+		if refusal, ok := err.(*kinesis.Error); ok { //nolint:errorlint // the lease store's failures are wrapped, and are no refusals
+			return refusal
+		}
+		switch {
+		case err != nil:
+		case done:
+			return nil
+		case time.Now().After(giveUp):
+			err = errors.New("other requests keep changing it")
+		default:
+			err = wait.For(c.Context(), claimPause)
+		}
+		if err != nil {
+			return cannotMirror(c, http.StatusServiceUnavailable, fmt.Errorf("table %s: %w", cl.table.Name, err))
+		}
+	}
+}
+
+// try makes one attempt. It is not done if a concurrent request is in the way.
+func (cl *claim) try(ctx context.Context) (done bool, _ error) {
+	name := cl.table.Name
+	old, err := cl.store.Copy(cl.mirror.Id, name).Describe(ctx)
+	switch {
+	case err != nil:
+		return false, err
+	case old == nil:
+		return cl.create(ctx)
+	case old.Mirror == "":
+		return cl.replaceClients(ctx, old)
+	}
+	m, err := cl.c.Metacache.Linearizable(ctx)
+	if err != nil {
+		return false, err
+	}
+	if owner := m.CopierOf(old.Mirror, name); owner != nil {
+		return true, cl.share(ctx, owner)
+	}
+	// An empty table may belong to a request that has yet to commit its command. Any other was left by its mirror.
+	if age := cl.c.Clock.NowMs() - old.CreatedMs; old.Items == 0 && max(age, -age) < cl.c.Config.RequestTimeout.Milliseconds() {
+		return false, nil
+	}
+	if err := cl.store.Copy(old.Mirror, name).Delete(ctx); err != nil {
+		return false, err
+	}
+	if cl.replace { // an interrupted replacement has moved the tags here
+		cl.table.Tags = old.Tags
+	}
+	return cl.create(ctx)
+}
+
+func (cl *claim) create(ctx context.Context) (done bool, _ error) {
+	tags := make(map[string]string)
+	if len(cl.table.Tags) < leasestore.DefaultLimits.Tags {
+		tags[lag.StreamTag] = cl.streamName
+	}
+	maps.Copy(tags, cl.table.Tags)
+	err := cl.store.Copy(cl.mirror.Id, cl.table.Name).Create(ctx, &pb.Table{Key: cl.table.Key, Indexes: cl.table.Indexes, Settings: cl.table.Settings, Tags: tags})
+	if errors.Is(err, mirrorstate.ErrNotCopy) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, _ error) {
+	if !cl.replace {
+		return false, conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it.", old.Name)
+	}
+	if failure := mayUse(cl.c, cl.mirror, cl.c.Metacache.Load().Cluster.AccountId, deleteTable, old.Name); failure != nil {
+		return false, failure
+	}
+	if old.Protected {
+		return false, conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
+	}
+	replaced, err := cl.store.DeleteForCopy(ctx, old)
+	cl.replaced, cl.table.Tags = cmp.Or(replaced, cl.replaced), old.Tags
+	if err != nil && !errors.Is(err, ownstore.ErrNoTable) {
+		return false, err
+	}
+	return cl.create(ctx)
+}
+
+// share accepts the copy of another mirror. Only a mirror of the same role is known to read the same table.
+func (cl *claim) share(ctx context.Context, owner *metadata.Stream) error {
+	if owner.Mirror.RoleArn != cl.mirror.RoleArn {
+		return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster, and a mirror with another role copies it. Leave that table out.", cl.table.Name)
+	}
+	cl.isShared = true
+	if len(cl.table.Tags) == 0 {
+		return nil
+	}
+	// The owner has created its table just after this request deleted the old one, so it may not have seen the tags.
+	return cl.store.Copy(owner.Mirror.Id, cl.table.Name).Tag(ctx, cl.table.Tags)
+}
+
+func (cl *claim) undo() {
+	if cl.isShared {
+		return
+	}
+	ctx := cl.c.Context()
+	_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Delete(ctx) // otherwise the next mirror or client takes it
+	if cl.replaced == nil {
+		return
+	}
+	if err := cl.replaced.Restore(ctx); err != nil {
+		cl.c.Log.Warn("cannot restore a table that a refused mirror has replaced", "table", cl.table.Name, "error", err)
+	}
+}

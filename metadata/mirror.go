@@ -224,6 +224,7 @@ func (d *draft) releaseTable(s *pb.Stream, table string) {
 	if i := slices.Index(s.GetMirror().GetTables(), table); i >= 0 {
 		m := d.editMirror(s.GetId())
 		m.Tables, m.Released = slices.Delete(m.Tables, i, i+1), append(m.Released, table)
+		delete(m.AddedMs, table)
 	}
 }
 
@@ -273,6 +274,10 @@ func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult
 	m.Tables = append(slices.DeleteFunc(m.Tables, isChanged), u.GetAddTables()...)
 	slices.Sort(m.Tables)
 	m.Tables = slices.Compact(m.Tables)
+	maps.DeleteFunc(m.AddedMs, func(table string, _ int64) bool { return isChanged(table) })
+	for _, table := range u.GetAddTables() {
+		proto.Merge(m, &pb.Mirror{AddedMs: map[string]int64{table: d.now}})
+	}
 	if len(m.Tables) > MaxMirrorTables {
 		return refuse(stream.Invalid, "a mirror copies at most %d lease tables", MaxMirrorTables)
 	}

@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -39,9 +38,10 @@ type Mirror struct {
 	Promoting bool                   `protobuf:"varint,9,opt,name=promoting,proto3" json:"promoting,omitempty"` // the end of the stream's reshard is the end of the mirror
 	Released  []string               `protobuf:"bytes,10,rep,name=released,proto3" json:"released,omitempty"`   // the lease tables that it no longer copies
 	// The fields below need feature level 13.
-	ShardRate     int64 `protobuf:"varint,11,opt,name=shard_rate,json=shardRate,proto3" json:"shard_rate,omitempty"`    // bytes of records a second that the copy may read from each shard; 0: the default; -1: no limit
-	CoversRole    bool  `protobuf:"varint,12,opt,name=covers_role,json=coversRole,proto3" json:"covers_role,omitempty"` // the operator wants a mirror of each stream that the role may read
-	Resumable     bool  `protobuf:"varint,13,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // the source has broken the mirror, and this cluster still has the whole copy
+	ShardRate     int64            `protobuf:"varint,11,opt,name=shard_rate,json=shardRate,proto3" json:"shard_rate,omitempty"`                                                                     // bytes of records a second that the copy may read from each shard; 0: the default; -1: no limit
+	CoversRole    bool             `protobuf:"varint,12,opt,name=covers_role,json=coversRole,proto3" json:"covers_role,omitempty"`                                                                  // the operator wants a mirror of each stream that the role may read
+	Resumable     bool             `protobuf:"varint,13,opt,name=resumable,proto3" json:"resumable,omitempty"`                                                                                      // the source has broken the mirror, and this cluster still has the whole copy
+	AddedMs       map[string]int64 `protobuf:"bytes,14,rep,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by name: when an update last added a table that the mirror copies
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +165,13 @@ func (x *Mirror) GetResumable() bool {
 		return x.Resumable
 	}
 	return false
+}
+
+func (x *Mirror) GetAddedMs() map[string]int64 {
+	if x != nil {
+		return x.AddedMs
+	}
+	return nil
 }
 
 // MirrorStatus is what the gateway that copies a mirror knows. The lease store holds it. Times are the cluster's, Unix ms.
@@ -462,8 +469,10 @@ type MirrorTable struct {
 	ScannedMs     int64                  `protobuf:"varint,1,opt,name=scanned_ms,json=scannedMs,proto3" json:"scanned_ms,omitempty"` // when the last scan began that is copied completely; 0: none is
 	Items         uint32                 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
 	Error         *MirrorError           `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	ActiveMs      int64                  `protobuf:"varint,4,opt,name=active_ms,json=activeMs,proto3" json:"active_ms,omitempty"` // when a scan last showed that a worker at the source had renewed a lease; 0: none did
-	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`              // the streams that the table's items name, and that have no mirror here
+	ActiveMs      int64                  `protobuf:"varint,4,opt,name=active_ms,json=activeMs,proto3" json:"active_ms,omitempty"`       // when a scan last showed that a worker at the source had renewed a lease; 0: none did
+	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`                    // the streams that the table's items name, and that have no mirror here
+	ComparedMs    int64                  `protobuf:"varint,6,opt,name=compared_ms,json=comparedMs,proto3" json:"compared_ms,omitempty"` // when the scan began with which that of scanned_ms was compared; 0: there was none
+	AddedMs       int64                  `protobuf:"varint,7,opt,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty"`          // as in Mirror; with another value, this status describes an earlier copy of the table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -531,6 +540,20 @@ func (x *MirrorTable) GetUnmirrored() []string {
 		return x.Unmirrored
 	}
 	return nil
+}
+
+func (x *MirrorTable) GetComparedMs() int64 {
+	if x != nil {
+		return x.ComparedMs
+	}
+	return 0
+}
+
+func (x *MirrorTable) GetAddedMs() int64 {
+	if x != nil {
+		return x.AddedMs
+	}
+	return 0
 }
 
 // MirrorInventory compares the consumers and the policy of a mirror with those of its source.
@@ -736,7 +759,7 @@ var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xe4\x02\n" +
+	"\x1bshardstream/v1/mirror.proto\x12\x0eshardstream.v1\"\xe0\x03\n" +
 	"\x06Mirror\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brole_arn\x18\x02 \x01(\tR\aroleArn\x12\x16\n" +
@@ -754,7 +777,11 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"shard_rate\x18\v \x01(\x03R\tshardRate\x12\x1f\n" +
 	"\vcovers_role\x18\f \x01(\bR\n" +
 	"coversRole\x12\x1c\n" +
-	"\tresumable\x18\r \x01(\bR\tresumable\"\xa7\x05\n" +
+	"\tresumable\x18\r \x01(\bR\tresumable\x12>\n" +
+	"\badded_ms\x18\x0e \x03(\v2#.shardstream.v1.Mirror.AddedMsEntryR\aaddedMs\x1a:\n" +
+	"\fAddedMsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x05\n" +
 	"\fMirrorStatus\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -786,7 +813,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xb2\x01\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xee\x01\n" +
 	"\vMirrorTable\x12\x1d\n" +
 	"\n" +
 	"scanned_ms\x18\x01 \x01(\x03R\tscannedMs\x12\x14\n" +
@@ -795,7 +822,10 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\tactive_ms\x18\x04 \x01(\x03R\bactiveMs\x12\x1e\n" +
 	"\n" +
 	"unmirrored\x18\x05 \x03(\tR\n" +
-	"unmirrored\"\xb6\x02\n" +
+	"unmirrored\x12\x1f\n" +
+	"\vcompared_ms\x18\x06 \x01(\x03R\n" +
+	"comparedMs\x12\x19\n" +
+	"\badded_ms\x18\a \x01(\x03R\aaddedMs\"\xb6\x02\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
@@ -829,7 +859,7 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*Mirror)(nil),          // 0: shardstream.v1.Mirror
 	(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
@@ -839,26 +869,28 @@ var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
 	(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
 	(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
-	nil,                     // 8: shardstream.v1.MirrorStatus.TablesEntry
-	nil,                     // 9: shardstream.v1.MirrorInventory.FollowedMsEntry
+	nil,                     // 8: shardstream.v1.Mirror.AddedMsEntry
+	nil,                     // 9: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                     // 10: shardstream.v1.MirrorInventory.FollowedMsEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
-	2,  // 0: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
-	3,  // 1: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
-	8,  // 2: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
-	5,  // 3: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
-	7,  // 4: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
-	2,  // 5: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
-	2,  // 6: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
-	6,  // 7: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
-	9,  // 8: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
-	2,  // 9: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
-	4,  // 10: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	8,  // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
+	2,  // 1: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
+	3,  // 2: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
+	9,  // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
+	5,  // 4: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
+	7,  // 5: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
+	2,  // 6: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
+	2,  // 7: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
+	6,  // 8: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
+	10, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
+	2,  // 10: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	4,  // 11: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -872,7 +904,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

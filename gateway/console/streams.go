@@ -24,6 +24,7 @@ type streamSummary struct {
 	OpenShards     int               `json:"openShards"`
 	RetentionHours uint32            `json:"retentionHours"`
 	Protected      bool              `json:"protected"`
+	FencedMs       int64             `json:"fencedMs,omitempty"` // since when the stream refuses puts
 	ID             uint64            `json:"id"`
 	CreatedMs      int64             `json:"createdMs"`
 	AllShards      int               `json:"allShards"` // including closed and expired shards
@@ -179,7 +180,7 @@ func setProtection(c *operation.Call, r Request) (any, *kinesis.Error) {
 func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) streamSummary {
 	summary := streamSummary{
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
-		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected,
+		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected, FencedMs: v.FencedMs,
 		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
 		streamBounds: streamBounds{v.MaxBytes, v.TrimmedBeforeMs},
 	}

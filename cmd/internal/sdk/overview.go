@@ -63,6 +63,7 @@ type StreamOverview struct {
 	OpenShards, AllShards, OfflineShards int
 	RetentionHours                       uint32
 	CreatedMs, MaxBytes, TrimmedBeforeMs int64
+	FencedMs                             int64
 	Tags                                 map[string]string // nil if the key may not list them
 	Shards                               []struct {
 		Number      uint32
@@ -168,6 +169,11 @@ func Rewind(ctx context.Context, client *kinesis.Client, f lag.Filter, to lag.Ta
 	var answer struct{ Steps []lag.Step }
 	err := CallConsole(ctx, client, http.MethodPost, "consumers/rewind", in, &answer)
 	return answer.Steps, err
+}
+
+// Fence makes a stream refuse puts, or take them again.
+func Fence(ctx context.Context, client *kinesis.Client, name string, fenced bool) error {
+	return CallConsole(ctx, client, http.MethodPut, "streams/"+url.PathEscape(name)+"/fence", map[string]bool{"fenced": fenced}, new(struct{}))
 }
 
 // Protect turns a stream's protection from deletion on or off.

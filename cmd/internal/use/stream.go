@@ -41,6 +41,8 @@ type StreamCmd struct {
 	RecordSize  streamRecordSizeCmd  `cmd:"" help:"Show or change the size of the largest record."`
 	Protect     streamProtectCmd     `cmd:"" help:"Protect a stream from deletion."`
 	Unprotect   streamUnprotectCmd   `cmd:"" help:"Let clients delete a protected stream again."`
+	Fence       streamFenceCmd       `cmd:"" help:"Make streams refuse puts, because another site takes them."`
+	Unfence     streamUnfenceCmd     `cmd:"" help:"Let fenced streams take puts again."`
 	Undelete    streamUndeleteCmd    `cmd:"" help:"Bring a deleted stream back."`
 	Purge       streamPurgeCmd       `cmd:"" help:"Delete the records of a deleted stream now, and free their disk space."`
 }
@@ -82,6 +84,7 @@ type streamRow struct {
 	MirrorOf         string `json:"mirrorOf,omitempty"` // the source of a mirror; set only by 'stream describe'
 	MaxBytes         int64  `json:"maxBytes,omitempty"`
 	TrimmedBeforeMs  int64  `json:"trimmedBeforeMs,omitempty"`
+	FencedMs         int64  `json:"fencedMs,omitempty"`
 }
 
 func rowOf(s *metadata.Stream) streamRow {
@@ -90,7 +93,7 @@ func rowOf(s *metadata.Stream) streamRow {
 		Shards:  new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
-		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, TrimmedBeforeMs: s.TrimmedBeforeMs,
+		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, TrimmedBeforeMs: s.TrimmedBeforeMs, FencedMs: s.FencedMs,
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -334,6 +337,9 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	fmt.Fprintln(w)
 	if s.Protected != nil && *s.Protected {
 		fmt.Fprintf(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
+	}
+	if s.FencedMs != 0 {
+		fmt.Fprintf(w, "fenced since %s: puts fail until you run 'shardstream stream unfence %s'\n\n", text.Time(s.FencedMs), s.Name)
 	}
 	if s.MirrorOf != "" {
 		fmt.Fprintf(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)

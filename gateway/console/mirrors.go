@@ -8,7 +8,7 @@ import (
 
 func listMirrors(c *operation.Call, _ Request) (any, *kinesis.Error) {
 	all, failure := mirrors.List(c)
-	return map[string]any{"mirrors": all}, failure
+	return map[string]any{"mirrors": all, "keepsShards": mirrors.KeepsShards(c.Metacache.Load())}, failure
 }
 
 func getMirror(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -1,6 +1,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"fmt"
 
 	"shardstream/admin/lag"
@@ -30,6 +31,8 @@ type Wait struct {
 	SinceMs int64  `json:"sinceMs"` // 0 in the first call
 	Table   string `json:"table"`   // to release
 	Force   bool   `json:"force"`   // do not wait for the source
+	// NewShards makes a promotion replace the open shards in a reshard.
+	NewShards bool `json:"newShards"`
 }
 
 // step begins again if the cluster's time was turned back.
@@ -47,20 +50,22 @@ type Step struct {
 	WaitsFor string `json:"waitsFor,omitempty"`
 	// Warnings say what the caller may lose or repeat. Only the step that makes the change has them.
 	Warnings []string `json:"warnings,omitempty"`
-	// The members below belong to a promotion. Released and Gaps are only in the step that has begun it.
-	Shards   []LastRecord `json:"shards,omitempty"`
-	Released []string     `json:"released,omitzero"`
-	Gaps     *uint64      `json:"gaps,omitempty"` // nil if the status can't be read
+	// The members below belong to a promotion. Released, Gaps and Before are only in the step that has begun it.
+	Shards     []LastRecord `json:"shards,omitempty"`
+	KeptShards bool         `json:"keptShards,omitempty"` // the promotion has closed no shard
+	Released   []string     `json:"released,omitzero"`
+	Gaps       *uint64      `json:"gaps,omitempty"`   // nil if the status can't be read
+	Before     *lag.Mirror  `json:"before,omitempty"` // the mirror's last status
 }
 
-// LastRecord is the end of a shard that a promotion has closed.
+// LastRecord is the last record that a shard has copied before its promotion.
 type LastRecord struct {
 	Shard  string `json:"shard"`
 	Number string `json:"lastSequenceNumber"` // empty if the shard has no record
 }
 
 // Promote makes a mirror an ordinary stream. Unless it is forced, it first waits until the source is quiet and copied.
-// For a promoted stream, it answers as it did at the end. The caller has checked the rights on the stream.
+// For a promoted stream, it responds as it did at the end. The caller has checked the permissions on the stream.
 func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
@@ -78,21 +83,29 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		return step, nil
 	}
 	shown, saved := describe(c, t.Stream)
+	status := shown[0]
 	if !in.Force {
-		if step.WaitsFor, failure = awaitQuiet(c, shown[0], saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables); failure != nil || step.WaitsFor != "" {
+		step.WaitsFor, failure = awaitQuiet(c, status, saved[mirror.Id].MirrorStatus, step.SinceMs, mirror.Tables)
+		if failure != nil || step.WaitsFor != "" {
 			return step, failure
 		}
 	}
+
 	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
-	r, failure := propose(c, &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}, subjectOf(t))
-	if step.WaitsFor = "the new shards"; stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
+	r, failure := propose(c, promotion(t, in.NewShards), subjectOf(t))
+	step.WaitsFor = "the shards"
+	if stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
 		return step, nil
-	} else if failure != nil {
+	}
+	if failure != nil {
 		return nil, failure
 	}
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
-	if step.Released = append([]string{}, mirror.Tables...); shown[0].Problem == "" {
-		step.Gaps = &shown[0].Gaps
+	step.Released = append([]string{}, mirror.Tables...)
+	step.Warnings = status.PromotionWarnings(in.Force)
+	step.Before = status
+	if status.Problem == "" {
+		step.Gaps = &status.Gaps
 	}
 	for _, table := range mirror.Tables {
 		if unlock(c, t, table) != nil {
@@ -100,6 +113,19 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		}
 	}
 	return step, nil
+}
+
+// KeepsShards reports whether a promotion can keep a mirror's shards open.
+func KeepsShards(m *metadata.View) bool {
+	return metadata.Lacking(m.Brokers, metadata.FeatureFailover) == nil
+}
+
+// promotion returns the command that promotes a mirror. During a held upgrade it replaces the shards, so that a failover stays possible.
+func promotion(t leaders.Target, newShards bool) *pb.Command {
+	if newShards || !KeepsShards(t.Metadata) {
+		return &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}
+	}
+	return &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: t.Stream.Id, Promote: true}}}
 }
 
 // awaitQuiet returns what a promotion must wait for, or "".
@@ -115,32 +141,54 @@ func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceM
 	case saved.CompleteMs < max(sinceMs, saved.CopiedMs+quietMs):
 		return "10 s without a new record at the source", nil
 	}
-	return waitsFor, nil
+	return cmp.Or(waitsFor, awaitStandbys(m, max(sinceMs, saved.CopiedMs+quietMs/2))), nil
 }
 
-// finish sets the last numbers of the shards that the promotion has closed (M6).
+// awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions
+// of a time, or "". An old position only repeats work, so it stops waiting after a while, and the promotion warns.
+func awaitStandbys(m *lag.Mirror, sinceMs int64) (waitsFor string) {
+	for _, s := range m.Standbys {
+		if s.FollowedMs != 0 && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
+			return "the position of the source's " + s.Kind + " " + s.Name
+		}
+	}
+	return ""
+}
+
+// finish sets the last copied numbers of the shards that were open at the promotion (M6).
 func finish(c *operation.Call, t leaders.Target, step *Step) *kinesis.Error {
 	for _, t.Shard = range t.Stream.Shards {
 		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
 			continue
 		}
-		if t.Shard.State != pb.ShardState_SHARD_STATE_CLOSED { // after a recovery
+		if !t.Shard.Promoted && t.Shard.State != pb.ShardState_SHARD_STATE_CLOSED { // after a recovery
 			step.Shards, step.WaitsFor = nil, "the new shards"
 			return nil
 		}
-		text, failure := records.NumberBefore(c, t, stream.Offset(t.Shard.FinalOffset))
+		number, failure := lastCopied(c, t)
 		if failure != nil {
 			return failure
 		}
-		last := LastRecord{Shard: stream.ShardName(t.Shard.Number)}
-		if n, _ := stream.ParseSequence(text); n.Behind {
-			n.Behind = false
-			last.Number = n.String()
-		}
-		step.Shards = append(step.Shards, last)
+		step.Shards = append(step.Shards, LastRecord{Shard: stream.ShardName(t.Shard.Number), Number: number})
+		step.KeptShards = t.Shard.Promoted
 	}
-	if step.Done = len(step.Shards) > 0; !step.Done {
+	if len(step.Shards) == 0 {
 		return notAMirror(t.Stream.Name)
 	}
+	step.Done = true
 	return nil
+}
+
+// lastCopied returns the number of the last record that a promoted or closed shard has copied, or "".
+func lastCopied(c *operation.Call, t leaders.Target) (string, *kinesis.Error) {
+	if t.Shard.Promoted {
+		return records.LastCopied(c, t)
+	}
+	text, failure := records.NumberBefore(c, t, stream.Offset(t.Shard.FinalOffset))
+	n, _ := stream.ParseSequence(text)
+	if failure != nil || !n.Behind {
+		return "", failure
+	}
+	n.Behind = false
+	return n.String(), nil
 }

@@ -204,6 +204,12 @@ func NumberBefore(c *operation.Call, t leaders.Target, o stream.Offset) (string,
 	return cmp.Or(r.GetNumber(), stream.StartSequence(t.Shard.Number, metadata.CreatedSecond(t.Shard)).String()), failure
 }
 
+// LastCopied returns the sequence number of the last record that a promoted shard has copied, or "" if none is visible.
+func LastCopied(c *operation.Call, t leaders.Target) (string, *kinesis.Error) {
+	r, failure := locate(c, t, &pb.LocateRequest{Position: pb.Position_POSITION_END_OF_COPY})
+	return r.GetNumber(), failure
+}
+
 func locate(c *operation.Call, t leaders.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
 	if hasExpired(t.Shard) && c.Op == kinesis.GetShardIterator { // see trimmedShard
 		return &pb.LocateResponse{Offset: t.Shard.FinalOffset}, nil

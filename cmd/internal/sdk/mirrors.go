@@ -44,8 +44,12 @@ type Promotion struct {
 		LastSequenceNumber string `json:"lastSequenceNumber"` // empty if the shard has no record
 	} `json:"shards"`
 	// Only the answer that begins a promotion has these members. They are nil if they are unknown.
-	Released []string `json:"released"`
-	Gaps     *uint64  `json:"gaps"`
+	Released []string    `json:"released"`
+	Gaps     *uint64     `json:"gaps"`
+	Before   *lag.Mirror `json:"before,omitempty"` // the mirror's last status
+	Warnings []string    `json:"warnings,omitempty"`
+	// KeptShards is false if the promotion has replaced the open shards.
+	KeptShards bool `json:"keptShards"`
 }
 
 // Mirror calls the console's routes for one mirror. Its methods that wait need WaitsFor and Warn.
@@ -56,11 +60,22 @@ type Mirror struct {
 	Warn     func(warning string)
 }
 
+// MirrorList has the mirrors that the key may describe.
+type MirrorList struct {
+	Mirrors     []*lag.Mirror
+	KeepsShards bool // a promotion can keep the shards open
+}
+
 // ListMirrors returns the mirrors that the key may describe.
 func ListMirrors(ctx context.Context, client *kinesis.Client) ([]*lag.Mirror, error) {
-	var answer struct{ Mirrors []*lag.Mirror }
-	err := CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &answer)
-	return answer.Mirrors, err
+	list, err := GetMirrorList(ctx, client)
+	return list.Mirrors, err
+}
+
+// GetMirrorList is like ListMirrors, but also returns what holds for all mirrors.
+func GetMirrorList(ctx context.Context, client *kinesis.Client) (list MirrorList, err error) {
+	err = CallConsole(ctx, client, http.MethodGet, "mirrors", nil, &list)
+	return list, err
 }
 
 // Status returns the mirror's state.
@@ -127,8 +142,12 @@ func (m Mirror) Release(ctx context.Context, table string, force bool) error {
 }
 
 // Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source.
-func (m Mirror) Promote(ctx context.Context, force bool) (Promotion, error) {
-	return m.steps(ctx, "/promote", map[string]any{"force": force})
+func (m Mirror) Promote(ctx context.Context, force, newShards bool) (Promotion, error) {
+	in := map[string]any{"force": force}
+	if newShards {
+		in["newShards"] = true
+	}
+	return m.steps(ctx, "/promote", in)
 }
 
 // steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.

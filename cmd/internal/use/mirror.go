@@ -7,9 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/parallel"
 	"shardstream/internal/text"
 )
 
@@ -33,9 +36,14 @@ Examples:
   shardstream mirror promote orders`
 }
 
-// mirrorFlags name a mirror and its cluster, and bound the wait for it.
+// mirrorFlags name one mirror.
 type mirrorFlags struct {
 	Name string `arg:"" name:"mirror" help:"The mirror's name or ARN."`
+	mirrorWaitFlags
+}
+
+// mirrorWaitFlags name the cluster of mirrors, and bound the wait for them.
+type mirrorWaitFlags struct {
 	connect.ClusterFlags
 	Timeout time.Duration `default:"20m" env:"-" want:"more than 0" help:"How long the command may wait (${default})."`
 	cli.JSONFlag
@@ -53,7 +61,7 @@ func (f *mirrorFlags) find(e *cli.Env) (m sdk.Mirror, err error) {
 
 // await runs a call that waits for a mirror, and shows why it waits. An interrupted wait fails, so that a script does not
 // move its clients too early. unfinished is the predicate for that error.
-func (f *mirrorFlags) await(e *cli.Env, m sdk.Mirror, unfinished string, call func(context.Context, sdk.Mirror) error) error {
+func (f *mirrorWaitFlags) await(e *cli.Env, m sdk.Mirror, unfinished string, call func(context.Context, sdk.Mirror) error) error {
 	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
 	defer cancel()
 	var reason atomic.Pointer[string]
@@ -70,4 +78,80 @@ func (f *mirrorFlags) await(e *cli.Env, m sdk.Mirror, unfinished string, call fu
 			m.Name, unfinished, time.Since(began).Round(time.Second), strings.TrimSuffix(*reason.Load(), "."))
 	}
 	return err
+}
+
+// mirrorOrAllFlags name one mirror, or with --all many.
+type mirrorOrAllFlags struct {
+	Name string `arg:"" optional:"" name:"mirror" help:"The mirror's name or ARN. Omit it with --all."`
+	mirrorWaitFlags
+}
+
+func (f *mirrorOrAllFlags) checkName(all bool) error {
+	switch {
+	case all && f.Name != "":
+		return cli.Usagef("--all takes no name, but got %q", f.Name)
+	case !all && f.Name == "":
+		return cli.Usagef("want a mirror's name, or --all")
+	}
+	return nil
+}
+
+func (f *mirrorOrAllFlags) find(e *cli.Env) (sdk.Mirror, error) {
+	one := mirrorFlags{f.Name, f.mirrorWaitFlags}
+	m, err := one.find(e)
+	f.mirrorWaitFlags = one.mirrorWaitFlags // it has learned the endpoint
+	return m, err
+}
+
+// mirrorFailure is a mirror for which a command with --all has failed.
+type mirrorFailure struct {
+	Stream string `json:"stream"`
+	Error  string `json:"error"`
+}
+
+// eachMirror calls f for each name, at most width at a time, and shows the progress. It returns the failures in the order
+// of the names. done is the participle for the progress.
+func (f *mirrorWaitFlags) eachMirror(
+	e *cli.Env, client *kinesis.Client, names []string, width int, done string, call func(context.Context, int, sdk.Mirror) error,
+) []mirrorFailure {
+	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
+	defer cancel()
+	var finished atomic.Int64
+	var lastWait atomic.Pointer[string]
+	lastWait.Store(new(""))
+	stop := text.Progress(e.Stderr, func(time.Duration) string {
+		return fmt.Sprintf("%d of %d %s%.60s", finished.Load(), len(names), done, *lastWait.Load())
+	})
+	errs := make([]error, len(names))
+	parallel.Each(names, width, func(i int, name string) {
+		reason := "the gateway has not responded"
+		note := func(why string) {
+			reason = cell(why)
+			lastWait.Store(new("; " + name + ": " + reason))
+		}
+		errs[i] = call(ctx, i, sdk.Mirror{Client: client, Name: name, WaitsFor: note, Warn: note})
+		if errs[i] != nil && ctx.Err() != nil {
+			errs[i] = fmt.Errorf("the command has stopped waiting: %s", reason)
+		}
+		finished.Add(1)
+	})
+	stop()
+	failures := []mirrorFailure{}
+	for i, err := range errs {
+		if err != nil {
+			failures = append(failures, mirrorFailure{names[i], err.Error()})
+		}
+	}
+	return failures
+}
+
+// reportFailures prints each failure, and returns the command's error if there is one.
+func reportFailures(e *cli.Env, failures []mirrorFailure, total int, participle string) error {
+	for _, f := range failures {
+		fmt.Fprintf(e.Stderr, "%s: %s\n", f.Stream, cell(f.Error))
+	}
+	if len(failures) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d of %d streams are not %s. You can repeat the command", len(failures), total, participle)
 }

@@ -5,30 +5,56 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
 )
 
+// promoteWidth bounds the parallel promotions. Each one mostly waits for a quiet source.
+const promoteWidth = 128
+
 type mirrorPromoteCmd struct {
-	mirrorFlags
-	Force bool `env:"-" help:"Do not wait for the source. Records and checkpoints that were not copied yet stay there."`
+	mirrorOrAllFlags
+	All       bool   `env:"-" help:"Promote all mirrors, in parallel."`
+	Role      string `env:"-" placeholder:"NAME" help:"With --all, promote only the mirrors of this role."`
+	Force     bool   `env:"-" help:"Do not wait for the source. Records and checkpoints that were not copied yet stay there."`
+	DryRun    bool   `env:"-" help:"Change nothing, and report what a forced promotion would lose or repeat now."`
+	NewShards bool   `env:"-" help:"Close each open shard, and continue in new shards, as release 1.1.0 does. Some consumers then skip records."`
 	yesFlag
 }
 
 func (mirrorPromoteCmd) Help() string {
 	return `Stop the source's producers first. The command asks for 'yes', and waits until the source has taken no record for 10
-seconds. Then it releases all lease tables, replaces each open shard with a new one, and prints each shard's last copied
-sequence number. If the source still takes records or does not answer, the command fails and changes nothing.
-A promotion can't be undone. To see the numbers again, repeat the command.
+seconds. Then it releases all lease tables, starts the standby consumers, opens the shards for puts, and prints each shard's
+last copied sequence number. If the source still takes records or does not respond, the mirror stays as it is.
+A promotion can't be undone. To see the numbers again, repeat the command with the stream's name.
+
+--dry-run is the failover drill. It exits with 1 if a failover would cost more than the usual lag of a healthy mirror.
 
 Examples:
   shardstream mirror promote orders
-  shardstream mirror promote orders --force --yes --json > last-copied.json`
+  shardstream mirror promote --all --dry-run
+  shardstream mirror promote --all --force --yes --json > last-copied.json`
 }
 
 func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
+	if err := c.checkName(c.All); err != nil {
+		return err
+	}
+	switch {
+	case c.Role != "" && !c.All:
+		return cli.Usagef("--role needs --all")
+	case c.DryRun:
+		return c.drill(e)
+	case c.All:
+		return c.promoteAll(e)
+	}
 	m, err := c.find(e)
 	if err != nil {
 		return err
@@ -38,12 +64,100 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	}
 	result := promotionRow{Stream: m.Name}
 	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m sdk.Mirror) (err error) {
-		result.Promotion, err = m.Promote(ctx, c.Force)
+		result.Promotion, err = m.Promote(ctx, c.Force, c.NewShards)
 		return err
 	}); err != nil {
 		return err
 	}
+	c.warn(e, result)
 	return c.Print(e, result, result.print)
+}
+
+// closesShards explains a promotion that replaces the shards, although the user has not asked for that.
+const closesShards = "closes the open shards, because the cluster has not finished its upgrade to this release. " +
+	"Programs must list the shards again, and a consumer that starts new shards at LATEST skips records"
+
+func (c *mirrorPromoteCmd) warn(e *cli.Env, r promotionRow) {
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(e.Stderr, "warning: %s: %s\n", r.Stream, cell(warning))
+	}
+	if !r.KeptShards && !c.NewShards && r.Released != nil && (r.Before == nil || r.Before.State != lag.MirrorBroken) {
+		fmt.Fprintf(e.Stderr, "warning: %s: the promotion %s\n", r.Stream, closesShards)
+	}
+}
+
+// selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
+func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList, error) {
+	var one sdk.Mirror
+	var err error
+	if c.All {
+		one.Client, err = c.Gateway(e, cli.ByDefault)
+	} else {
+		one, err = c.find(e)
+	}
+	if err != nil {
+		return nil, sdk.MirrorList{}, err
+	}
+	list, err := sdk.GetMirrorList(e.Ctx, one.Client)
+	if err != nil {
+		return nil, list, err
+	}
+	list.Mirrors = slices.DeleteFunc(list.Mirrors, func(m *lag.Mirror) bool {
+		return !c.All && m.Stream != one.Name || c.Role != "" && m.Role != c.Role && !strings.HasSuffix(m.Role, ":role/"+c.Role)
+	})
+	if len(list.Mirrors) == 0 {
+		return nil, list, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'", c.Endpoint)
+	}
+	if c.All && sdk.IsRestricted(e.Ctx, one.Client) {
+		fmt.Fprintln(e.Stderr, "warning: your access key may not see all mirrors")
+	}
+	return one.Client, list, nil
+}
+
+func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
+	client, list, err := c.selected(e)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, m := range list.Mirrors {
+		names = append(names, m.Stream)
+	}
+	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(names), "mirror"), c.Endpoint)
+	if c.Force {
+		loss += ". The records that they lack stay at their sources; --dry-run lists them"
+	}
+	if err := c.ask(e, loss, "yes"); err != nil {
+		return err
+	}
+
+	rows := make([]promotionRow, len(names))
+	failures := c.eachMirror(e, client, names, promoteWidth, "promoted", func(ctx context.Context, i int, m sdk.Mirror) error {
+		promotion, err := m.Promote(ctx, c.Force, c.NewShards)
+		if err == nil {
+			rows[i] = promotionRow{m.Name, promotion}
+		}
+		return err
+	})
+	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
+	for _, r := range rows {
+		c.warn(e, r)
+	}
+	for _, m := range list.Mirrors {
+		for _, r := range coverageRisks(m) {
+			fmt.Fprintf(e.Stderr, "warning: %s\n", cell(r.String()))
+		}
+	}
+	err = c.Print(e, map[string]any{"promoted": rows, "failed": failures}, func(w io.Writer) {
+		fmt.Fprintf(w, "%d of %d streams are promoted, and take puts\n", len(rows), len(names))
+		fmt.Fprint(w, "\nSTREAM\tLAG\tSHARD\tLAST COPIED SEQUENCE NUMBER\n")
+		for _, r := range rows {
+			for _, s := range r.Shards {
+				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cell(s.Shard), cell(s.LastSequenceNumber))
+			}
+		}
+	})
+	return cmp.Or(err, reportFailures(e, failures, len(names), "promoted"))
 }
 
 // confirm asks the user, unless the stream is not a mirror. Then a promotion only repeats its result, or fails.
@@ -88,4 +202,26 @@ func (r promotionRow) print(w io.Writer) {
 		}
 		fmt.Fprintf(w, "\nreleased tables: %s\ngaps: %s\n", cmp.Or(strings.Join(r.Released, ", "), "none"), gaps)
 	}
+	if r.Before == nil {
+		return
+	}
+	fmt.Fprintf(w, "lag: %s\n", r.lagText())
+	for _, t := range r.Before.Tables {
+		switch {
+		case t.Released:
+		case r.Before.Problem != "":
+			fmt.Fprintf(w, "table %s: its age is unknown\n", t.Name)
+		case t.ScannedMs == 0:
+			fmt.Fprintf(w, "table %s: never copied\n", t.Name)
+		default:
+			fmt.Fprintf(w, "table %s: copied %v before the promotion\n", t.Name, ageOf(t.AgeSeconds))
+		}
+	}
+}
+
+func (r promotionRow) lagText() string {
+	if r.Before == nil {
+		return "unknown"
+	}
+	return mirrorRow{r.Before}.lagText()
 }

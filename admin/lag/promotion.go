@@ -1,0 +1,114 @@
+package lag
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	words "shardstream/internal/text"
+)
+
+// freshPosition is the age up to which a copied position is as fresh as the copy can make it, in seconds.
+const freshPosition = 30
+
+// Risk is something that a promotion would lose or repeat.
+type Risk struct {
+	Effect RiskEffect `json:"effect"`
+	What   string     `json:"what"`
+	// Routine means that a healthy mirror has this risk too, because its copy is asynchronous.
+	Routine bool `json:"routine,omitempty"`
+}
+
+// RiskEffect is what a Risk does to records.
+type RiskEffect string
+
+const (
+	RiskLoses   RiskEffect = "loses"
+	RiskRepeats RiskEffect = "repeats"
+	RiskUnknown RiskEffect = "unknown"
+)
+
+// Risks returns what a forced promotion would lose or repeat now, and what is not known about that.
+func (m *Mirror) Risks() []Risk {
+	if m.Problem != "" {
+		return []Risk{{Effect: RiskUnknown, What: "the mirror's lag, gaps and checkpoints: " + m.Problem}}
+	}
+	risks := m.recordRisks()
+	for _, t := range m.Tables {
+		risks = append(risks, t.risks()...)
+	}
+	for _, s := range m.Standbys {
+		risks = append(risks, s.risk())
+	}
+	for _, lack := range m.Lacks {
+		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})
+	}
+	if m.LacksUnknown != "" {
+		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's consumers and policy: " + m.LacksUnknown, Routine: !m.CoversRole})
+	}
+	return risks
+}
+
+func (m *Mirror) recordRisks() (risks []Risk) {
+	if m.LagIsUnknown {
+		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because a shard has not begun its copy"})
+	} else {
+		isUsual := m.LagSeconds <= freshPosition+2*float64(m.PollMs)/1000 && m.State == MirrorCopying
+		risks = append(risks, Risk{Effect: RiskLoses, What: "the source's records of the last " + durationText(m.LagSeconds), Routine: isUsual})
+	}
+	if m.SourceIsMirror {
+		risks = append(risks, Risk{Effect: RiskUnknown, What: "the lag of the source, which is a mirror itself"})
+	}
+	if m.Gaps > 0 {
+		risks = append(risks, Risk{Effect: RiskLoses, What: "the records of " + words.Plural(m.Gaps, "gap") + " in the copy"})
+	}
+	return risks
+}
+
+func (t MirrorTable) risks() []Risk {
+	switch {
+	case t.Released:
+		return nil
+	case t.ScannedMs == 0:
+		return []Risk{{Effect: RiskLoses, What: "all checkpoints of table " + t.Name +
+			", which was never copied, so its application begins at its default position and may skip records"}}
+	}
+	what := fmt.Sprintf("the work of application %s in the last %s", t.Name, durationText(t.AgeSeconds))
+	return []Risk{{Effect: RiskRepeats, What: what, Routine: t.AgeSeconds <= freshPosition}}
+}
+
+func (s MirrorStandby) risk() Risk {
+	if s.FollowedMs == 0 {
+		return Risk{Effect: RiskRepeats, What: fmt.Sprintf("all records from the start of %s %s, which has no position from the source", s.Kind, s.Name)}
+	}
+	what := fmt.Sprintf("the work of %s %s in the last %s", s.Kind, s.Name, durationText(s.AgeSeconds))
+	return Risk{Effect: RiskRepeats, What: what, Routine: s.AgeSeconds <= freshPosition}
+}
+
+// PromotionWarnings returns what the operator must know about a promotion with this status. One that is not forced has
+// waited for the copy.
+func (m *Mirror) PromotionWarnings(forced bool) (warnings []string) {
+	for _, r := range m.Risks() {
+		if !r.Routine {
+			warnings = append(warnings, r.String())
+		}
+	}
+	for _, t := range m.Tables {
+		if !forced && !t.Released && t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs {
+			warnings = append(warnings, "application "+t.Name+" still runs at the source, so both sites may process its records")
+		}
+	}
+	return warnings
+}
+
+// String returns the risk as a clause.
+func (r Risk) String() string {
+	if r.Effect == RiskUnknown {
+		return "unknown: " + r.What
+	}
+	return "the promotion " + string(r.Effect) + " " + r.What
+}
+
+func durationText(seconds float64) string {
+	return time.Duration(seconds * float64(time.Second)).Round(100 * time.Millisecond).String()
+}

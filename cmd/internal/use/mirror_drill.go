@@ -1,0 +1,79 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/internal/text"
+)
+
+// drillRow is one risk of a failover. Stream is empty if the risk concerns no single mirror.
+type drillRow struct {
+	Stream string `json:"stream,omitempty"`
+	lag.Risk
+}
+
+// drill is `mirror promote --dry-run`. It only reads the mirrors' status.
+func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
+	_, list, err := c.selected(e)
+	if err != nil {
+		return err
+	}
+	var rows []drillRow
+	if !list.KeepsShards && !c.NewShards {
+		rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: "the shard ids: it " + closesShards}})
+	}
+	for _, m := range list.Mirrors {
+		for _, r := range m.Risks() {
+			rows = append(rows, drillRow{m.Stream, r})
+		}
+		if c.All {
+			for _, r := range coverageRisks(m) {
+				rows = append(rows, drillRow{Risk: r})
+			}
+		}
+	}
+	unusual := 0
+	for _, r := range rows {
+		if !r.Routine {
+			unusual++
+		}
+	}
+
+	err = c.Print(e, map[string]any{"mirrors": len(list.Mirrors), "risks": rows}, func(w io.Writer) {
+		fmt.Fprintf(w, "nothing was changed; a forced promotion of %s now:\n\n", text.Plural(len(list.Mirrors), "mirror"))
+		fmt.Fprint(w, "STREAM\tUSUAL\tEFFECT\tWHAT\n")
+		for _, r := range rows {
+			usual := "NO"
+			if r.Routine {
+				usual = "yes"
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, cell(r.What))
+		}
+	})
+	if err == nil && unusual > 0 {
+		return fmt.Errorf("a failover has %s beyond the usual lag; 'shardstream mirror status NAME' has the fixes", text.Plural(unusual, "risk"))
+	}
+	return err
+}
+
+// coverageRisks returns the risks of the streams of a mirror's role that have no mirror.
+func coverageRisks(m *lag.Mirror) (risks []lag.Risk) {
+	c := m.Coverage
+	if c == nil {
+		return nil
+	}
+	if c.Count > 0 {
+		what := fmt.Sprintf("%s of %s without a mirror: %s", text.Plural(int(c.Count), "stream"), m.Role, strings.Join(c.Streams, ", "))
+		risks = append(risks, lag.Risk{Effect: lag.RiskLoses, What: strings.TrimSuffix(what, ": ")})
+	}
+	if c.AtMs == 0 || c.Error != "" {
+		what := "whether each stream of " + m.Role + " has a mirror: " + cmp.Or(c.Error, "they were not listed yet")
+		risks = append(risks, lag.Risk{Effect: lag.RiskUnknown, What: what})
+	}
+	return risks
+}

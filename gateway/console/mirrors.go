@@ -33,3 +33,23 @@ func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step,
 		return step(c, r.Path["stream"], in)
 	}
 }
+
+func (s *Console) compareWithSource(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in mirrors.Request
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	return mirrors.Compare(c, s.Roles(), r.Path["stream"], in)
+}
+
+func (s *Console) coverRole(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in struct {
+		Role   string `json:"role"`
+		DryRun bool   `json:"dryRun"`
+	}
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	streams, failure := mirrors.CoverRole(c, s.Roles(), in.Role, in.DryRun)
+	return map[string]any{"streams": streams}, failure
+}

@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
+	"shardstream/gateway/leaders"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/gateway/operation"
@@ -27,7 +27,6 @@ import (
 
 const (
 	minPollMs, defaultPollMs, maxPollMs = 200, 1000, 60_000
-	maxTables                           = 20
 	// examineTimeout ends the calls to the source in time for a command, which waits for 30 s.
 	examineTimeout = 20 * time.Second
 
@@ -45,6 +44,13 @@ type Request struct {
 	PollMs int64    `json:"pollMs"`
 	Leases []string `json:"leases"`
 	KMSKey string   `json:"kmsKey"`
+
+	ShardRate int64 `json:"shardRate"`
+	// CoversRole marks the mirror as one of all mirrors of its role. It then also copies the lease tables that a Shardstream source reports.
+	CoversRole bool `json:"coversRole"`
+	// Replace lets the mirror replace a fenced stream, if that discards at most Discard records.
+	Replace bool   `json:"replace"`
+	Discard uint64 `json:"discard"`
 }
 
 // settings checks the request's values.
@@ -58,17 +64,19 @@ func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kine
 		problem = "The poll interval must be 200 ms to 1 minute."
 	case in.FromMs < 0 || in.FromMs > nowMs || in.FromMs != 0 && in.Latest:
 		problem = "A mirror starts at the trim horizon, at the latest record, or at a time in the past."
-	case len(tables) > maxTables:
-		problem = fmt.Sprintf("A mirror copies at most %d lease tables.", maxTables)
+	case in.ShardRate < -1:
+		problem = "The rate must be bytes a second, 0 for the default, or -1 for no limit."
+	case len(tables) > metadata.MaxMirrorTables:
+		problem = fmt.Sprintf("A mirror copies at most %d lease tables.", metadata.MaxMirrorTables)
 	case slices.ContainsFunc(tables, func(t string) bool { return !tableName().MatchString(t) }):
 		problem = "The name of a lease table must have 3 to 255 letters, digits, _ . or -."
 	}
 	if problem != "" {
 		return nil, kinesis.InvalidArgument(problem)
 	}
-	m := &pb.Mirror{Id: rand.Text(), RoleArn: in.Role, Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: uint32(pollMs), Tables: tables}
-	if !strings.HasPrefix(in.Role, "arn:") {
-		m.RoleArn = "arn:aws:iam::" + account + ":role/" + in.Role
+	m := &pb.Mirror{
+		Id: rand.Text(), RoleArn: roleARN(in.Role, account), Source: cmp.Or(in.Source, name), FromMs: in.FromMs, PollMs: uint32(pollMs),
+		Tables: tables, ShardRate: in.ShardRate, CoversRole: in.CoversRole,
 	}
 	if in.Latest {
 		m.FromMs = nowMs
@@ -77,7 +85,7 @@ func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kine
 }
 
 // Create creates a mirror. It first makes each kind of call that the copy needs, so that a mistake fails here.
-// The caller has checked the right to create the stream.
+// The caller has checked the permission to create the stream.
 func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*lag.Mirror, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
@@ -89,22 +97,22 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		return nil, failure
 	}
 	c.AuditResources("stream", []string{name + "/mirror/" + mirror.Source})
-	if in.KMSKey != "" {
-		failure = c.Require(kinesis.StartStreamEncryption, name)
-	}
-	if failure = cmp.Or(failure, mayUse(c, mirror, subject.Account, createTable, mirror.Tables...)); failure != nil {
+	if failure := in.check(c, m, name, mirror); failure != nil {
 		return nil, failure
-	}
-	if metadata.Lacking(m.Brokers, metadata.FeatureMirrors) != nil {
-		return nil, kinesis.InvalidArgument("Mirrors are not available " + metadata.UntilUpdated + ".")
-	}
-	if m.StreamByName(name) != nil {
-		return nil, conflict(kinesis.CodeResourceInUse, "Stream %s exists. A mirror is a new stream, so choose another name, and name the source.", name)
 	}
 	from, err := roles.Source(mirror.RoleArn, mirror.Source)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusBadRequest, err)
 	}
+	replaced := m.StreamByName(name)
+	if replaced != nil {
+		c.AuditResources("stream", []string{fmt.Sprint(name, "/replaced/", mirror.Source, "/discard=", in.Discard)})
+		t := leaders.Target{Metadata: m, Stream: replaced, Account: subject.Account}
+		if failure := checkReplacement(c, t, from, mirror, in.Discard); failure != nil {
+			return nil, failure
+		}
+	}
+
 	command, tables, err := examine(c.Client, from, mirror)
 	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
 	if err != nil {
@@ -113,7 +121,11 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	if failure := c.Quotas.CheckRetention(c.Op, name, int32(command.RetentionHours)); failure != nil {
 		return nil, failure
 	}
-	if command.Name = name; in.KMSKey != "" {
+	command.Name = name
+	if replaced != nil {
+		command.NewMirror.Replaces = replaced.Id
+	}
+	if in.KMSKey != "" {
 		wrapped, err := c.Keys.Generate(c.Context(), in.KMSKey, kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: name, First: !m.HasDataKeys()})
 		if err != nil {
 			return nil, c.Fail(err, subject)
@@ -124,6 +136,34 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		return nil, failure
 	}
 	return Status(c, name)
+}
+
+// check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
+func (in Request) check(c *operation.Call, m *metadata.View, name string, mirror *pb.Mirror) *kinesis.Error {
+	if in.KMSKey != "" {
+		if denied := c.Require(kinesis.StartStreamEncryption, name); denied != nil {
+			return denied
+		}
+	}
+	if denied := mayUse(c, mirror, m.Cluster.AccountId, createTable, mirror.Tables...); denied != nil {
+		return denied
+	}
+	switch {
+	case (in.CoversRole || in.Replace) && !c.IsUnrestricted():
+		return onlyUnrestricted
+	case metadata.Lacking(m.Brokers, metadata.FeatureMirrors) != nil:
+		return kinesis.InvalidArgument("Mirrors are not available " + metadata.UntilUpdated + ".")
+	case (in.CoversRole || in.Replace || in.ShardRate != 0) && metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil:
+		return kinesis.InvalidArgument("A mirror's --all, --replace and --rate are not available " + metadata.UntilUpdated + ".")
+	case m.StreamByName(name) != nil && !in.Replace:
+		return conflict(kinesis.CodeResourceInUse, "Stream %s exists. Choose another name, and name the source. "+
+			"After a failover, fence the stream and add --replace.", name)
+	}
+	return nil
+}
+
+var onlyUnrestricted = &kinesis.Error{
+	Status: http.StatusForbidden, Code: kinesis.CodeAccessDenied, Message: "Only a key with full access may mirror all streams of a role, or replace a stream.",
 }
 
 // mayUse checks the caller's rights to a mirror's role, and to an action on tables.
@@ -167,6 +207,11 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 	if err != nil && !source.IsThrottle(err) {
 		return nil, nil, err
 	}
+	if mirror.CoversRole {
+		if err := addSourceTables(ctx, from, mirror); err != nil {
+			return nil, nil, err
+		}
+	}
 	tables, err := examineTables(ctx, from, mirror.Tables, listed)
 	if err != nil {
 		return nil, nil, err
@@ -178,9 +223,23 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 	}, tables, nil
 }
 
+// addSourceTables adds the lease tables that a Shardstream source reports for its stream. The status lists those beyond the limit.
+func addSourceTables(ctx context.Context, from *source.Stream, mirror *pb.Mirror) error {
+	inventory, err := from.Inventory(ctx)
+	if errors.Is(err, source.ErrNoInventory) {
+		return nil
+	}
+	for _, table := range inventory.LeaseTables {
+		if tableName().MatchString(table) && !slices.Contains(mirror.Tables, table) && len(mirror.Tables) < metadata.MaxMirrorTables {
+			mirror.Tables = append(mirror.Tables, table)
+		}
+	}
+	return err
+}
+
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
 func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) *kinesis.Error {
-	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, false)
+	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, command.NewMirror.Replaces != 0)
 	if failure != nil {
 		return failure
 	}

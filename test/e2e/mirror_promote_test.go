@@ -19,13 +19,14 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// promote promotes a mirror, and checks that the command prints the last number of each shard that it has closed.
+// promote promotes a mirror, and checks that the command prints the last number of each shard that was open.
 // It returns these numbers by shard, and all records.
 func (s *site) promote(name, flags string) (last map[string]string, reads []history.Read) {
 	t := s.t
 	t.Helper()
 	var printed struct {
-		Shards []struct{ Shard, LastSequenceNumber string }
+		Shards     []struct{ Shard, LastSequenceNumber string }
+		KeptShards bool
 	}
 	out := s.run("mirror promote --yes --json " + name + " " + flags)
 	must(t, json.Unmarshal([]byte(out), &printed))
@@ -46,7 +47,7 @@ func (s *site) promote(name, flags string) (last map[string]string, reads []hist
 	}
 	if wrong := history.CoverOnce(slices.DeleteFunc(shards, func(shard types.Shard) bool {
 		_, isPrinted := got[*shard.ShardId]
-		return !isPrinted || shard.SequenceNumberRange.EndingSequenceNumber == nil
+		return !isPrinted || (shard.SequenceNumberRange.EndingSequenceNumber == nil) != printed.KeptShards
 	})); wrong != "" {
 		t.Fatalf("the promotion prints %v: %s", got, wrong)
 	}
@@ -55,6 +56,12 @@ func (s *site) promote(name, flags string) (last map[string]string, reads []hist
 
 // TestMirrorPromotionUnderLoad_M6 promotes a mirror whose source still gets records.
 func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
+	t.Parallel()
+	t.Run("same shards", func(t *testing.T) { promoteUnderLoad(t, false) })
+	t.Run("new shards", func(t *testing.T) { promoteUnderLoad(t, true) })
+}
+
+func promoteUnderLoad(t *testing.T, newShards bool) {
 	t.Parallel()
 	source := startSite(t, "--stream", "orders:3")
 	m := startMirrorSite(t, source.Endpoint())
@@ -72,7 +79,7 @@ func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
 		return idle
 	}
 	round()
-	last, copied := m.promote("orders", "--force")
+	last, copied := m.promote("orders", fmt.Sprint("--force --new-shards=", newShards))
 	load.History.AwaitMore(t, 200)
 	load.NoErrors(t)
 	want := slices.DeleteFunc(history.MustReadAll(t, source.k, "orders"), func(r history.Read) bool {
@@ -88,7 +95,7 @@ func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
 
 	highest := slices.MaxFunc(slices.Collect(maps.Values(last)), history.Compare)
 	for _, r := range slices.Concat(m.put("orders", "new", 50), m.put("orders", "newer", 50)) {
-		if last[*r.ShardId] != "" || history.Compare(*r.SequenceNumber, highest) <= 0 {
+		if (last[*r.ShardId] == "") != newShards || history.Compare(*r.SequenceNumber, highest) <= 0 {
 			t.Fatalf("a new record has %s in %s, after the copied %s", *r.SequenceNumber, *r.ShardId, highest)
 		}
 	}
@@ -103,7 +110,13 @@ func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
 		t.Errorf("the reader got %d of %d records", len(reader.Reads), len(all))
 	}
 
-	// A checkpoint from the source, before or beyond the copied end, leads into the new shard.
+	// A checkpoint from the source, before or beyond the copied end, skips none of the new records.
+	ownInShard0 := 0
+	for _, r := range all {
+		if r.ShardID == shard0 && history.Compare(r.SequenceNumber, last[shard0]) > 0 {
+			ownInShard0++
+		}
+	}
 	c := newCaller(t, m.Endpoint())
 	atSource := slices.DeleteFunc(history.MustReadAll(t, source.k, "orders"), func(r history.Read) bool { return r.ShardID != shard0 })
 	end := slices.IndexFunc(atSource, func(r history.Read) bool { return r.SequenceNumber == last[shard0] })
@@ -119,7 +132,7 @@ func TestMirrorPromotionUnderLoad_M6(t *testing.T) {
 		if answer.NextShardIterator != "" {
 			got += c.expect("GetRecords", `{"ShardIterator":"`+answer.NextShardIterator+`"}`, "200 ")
 		}
-		if strings.Count(got, `"PartitionKey"`) != records || !strings.Contains(got, `"ParentShards":["`+shard0+`"]`) {
+		if strings.Count(got, `"PartitionKey"`) != records+ownInShard0 || strings.Contains(got, `"ParentShards":["`+shard0+`"]`) != newShards {
 			t.Errorf("after record %d of %d copied ones: %s", from+1, end+1, got)
 		}
 	}

@@ -315,6 +315,9 @@ func (w *world) promote(s *stream, command ...string) {
 	var printed struct {
 		Shards []struct{ Shard, LastSequenceNumber string }
 	}
+	if w.varies(4) {
+		command = append(command, "--new-shards")
+	}
 	w.useJSON(&printed, append(command, "--yes")...)
 	var shards []string
 	for _, p := range printed.Shards {
@@ -396,7 +399,7 @@ func (w *world) checkBroken() error {
 	for _, s := range w.where(anyStream) {
 		advice := "mirror promote " + s.name + " --force"
 		named := slices.ContainsFunc(st.Findings, func(f struct{ Severity, What, Do string }) bool {
-			return strings.Contains(f.Do, advice) && strings.Contains(f.What, "for good")
+			return strings.Contains(f.Do, advice) && strings.Contains(f.What, "has stopped")
 		})
 		if named != (s.stage == broken && !s.deleted) {
 			return fmt.Errorf("%s is %q, but the findings are %v", s.name, s.stage, st.Findings)

@@ -64,7 +64,7 @@ var defects = []struct {
 		{"admin/health/mirrors.go", "range m.Troubles {", "range m.Troubles[:0] {"},
 	}}, 200, `is "broken", but the findings`},
 	{mutants.Mutant{Name: "mirror-releases-old-leases", Rule: "a release waits for a last copy of the table", Edits: []mutants.Edit{
-		{"gateway/mirrors/promote.go", "t.ScannedMs >= sinceMs:", "t.ScannedMs >= 0:"},
+		{"gateway/mirrors/release.go", "t.ScannedMs >= sinceMs:", "t.ScannedMs >= 0:"},
 	}}, 201, `release .*after its checkpoint`},
 	{saboteur.RemovedFiles, 100, "removed: " + verdict.ErrNoFinding.Error()},
 	{saboteur.OlderLeader, 101, "older: " + verdict.ErrRemains.Error()},

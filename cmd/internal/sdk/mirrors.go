@@ -35,6 +35,11 @@ type MirrorSettings struct {
 	PollMs int64    `json:"pollMs"`
 	Leases []string `json:"leases,omitempty"`
 	KMSKey string   `json:"kmsKey,omitempty"`
+
+	ShardRate  int64  `json:"shardRate,omitempty"`
+	CoversRole bool   `json:"coversRole,omitempty"`
+	Replace    bool   `json:"replace,omitempty"`
+	Discard    uint64 `json:"discard,omitempty"`
 }
 
 // Promotion is the result of Mirror.Promote.
@@ -106,6 +111,27 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (*lag.Mirro
 		err = nil
 	}
 	return made, err
+}
+
+// Compare returns what the mirror would discard if it replaced the stream of its name.
+func (m Mirror) Compare(ctx context.Context, settings MirrorSettings) (*lag.Discards, error) {
+	discards := new(lag.Discards)
+	return discards, callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/compare"), settings, discards)
+}
+
+// RoleStream is a stream of a role's source.
+type RoleStream struct {
+	Source string
+	Mirror string // empty if it has none
+	Taken  bool   // it has no mirror, and a stream of the cluster has its name
+}
+
+// CoverRole lists the streams of a role's source. Unless dryRun is set, the role's mirrors then report each stream without a mirror.
+func CoverRole(ctx context.Context, client *kinesis.Client, role string, dryRun bool) ([]RoleStream, error) {
+	var response struct{ Streams []RoleStream }
+	in := map[string]any{"role": role, "dryRun": dryRun}
+	err := callConsoleWithin(ctx, mirrorTimeout, client, http.MethodPost, "mirrors/cover", in, &response)
+	return response.Streams, err
 }
 
 // AwaitCaughtUp waits until the mirror has all records that its source had at the start of the wait, and a copy of each table.

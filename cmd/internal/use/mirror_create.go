@@ -13,22 +13,32 @@ import (
 )
 
 type mirrorCreateCmd struct {
-	mirrorFlags
-	Role   string        `required:"" env:"-" placeholder:"NAME" help:"Name or ARN of the role in the gateway's --delivery-roles that has the source's address and keys."`
-	Source string        `env:"-" placeholder:"NAME" help:"Name or ARN of the stream at the source (default: the mirror's name)."`
-	From   string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
-	Poll   time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
-	Leases []string      `env:"-" placeholder:"TABLE" help:"Lease tables to copy with their checkpoints, repeatable or comma-separated. Up to 20."`
-	KMSKey string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster."`
+	mirrorOrAllFlags
+	All     bool          `env:"-" help:"Create the missing mirrors of all streams that the role may read, and report new streams from then on."`
+	Role    string        `required:"" env:"-" placeholder:"NAME" help:"Name or ARN of the role in the gateway's --delivery-roles that has the source's address and keys."`
+	Source  string        `env:"-" placeholder:"NAME" help:"Name or ARN of the stream at the source (default: the mirror's name)."`
+	From    string        `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	Poll    time.Duration `default:"1s" env:"-" placeholder:"DURATION" want:"200ms to 1m" help:"How often to ask each shard of the source for new records, from 200ms to 1m (${default})."`
+	Leases  []string      `env:"-" placeholder:"TABLE" help:"Lease tables to copy with their checkpoints, repeatable or comma-separated. Up to 20."`
+	KMSKey  string        `name:"kms-key" env:"-" placeholder:"ID" help:"Encrypt the copy with this key of the mirror's cluster."`
+	Rate    string        `default:"default" env:"-" placeholder:"SIZE" help:"Bytes a second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
+	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
+	Discard uint64        `env:"-" placeholder:"COUNT" help:"With --replace, discard up to this many records that the source lacks, without a question."`
+	DryRun  bool          `env:"-" help:"With --all or --replace, change nothing, and show what the command would create and discard."`
 }
 
 func (mirrorCreateCmd) Help() string {
 	return `The gateway checks the source and the tables first, so a missing right or a wrong name fails the command. The copy
 continues after the command has ended. Each poll counts towards the source's limit of five reads a second for each shard.
 
+With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
+With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
+
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
-  shardstream mirror create trial --role aws-prod --source orders --from 1h`
+  shardstream mirror create trial --role aws-prod --source orders --from 1h
+  shardstream mirror create --all --role site-a
+  shardstream mirror create --all --role site-b --replace`
 }
 
 func (c *mirrorCreateCmd) Run(e *cli.Env) error {
@@ -36,9 +46,28 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
+	if c.All {
+		return c.createAll(e, settings)
+	}
 	m, err := c.find(e)
 	if err != nil {
 		return err
+	}
+	if c.Replace {
+		plan := []plannedMirror{{Stream: m.Name, Action: replaces}}
+		if err := c.await(e, m, "is not compared with its source", func(ctx context.Context, m sdk.Mirror) (err error) {
+			plan[0].Discards, err = m.Compare(ctx, settings)
+			return err
+		}); err != nil {
+			return err
+		}
+		if c.DryRun {
+			return c.printPlan(e, plan, nil)
+		}
+		if err := c.confirmDiscards(e, plan); err != nil {
+			return err
+		}
+		settings.Discard = plan[0].Discards.Total()
 	}
 	if len(settings.Leases) > 0 && (settings.Latest || settings.FromMs > 0) {
 		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n",
@@ -51,6 +80,9 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	}); err != nil {
 		return err
 	}
+	if made.ShardRate != settings.ShardRate {
+		fmt.Fprintln(e.Stderr, "warning: the gateway is of an earlier release, and has ignored --rate")
+	}
 	return c.Print(e, made, func(w io.Writer) {
 		fmt.Fprintf(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
 			m.Name, cell(made.Source), text.Plural(len(made.Tables), "lease table"))
@@ -59,16 +91,37 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 }
 
 func (c *mirrorCreateCmd) settings() (s sdk.MirrorSettings, err error) {
-	if !cli.ValidName(c.Name) {
-		return s, cli.Usagef("%q: a mirror's name has 1 to 128 letters, digits, _ . or -; --source takes the source's ARN", c.Name)
+	if err := c.checkFlags(); err != nil {
+		return s, err
+	}
+	rate, err := parseMirrorRate(c.Rate)
+	if err != nil {
+		return s, err
 	}
 	from, err := parsePosition(c.From)
 	s = sdk.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
-		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey,
+		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
 	}
 	for _, table := range c.Leases {
 		s.Leases = append(s.Leases, strings.TrimSpace(table))
 	}
 	return s, err
+}
+
+func (c *mirrorCreateCmd) checkFlags() error {
+	if err := c.checkName(c.All); err != nil {
+		return err
+	}
+	switch {
+	case !c.All && !cli.ValidName(c.Name):
+		return cli.Usagef("%q: a mirror's name has 1 to 128 letters, digits, _ . or -; --source takes the source's ARN", c.Name)
+	case c.All && (c.Source != "" || len(c.Leases) > 0):
+		return cli.Usagef("--all takes neither --source nor --leases: add a table to its mirror with 'shardstream mirror update'")
+	case c.Discard > 0 && !c.Replace:
+		return cli.Usagef("--discard needs --replace")
+	case c.DryRun && !c.All && !c.Replace:
+		return cli.Usagef("--dry-run needs --all or --replace")
+	}
+	return nil
 }

@@ -53,6 +53,8 @@ func (s *Stream) request(op string, in map[string]any) request {
 type Summary struct {
 	CreatedMs int64
 	Settings  *pb.FollowSource // without a stream's id
+
+	IsMirror, IsFenced bool
 }
 
 func millis(seconds float64) int64 { return int64(math.Round(seconds * 1000)) }
@@ -85,7 +87,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
 		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	return Summary{millis(d.StreamCreationTimestamp), settings}, nil
+	return Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings}, nil
 }
 
 // Shard is a shard in a listing.

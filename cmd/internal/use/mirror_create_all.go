@@ -1,0 +1,167 @@
+package use
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"shardstream/admin/lag"
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
+)
+
+// createWidth bounds the parallel creations, which share the role's budget of calls to the source.
+const createWidth = 4
+
+// These are the actions of a plannedMirror.
+const (
+	exists   = "exists"
+	creates  = "create"
+	replaces = "replace"
+)
+
+// plannedMirror is what `mirror create` does for one stream of the source.
+type plannedMirror struct {
+	Stream   string        `json:"stream"`
+	Action   string        `json:"action"`
+	Discards *lag.Discards `json:"discards,omitempty"` // of a replacement
+	Tables   []string      `json:"tables,omitempty"`   // of a mirror that the command has created
+}
+
+var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. After a failover, fence the stream and add --replace")
+
+// createAll is `mirror create --all`. A stream that fails does not stop the others.
+func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
+	client, err := c.Gateway(e, cli.ByDefault)
+	if err != nil {
+		return err
+	}
+	streams, err := sdk.CoverRole(e.Ctx, client, c.Role, c.DryRun)
+	if err != nil {
+		return err
+	}
+	if len(streams) == 0 {
+		return fmt.Errorf("the source of role %s has no stream that the role's list allows", c.Role)
+	}
+	plan, names := make([]plannedMirror, len(streams)), make([]string, len(streams))
+	for i, s := range streams {
+		names[i] = cmp.Or(s.Mirror, s.Source)
+	}
+	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
+		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
+		switch {
+		case streams[i].Mirror != "":
+			plan[i].Action = exists
+		case streams[i].Taken && !c.Replace:
+			return errNameTaken
+		case streams[i].Taken:
+			plan[i].Action = replaces
+			plan[i].Discards, err = m.Compare(ctx, settings)
+		}
+		return err
+	})
+	plan = withoutFailed(plan, failures)
+
+	if !c.DryRun {
+		if err := c.confirmDiscards(e, plan); err != nil {
+			return err
+		}
+		names = names[:0]
+		for _, p := range plan {
+			names = append(names, p.Stream)
+		}
+		failures = append(failures, c.eachMirror(e, client, names, createWidth, "mirrored", func(ctx context.Context, i int, m sdk.Mirror) error {
+			return plan[i].carryOut(ctx, m, settings)
+		})...)
+		plan = withoutFailed(plan, failures)
+	}
+	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), "mirrored"))
+}
+
+func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirror {
+	return slices.DeleteFunc(plan, func(p plannedMirror) bool {
+		return slices.ContainsFunc(failures, func(f mirrorFailure) bool { return f.Stream == p.Stream })
+	})
+}
+
+func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk.MirrorSettings) error {
+	if p.Action == exists {
+		return nil
+	}
+	settings.Replace = p.Action == replaces
+	if settings.Replace {
+		settings.Discard = p.Discards.Total()
+	}
+	made, err := m.Create(ctx, settings)
+	if err != nil {
+		return err
+	}
+	for _, t := range made.Tables {
+		p.Tables = append(p.Tables, t.Name)
+	}
+	return nil
+}
+
+// confirmDiscards returns an error unless the user accepts the number of records that a plan discards. Unlike other
+// questions it has no --yes, because a script must not accept a number that it has not seen.
+func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, plan []plannedMirror) error {
+	var total uint64
+	for _, p := range plan {
+		if p.Discards != nil && p.Discards.Total() > 0 {
+			total += p.Discards.Total()
+			fmt.Fprintf(e.Stderr, "replacing %s discards %s\n", p.Stream, p.Discards)
+		}
+	}
+	if total <= c.Discard {
+		return nil
+	}
+	loss := fmt.Sprintf("This permanently discards %s at %s. To save them first, see --dry-run", text.Plural(total, "record"), c.Endpoint)
+	if !text.IsTerminal(e.Stdin) {
+		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was replaced: add --discard %d", loss, total)
+	}
+	return yesFlag{}.ask(e, loss, strconv.FormatUint(total, 10))
+}
+
+func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures []mirrorFailure) error {
+	results := map[string]string{exists: "exists", creates: "created", replaces: "replaced the stream"}
+	if c.DryRun {
+		results = map[string]string{exists: "exists", creates: "would be created", replaces: "would replace the stream"}
+	}
+	return c.Print(e, map[string]any{"dryRun": c.DryRun, "mirrors": plan, "failed": append([]mirrorFailure{}, failures...)}, func(w io.Writer) {
+		fmt.Fprint(w, "MIRROR\tRESULT\n")
+		for _, p := range plan {
+			result := results[p.Action]
+			if len(p.Tables) > 0 {
+				result += ", with " + text.Plural(len(p.Tables), "lease table")
+			}
+			if p.Discards != nil {
+				result += ", discarding " + cmp.Or(p.Discards.String(), "nothing")
+			}
+			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
+		}
+		if c.DryRun {
+			printDiverged(w, plan)
+		}
+	})
+}
+
+// printDiverged lists where the records begin that only this cluster has.
+func printDiverged(w io.Writer, plan []plannedMirror) {
+	header := "\nSTREAM\tSHARD\tDIVERGED\tFIRST DIVERGED SEQUENCE NUMBER\n"
+	for _, p := range plan {
+		if p.Discards == nil {
+			continue
+		}
+		for _, s := range p.Discards.Shards {
+			if s.Diverged > 0 {
+				fmt.Fprintf(w, "%s%s\t%s\t%d\t%s\n", header, p.Stream, cell(s.Shard), s.Diverged, cell(s.FirstDiverged))
+				header = ""
+			}
+		}
+	}
+}

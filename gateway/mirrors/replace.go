@@ -1,0 +1,162 @@
+package mirrors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/internal/parallel"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A mirror can replace a fenced stream. That deletes the stream's records, and copies those of the source.
+
+const (
+	// compareTimeout ends a comparison in time for a command, which waits for two minutes.
+	compareTimeout = 80 * time.Second
+	compareWidth   = 16 // shards at a time
+)
+
+// Compare returns what a mirror of a source would discard if it replaced a stream. It changes nothing.
+// The caller is unrestricted.
+func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*lag.Discards, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	mirror, failure := in.settings(name, t.Account, c.Clock.NowMs())
+	if failure != nil {
+		return nil, failure
+	}
+	from, err := roles.Source(mirror.RoleArn, mirror.Source)
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusBadRequest, err)
+	}
+	return compare(c, t, from, mirror)
+}
+
+// checkReplacement refuses a replacement that would discard more than the caller has accepted.
+func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, accepted uint64) *kinesis.Error {
+	discards, failure := compare(c, t, from, mirror)
+	if failure != nil {
+		return failure
+	}
+	if discards.Total() > accepted {
+		return conflict("WouldDiscard", "Nothing was changed, because the replacement would discard %s.", discards)
+	}
+	return nil
+}
+
+func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror) (*lag.Discards, *kinesis.Error) {
+	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream); {
+	case mirror.FromMs != 0:
+		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")
+	case obstacle != "":
+		return nil, conflict(kinesis.CodeResourceInUse, "Nothing was changed, because %s.", obstacle)
+	}
+	c.Within(c.Client, time.Now().Add(compareTimeout))
+	listed, err := listActiveSource(c.Context(), from)
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusFailedDependency, err)
+	}
+
+	shards := slices.DeleteFunc(slices.Clone(t.Stream.Shards), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
+	results, errs := make([]lag.ShardDiscards, len(shards)), make([]error, len(shards))
+	parallel.Each(shards, compareWidth, func(i int, sh *pb.Shard) {
+		local := t
+		local.Shard = sh
+		results[i], errs[i] = compareShard(c.Fork(), local, from, source.Find(listed, sh.Number))
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return nil, cannotMirror(c, http.StatusFailedDependency, err)
+	}
+	discards := &lag.Discards{Shards: slices.DeleteFunc(results, func(s lag.ShardDiscards) bool { return s.Diverged+s.Older == 0 })}
+	discards.DeadLetters, err = countDeadLetters(c, t)
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusServiceUnavailable, err)
+	}
+	return discards, nil
+}
+
+// listActiveSource returns the shards of a source that takes puts. Any other source may be the very stream that the
+// mirror would replace, or depend on it.
+func listActiveSource(ctx context.Context, from *source.Stream) ([]source.Shard, error) {
+	described, err := from.Describe(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case described.IsMirror:
+		return nil, errors.New("the source is a mirror itself: promote it first")
+	case described.IsFenced:
+		return nil, errors.New("the source is fenced too, so the role may point at this cluster: check its endpoint, or unfence the source")
+	}
+	return from.Shards(ctx)
+}
+
+func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard) (lag.ShardDiscards, error) {
+	result := lag.ShardDiscards{Shard: stream.ShardName(t.Shard.Number)}
+	start, noStart := records.Position(c, t, kinesis.ShardIteratorTypeTrimHorizon, nil, nil)
+	end, noEnd := records.Position(c, t, kinesis.ShardIteratorTypeLatest, nil, nil)
+	if failure := cmp.Or(noStart, noEnd); failure != nil {
+		return result, failure
+	}
+	comparison := shardComparison{
+		start: start,
+		end:   end,
+		numberAt: func(o stream.Offset) (stream.SequenceNumber, error) {
+			text, failure := records.NumberBefore(c, t, o+1)
+			if failure != nil {
+				return stream.SequenceNumber{}, failure
+			}
+			n, err := stream.ParseSequence(text)
+			n.Behind = false
+			return n.SequenceNumber, err
+		},
+		firstFrom: func(p source.Position) (stream.SequenceNumber, bool, error) {
+			if there.GetCreatedS() != metadata.CreatedSecond(t.Shard) { // each site has made its own shard of this number, or only this one
+				return stream.SequenceNumber{}, false, nil
+			}
+			return firstAtSource(c.Context(), from, t.Shard.Number, p)
+		},
+	}
+	sharedFrom, sharedTo, err := comparison.shared()
+	if err != nil {
+		return result, err
+	}
+	result.Older = metadata.RecordsIn(t.Shard, uint64(start), uint64(sharedFrom))
+	result.Diverged = metadata.RecordsIn(t.Shard, uint64(sharedTo), uint64(end))
+	if result.Diverged > 0 {
+		first, err := comparison.numberAt(sharedTo)
+		result.FirstDiverged = first.String()
+		return result, err
+	}
+	return result, nil
+}
+
+// countDeadLetters returns the dead letters of a stream's queues. They refer to the stream's offsets, so they end with it.
+func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ error) {
+	if len(t.Stream.Ledgers) == 0 {
+		return 0, nil
+	}
+	data := func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(t.Metadata, node) }
+	consumers, err := lag.Cluster{Meta: t.Metadata, Data: data, NoTables: true}.Measure(c.Context(), lag.Filter{Stream: t.Stream.Name})
+	for _, n := range consumers {
+		if n.Kind == lag.Queue && n.Problem != "" {
+			return 0, errors.New("cannot count the dead letters of queue " + n.Name + ": " + n.Problem)
+		}
+		count += n.DeadLetters
+	}
+	return count, err
+}

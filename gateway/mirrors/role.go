@@ -1,0 +1,72 @@
+package mirrors
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"shardstream/gateway/deliveryroles"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/operation"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// roleARN returns the ARN of a role that is given by its name or its ARN.
+func roleARN(role, account string) string {
+	if strings.HasPrefix(role, "arn:") {
+		return role
+	}
+	return "arn:aws:iam::" + account + ":role/" + role
+}
+
+// RoleStream is a stream of a role's source, and what this cluster has for it.
+type RoleStream struct {
+	Source string `json:"source"`
+	Mirror string `json:"mirror,omitempty"` // the name of its mirror
+	Taken  bool   `json:"taken,omitempty"`  // it has no mirror, and a stream of this cluster has its name
+}
+
+// CoverRole lists the streams that a role may mirror, so that the caller can create the missing mirrors. Unless dryRun
+// is set, it marks the role's mirrors, and their status then reports each stream without one. The caller is unrestricted.
+func CoverRole(c *operation.Call, roles *deliveryroles.Set, role string, dryRun bool) ([]RoleStream, *kinesis.Error) {
+	m, failure := c.Linearizable()
+	if failure != nil {
+		return nil, failure
+	}
+	if metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil {
+		return nil, kinesis.InvalidArgument("Mirrors of all streams of a role are not available " + metadata.UntilUpdated + ". Create each mirror by its name.")
+	}
+	arn := roleARN(role, m.Cluster.AccountId)
+	c.AuditResources("role", []string{role})
+	ctx, cancel := context.WithTimeout(c.Client, examineTimeout)
+	defer cancel()
+	names, err := roles.SourceStreams(ctx, arn)
+	if err != nil {
+		return nil, cannotMirror(c, http.StatusFailedDependency, err)
+	}
+
+	mirrorOf := make(map[string]string)
+	for v := range m.Mirrors {
+		if v.Mirror.RoleArn != arn {
+			continue
+		}
+		if from, err := roles.Source(arn, v.Mirror.Source); err == nil {
+			mirrorOf[from.Name] = v.Name
+		}
+		if !v.Mirror.CoversRole && !dryRun {
+			c.WaitAgain(c.Client)
+			mark := &pb.FollowSource{StreamId: v.Id, Update: &pb.MirrorUpdate{CoversRole: new(true)}}
+			subject := operation.Subject{Name: v.Name, Account: m.Cluster.AccountId}
+			if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: mark}}, subject); failure != nil {
+				return nil, failure
+			}
+		}
+	}
+	all := []RoleStream{}
+	for _, name := range names {
+		mirror := mirrorOf[name]
+		all = append(all, RoleStream{Source: name, Mirror: mirror, Taken: mirror == "" && m.StreamByName(name) != nil})
+	}
+	return all, nil
+}

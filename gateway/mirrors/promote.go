@@ -103,7 +103,9 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
 	step.Released = append([]string{}, mirror.Tables...)
 	step.Warnings = status.PromotionWarnings(in.Force)
-	step.Before = status
+	if c.May(kinesis.DescribeStreamSummary, name) {
+		step.Before = status
+	}
 	if status.Problem == "" {
 		step.Gaps = &status.Gaps
 	}

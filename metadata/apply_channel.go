@@ -33,7 +33,7 @@ func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 	made := &pb.Channel{
 		Id: asked.GetId(), Name: asked.GetName(), Status: pb.ChannelStatus_CHANNEL_STATUS_CREATING, CreatedMs: d.now,
 		TransitionAfterMs: asked.GetTransitionAfterMs(), Tags: asked.GetTags(), Settings: asked.GetSettings(),
-		Cursors: maps.Clone(asked.GetCursors()),
+		Cursors: maps.Clone(asked.GetCursors()), Standby: asked.GetStandby(),
 	}
 	if asked.GetReason() != "" {
 		made.Status, made.Reason, made.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_FAILED, clip(asked.GetReason()), 0
@@ -87,7 +87,7 @@ func (d *draft) checkChannel(s *pb.Stream, c *pb.CreateChannel) *pb.CommandResul
 	case c.GetLimit() > 0 && count >= uint64(c.GetLimit()):
 		return limited(pb.Refusal_REFUSAL_CHANNEL_LIMIT, count, c.GetLimit(), "channels")
 	}
-	return nil
+	return checkStandby(s, asked)
 }
 
 // changeChannel returns the planned round's attempt in the result's field current.
@@ -168,7 +168,7 @@ func updateChannel(ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
 func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.CommandResult {
 	round, old := c.GetRound(), ch.GetRound()
 	switch {
-	case !Delivers(ch):
+	case !Delivers(ch) || ch.GetStandby():
 		return channelState(ch)
 	case c.GetNumber() != ch.GetRounds()+1:
 		return wrongRound(ch, c.GetNumber())
@@ -189,7 +189,7 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 			return refuse(stream.Stale, "shard %d has no records", r.GetShard())
 		case int(r.GetRecoveries()) != len(sh.GetRecoveries()) || AwaitsCopy(sh):
 			return refuse(stream.Stale, "shard %d had a recovery, or waits for one", r.GetShard())
-		case r.GetStart() != ChannelStart(ch, sh):
+		case !continuesAt(ch, sh, r.GetStart()):
 			return refuse(stream.Stale, "the range of shard %d begins at %d instead of %d", r.GetShard(), r.GetStart(), ChannelStart(ch, sh))
 		case hasEnd(sh) && r.GetEnd() > sh.GetFinalOffset():
 			return refuse(stream.Stale, "the range of shard %d passes the final offset %d", r.GetShard(), sh.GetFinalOffset())
@@ -198,6 +198,12 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 	ch.Round = proto.CloneOf(round)
 	ch.Round.Attempt = 1
 	return nil
+}
+
+// continuesAt reports whether a channel's next range of a shard may begin at an offset.
+func continuesAt(ch *pb.Channel, sh *pb.Shard, offset uint64) bool {
+	start := ChannelStart(ch, sh)
+	return offset == start || offset > start && ChannelStartsAtOldest(ch, sh.GetNumber())
 }
 
 func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
@@ -261,7 +267,8 @@ func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
 		}
 		for _, sh := range expired {
 			cursor := ch.GetCursors()[sh.GetNumber()]
-			if start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries()); start < sh.GetFinalOffset() {
+			start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
+			if start < sh.GetFinalOffset() && !ChannelStartsAtOldest(ch, sh.GetNumber()) {
 				d.addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
 			}
 			delete(ch.Cursors, sh.GetNumber())
@@ -287,6 +294,7 @@ func moveCursor(ch *pb.Channel, r *pb.ChannelRange) {
 		ch.Cursors = make(map[uint32]*pb.ChannelCursor)
 	}
 	ch.Cursors[r.GetShard()] = &pb.ChannelCursor{Offset: r.GetEnd(), Recoveries: r.GetRecoveries()}
+	ch.UnreadShards = slices.DeleteFunc(ch.UnreadShards, func(shard uint32) bool { return shard == r.GetShard() })
 }
 
 func (d *draft) addTotals(ch *pb.Channel, t *pb.ChannelTotals) {

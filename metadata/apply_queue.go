@@ -43,7 +43,7 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, changing, limit, "queues CREATING or DELETING")
 		}
 	}
-	return cmp.Or(checkConsumerLimit(source, n.GetLimit()), d.checkTenant(source.GetName(), 0, 1))
+	return cmp.Or(checkStandby(source, n.GetQueue()), checkConsumerLimit(source, n.GetLimit()), d.checkTenant(source.GetName(), 0, 1))
 }
 
 func comesOrGoes(s *pb.Stream) bool {

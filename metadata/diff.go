@@ -31,7 +31,9 @@ func ClientDiff(old, new *State) []*pb.MetadataEvent { return differ{forClients:
 
 // WatchDiff returns the differences in the form that a watcher has asked for.
 func WatchDiff(req *pb.WatchMetadataRequest, old, new *State) []*pb.MetadataEvent {
-	return differ{forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps(), noMirrors: !req.GetWithMirrors()}.diff(old, new)
+	return differ{
+		forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps(), noMirrors: !req.GetWithMirrors(), noStandbys: !req.GetWithStandbys(),
+	}.diff(old, new)
 }
 
 func (d differ) diff(old, new *State) []*pb.MetadataEvent {
@@ -66,6 +68,7 @@ type differ struct {
 	forClients bool
 	fillGaps   bool // the receiver indexes shards by number, so it needs a stand-in for each forgotten shard
 	noMirrors  bool // the receiver does not know mirrored shards
+	noStandbys bool // the receiver does not know standby consumers
 	events     []*pb.MetadataEvent
 	size       int // estimated bytes in the last event
 }
@@ -132,6 +135,9 @@ func (d *differ) entry(old, new *entry) {
 			s = copyStream(s)
 			s.Status, s.Deletion = pb.StreamStatus_STREAM_STATUS_DELETING, nil
 		}
+		if d.forClients && d.noStandbys {
+			s = withoutStandbys(s)
+		}
 		e := d.room(streamSize(s))
 		e.Streams = append(e.Streams, s)
 	}
@@ -189,7 +195,7 @@ func streamSize(s *pb.Stream) int {
 		size += 48 + len(del.GetName())
 	}
 	if q := s.GetQueue(); q != nil {
-		size += 64 + len(q.GetName()) + 32*len(q.GetStarts())
+		size += 64 + standbySize(q) + len(q.GetName()) + 32*len(q.GetStarts())
 	}
 	for _, c := range s.GetConsumers() {
 		size += consumerSize(c)
@@ -209,7 +215,16 @@ func streamSize(s *pb.Stream) int {
 func channelSize(c *pb.Channel) int {
 	size := 256 + len(c.GetId()) + len(c.GetName()) + len(c.GetReason()) + len(c.GetLastObject()) + len(c.GetError().GetText())
 	size += tagsSize(c.GetTags()) + proto.Size(c.GetSettings()) + len(c.GetRound().GetWorker())
+	size += standbySize(c) + 5*len(c.GetUnreadShards())
 	return size + 32*len(c.GetCursors()) + 48*len(c.GetRound().GetRanges())
+}
+
+// standbySize is 0 for other consumers, because brokers of all releases must agree on whether a stream is full.
+func standbySize(c standbyState) int {
+	if BeganAsStandby(c) {
+		return 32
+	}
+	return 0
 }
 
 func consumerSize(c *pb.Consumer) int {

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -50,7 +51,7 @@ func IsDeletingMapping(m *pb.Mapping) bool {
 
 // MappingRuns reports whether a gateway should work on a stream's mapping.
 func MappingRuns(s *pb.Stream, m *pb.Mapping) bool {
-	return m.GetEnabled() && !IsDeletingMapping(m) && !IsDeleted(s)
+	return m.GetEnabled() && !m.GetStandby() && !IsDeletingMapping(m) && !IsDeleted(s)
 }
 
 // MappingPosition returns the offset of a mapping's first unfinished record in a shard. c is nil if the
@@ -58,7 +59,7 @@ func MappingRuns(s *pb.Stream, m *pb.Mapping) bool {
 // offsets to new records.
 func MappingPosition(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) uint64 {
 	cursor := m.GetStarts()[sh.GetNumber()]
-	if c.GetCursor() != nil && c.GetShardCreatedMs() == sh.GetCreatedMs() {
+	if c.GetCursor() != nil && c.GetShardCreatedMs() == sh.GetCreatedMs() && c.GetGeneration() == m.GetGeneration() {
 		cursor = c.GetCursor()
 	}
 	return surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
@@ -93,7 +94,8 @@ func (d *draft) putMapping(c *pb.PutMapping) *pb.CommandResult {
 			return refuse(stream.AlreadyExists, "%s", other.GetId())
 		}
 	}
-	if res := mayGrow(s, mappingSize(m)-mappingSize(old)); res != nil {
+	m = keepStandbyState(old, m)
+	if res := cmp.Or(checkStandby(s, m), mayGrow(s, mappingSize(m)-mappingSize(old))); res != nil {
 		return res
 	}
 	s = d.editStream(s.GetId())
@@ -112,5 +114,5 @@ func mappingSize(m *pb.Mapping) int {
 	if m == nil {
 		return 0
 	}
-	return 96 + len(m.GetId()) + tagsSize(m.GetTags()) + proto.Size(m.GetSettings()) + 32*len(m.GetStarts())
+	return 96 + standbySize(m) + len(m.GetId()) + tagsSize(m.GetTags()) + proto.Size(m.GetSettings()) + 32*len(m.GetStarts())
 }

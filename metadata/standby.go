@@ -1,12 +1,14 @@
 package metadata
 
 import (
+	"math"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // A standby consumer is a mapping, a queue or a channel of a mirror that does nothing until the promotion. Until then, the
@@ -77,6 +79,71 @@ func createsStandby(c *pb.Command) bool {
 		c.GetCreateStream().GetNewQueue().GetQueue().GetStandby()
 }
 
+// standbyState is what a mapping, a queue and a channel have in common.
+type standbyState interface {
+	GetStandby() bool
+	GetActivatedMs() int64
+}
+
+// BeganAsStandby reports whether a mapping, a queue or a channel is a standby, or was one until a promotion.
+func BeganAsStandby(c standbyState) bool { return c.GetStandby() || c.GetActivatedMs() != 0 }
+
+// MappingStartsAtOldest reports whether a mapping has waited as a standby, and has not begun in a shard of that time. The
+// records that the shard no longer has are then no loss, because they were its counterpart's work. c may be nil.
+func MappingStartsAtOldest(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) bool {
+	return m.GetStandby() || c.GetCursor() == nil && m.GetActivatedMs() != 0 && sh.GetMirrored()
+}
+
+// ChannelStartsAtOldest is MappingStartsAtOldest for a channel.
+func ChannelStartsAtOldest(c *pb.Channel, shard uint32) bool {
+	_, unread := slices.BinarySearch(c.GetUnreadShards(), shard)
+	return unread || c.GetStandby()
+}
+
+// checkStandby refuses a new standby consumer of a stream that is no mirror, because nothing would ever start it.
+func checkStandby(s *pb.Stream, c standbyState) *pb.CommandResult {
+	if c.GetStandby() && s.GetMirror() == nil {
+		return refuse(stream.Invalid, "stream %s is not a mirror, so it can't have a standby consumer", s.GetName())
+	}
+	return nil
+}
+
+// keepStandbyState returns the next version of a mapping with the fields that only its mirror changes. The caller may have
+// read the mapping before its starts moved. old is nil for a new mapping.
+func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
+	if old == nil || !BeganAsStandby(old) && !BeganAsStandby(next) {
+		return next
+	}
+	next = proto.CloneOf(next)
+	next.Standby, next.Starts = old.GetStandby(), old.GetStarts()
+	next.Generation, next.ActivatedMs = old.GetGeneration(), old.GetActivatedMs()
+	return next
+}
+
+// unchangeable is a version from which no PutMapping succeeds.
+const unchangeable = math.MaxUint64 - 1
+
+// withoutStandbys returns a stream for a gateway that knows neither standbys nor generations. That gateway gets no channel
+// that began as a standby. It gets such a mapping as disabled, because it would take the assignment of an unknown mapping for
+// that of a deleted one. It can't store that form.
+func withoutStandbys(s *pb.Stream) *pb.Stream {
+	isHiddenChannel := func(ch *pb.Channel) bool { return BeganAsStandby(ch) }
+	isHiddenMapping := func(m *pb.Mapping) bool { return BeganAsStandby(m) }
+	if !slices.ContainsFunc(s.GetChannels(), isHiddenChannel) && !slices.ContainsFunc(s.GetMappings(), isHiddenMapping) {
+		return s
+	}
+	s = copyStream(s)
+	s.Channels = slices.DeleteFunc(slices.Clone(s.GetChannels()), isHiddenChannel)
+	s.Mappings = slices.Clone(s.GetMappings())
+	for i, m := range s.Mappings {
+		if isHiddenMapping(m) {
+			s.Mappings[i] = proto.CloneOf(m)
+			s.Mappings[i].Enabled, s.Mappings[i].Version = false, unchangeable
+		}
+	}
+	return s
+}
+
 // standbyEdits has a change for each kind of consumer. Each function gets a copy.
 type standbyEdits struct {
 	mapping func(*pb.Mapping)
@@ -119,6 +186,7 @@ func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.
 			}
 		}
 	}
+	sizeBefore := streamSize(s)
 	edited := d.editStream(s.GetId())
 	d.editStandbys(edited, standbyEdits{
 		mapping: func(m *pb.Mapping) {
@@ -140,15 +208,21 @@ func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.
 			}
 		},
 	})
-	return mayGrow(s, streamSize(edited)-streamSize(s))
+	return mayGrow(s, streamSize(edited)-sizeBefore)
 }
 
 // activateStandbys lets the standby consumers of a stream begin.
 func (d *draft) activateStandbys(id uint64) {
+	var listed []uint32
+	for _, sh := range d.Shards(id) {
+		if IsListed(sh) {
+			listed = append(listed, sh.GetNumber())
+		}
+	}
 	d.editStandbys(d.editStream(id), standbyEdits{
-		mapping: func(m *pb.Mapping) { m.Standby, m.Version = false, m.GetVersion()+1 },
-		queue:   func(_ string, q *pb.Queue) { q.Standby = false },
-		channel: func(ch *pb.Channel) { ch.Standby = false },
+		mapping: func(m *pb.Mapping) { m.Standby, m.ActivatedMs, m.Version = false, d.now, m.GetVersion()+1 },
+		queue:   func(_ string, q *pb.Queue) { q.Standby, q.ActivatedMs = false, d.now },
+		channel: func(ch *pb.Channel) { ch.Standby, ch.ActivatedMs, ch.UnreadShards = false, d.now, listed },
 	})
 }
 
@@ -164,7 +238,11 @@ func (d *draft) carryAsStandbys(old, mirror *pb.Stream) {
 	}
 	for _, channel := range old.GetChannels() {
 		ch := proto.CloneOf(channel)
-		ch.Standby, ch.Cursors, ch.Round = true, nil, nil
+		if ch.GetRound() != nil {
+			ch.Mark = nil // the dropped round may leave a later mark, which would look like that of a copy of the cluster
+		}
+		ch.Standby, ch.Cursors, ch.UnreadShards, ch.Round = true, nil, nil, nil
+		ch.Error = mended(ch.GetError())
 		ch.Generation++
 		ch.Rounds += roundsSkipped
 		mirror.Channels = append(mirror.Channels, ch)

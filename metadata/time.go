@@ -221,6 +221,7 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 		s.Channels[i] = c
 		limit(&c.TransitionAfterMs, to)
 		limit(&c.DeliveredMs, to)
+		limit(&c.ActivatedMs, to)
 		if c.Round != nil {
 			limit(&c.Round.ClaimedUntilMs, to)
 		}
@@ -232,6 +233,7 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	for i, m := range s.Mappings {
 		s.Mappings[i] = proto.CloneOf(m)
 		limit(&s.Mappings[i].TransitionAfterMs, to)
+		limit(&s.Mappings[i].ActivatedMs, to)
 	}
 	return changed
 }

@@ -98,7 +98,7 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 		}
 		return err
 	}
-	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true, WithSessionKeys: true, WithMirrors: true})
+	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true, WithSessionKeys: true, WithMirrors: true, WithStandbys: true})
 	if err != nil {
 		return false, reason(err)
 	}

@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -97,18 +96,21 @@ type Channel struct {
 	Settings          *ChannelSettings  `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
 	// By shard. A shard without a cursor has delivered nothing, and begins at offset 0. An expired
 	// shard has no cursor. Use metadata.ChannelStart.
-	Cursors       map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=cursors,proto3" json:"cursors,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Rounds        uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                                   // the number of the last finished round; a successor skips 2^32
-	Round         *ChannelRound             `protobuf:"bytes,11,opt,name=round,proto3" json:"round,omitempty"`                                      // the planned round, whose number is rounds + 1; absent: none
-	Totals        *ChannelTotals            `protobuf:"bytes,12,opt,name=totals,proto3" json:"totals,omitempty"`                                    // of all finished rounds
-	DeliveredMs   int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"`      // when the last round finished
-	LastObject    string                    `protobuf:"bytes,14,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`          // what the last round wrote, for people
-	Error         *ChannelError             `protobuf:"bytes,15,opt,name=error,proto3" json:"error,omitempty"`                                      // the last failure; absent if there never was one
-	Mark          *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                        // the last one that the channel has left; absent: unknown
-	ExpiredMs     int64                     `protobuf:"varint,17,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`            // when totals.expired last rose; level 12
-	DeadLetterMs  int64                     `protobuf:"varint,18,opt,name=dead_letter_ms,json=deadLetterMs,proto3" json:"dead_letter_ms,omitempty"` // when totals.dead_letters last rose; level 12
-	Standby       bool                      `protobuf:"varint,19,opt,name=standby,proto3" json:"standby,omitempty"`                                 // it does nothing until its stream, a mirror, is promoted. Feature level 13.
-	Generation    uint32                    `protobuf:"varint,20,opt,name=generation,proto3" json:"generation,omitempty"`                           // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	Cursors      map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=cursors,proto3" json:"cursors,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Rounds       uint64                    `protobuf:"varint,10,opt,name=rounds,proto3" json:"rounds,omitempty"`                                   // the number of the last finished round; a successor skips 2^32
+	Round        *ChannelRound             `protobuf:"bytes,11,opt,name=round,proto3" json:"round,omitempty"`                                      // the planned round, whose number is rounds + 1; absent: none
+	Totals       *ChannelTotals            `protobuf:"bytes,12,opt,name=totals,proto3" json:"totals,omitempty"`                                    // of all finished rounds
+	DeliveredMs  int64                     `protobuf:"varint,13,opt,name=delivered_ms,json=deliveredMs,proto3" json:"delivered_ms,omitempty"`      // when the last round finished
+	LastObject   string                    `protobuf:"bytes,14,opt,name=last_object,json=lastObject,proto3" json:"last_object,omitempty"`          // what the last round wrote, for people
+	Error        *ChannelError             `protobuf:"bytes,15,opt,name=error,proto3" json:"error,omitempty"`                                      // the last failure; absent if there never was one
+	Mark         *ChannelMark              `protobuf:"bytes,16,opt,name=mark,proto3" json:"mark,omitempty"`                                        // the last one that the channel has left; absent: unknown
+	ExpiredMs    int64                     `protobuf:"varint,17,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`            // when totals.expired last rose; level 12
+	DeadLetterMs int64                     `protobuf:"varint,18,opt,name=dead_letter_ms,json=deadLetterMs,proto3" json:"dead_letter_ms,omitempty"` // when totals.dead_letters last rose; level 12
+	Standby      bool                      `protobuf:"varint,19,opt,name=standby,proto3" json:"standby,omitempty"`                                 // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation   uint32                    `protobuf:"varint,20,opt,name=generation,proto3" json:"generation,omitempty"`                           // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	ActivatedMs  int64                     `protobuf:"varint,21,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"`      // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
+	// The shards of that moment from which it has delivered nothing since, sorted. Feature level 13.
+	UnreadShards  []uint32 `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +283,20 @@ func (x *Channel) GetGeneration() uint32 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *Channel) GetActivatedMs() int64 {
+	if x != nil {
+		return x.ActivatedMs
+	}
+	return 0
+}
+
+func (x *Channel) GetUnreadShards() []uint32 {
+	if x != nil {
+		return x.UnreadShards
+	}
+	return nil
 }
 
 // ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
@@ -1769,7 +1785,7 @@ var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xbe\a\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\x86\b\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1796,7 +1812,9 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\astandby\x18\x13 \x01(\bR\astandby\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x14 \x01(\rR\n" +
-	"generation\x1a7\n" +
+	"generation\x12!\n" +
+	"\factivated_ms\x18\x15 \x01(\x03R\vactivatedMs\x12#\n" +
+	"\runread_shards\x18\x16 \x03(\rR\funreadShards\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +

@@ -171,7 +171,9 @@ type WatchMetadataRequest struct {
 	WithSessionKeys bool `protobuf:"varint,3,opt,name=with_session_keys,json=withSessionKeys,proto3" json:"with_session_keys,omitempty"` // only gateways get them
 	// The receiver knows mirrored shards. Without this flag, a gateway gets them without an end, so that each
 	// read reaches a broker, which refuses it.
-	WithMirrors   bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
+	WithMirrors bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
+	// The receiver knows standby consumers. Without this flag, a gateway can't run those that are or were standbys.
+	WithStandbys  bool `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,6 +232,13 @@ func (x *WatchMetadataRequest) GetWithSessionKeys() bool {
 func (x *WatchMetadataRequest) GetWithMirrors() bool {
 	if x != nil {
 		return x.WithMirrors
+	}
+	return false
+}
+
+func (x *WatchMetadataRequest) GetWithStandbys() bool {
+	if x != nil {
+		return x.WithStandbys
 	}
 	return false
 }
@@ -2244,12 +2253,13 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xa5\x01\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xca\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
 	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12\x1b\n" +
 	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12*\n" +
 	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\x12!\n" +
-	"\fwith_mirrors\x18\x04 \x01(\bR\vwithMirrors\"\xa4\x03\n" +
+	"\fwith_mirrors\x18\x04 \x01(\bR\vwithMirrors\x12#\n" +
+	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\"\xa4\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +

@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -97,8 +96,9 @@ type Mapping struct {
 	Settings          *MappingSettings  `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Where the mapping begins, by shard. Other shards begin at offset 0. Use metadata.MappingPosition.
 	Starts        map[uint32]*ChannelCursor `protobuf:"bytes,9,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Standby       bool                      `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`       // it does nothing until its stream, a mirror, is promoted. Feature level 13.
-	Generation    uint32                    `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"` // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	Standby       bool                      `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`                            // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation    uint32                    `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"`                      // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	ActivatedMs   int64                     `protobuf:"varint,12,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"` // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +206,13 @@ func (x *Mapping) GetStandby() bool {
 func (x *Mapping) GetGeneration() uint32 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *Mapping) GetActivatedMs() int64 {
+	if x != nil {
+		return x.ActivatedMs
 	}
 	return 0
 }
@@ -778,7 +785,7 @@ var File_shardstream_v1_mapping_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\xdf\x04\n" +
+	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\x82\x05\n" +
 	"\aMapping\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x18\n" +
@@ -796,7 +803,8 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	" \x01(\bR\astandby\x12\x1e\n" +
 	"\n" +
 	"generation\x18\v \x01(\rR\n" +
-	"generation\x1a7\n" +
+	"generation\x12!\n" +
+	"\factivated_ms\x18\f \x01(\x03R\vactivatedMs\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aX\n" +

@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2021,9 +2020,10 @@ type Queue struct {
 	StreamId    uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                       // the stream whose records the queue delivers
 	Starts      map[uint32]*QueueStart `protobuf:"bytes,3,rep,name=starts,proto3" json:"starts,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by shard; the queue delivers all records of other shards
 	VisibilityS uint32                 `protobuf:"varint,4,opt,name=visibility_s,json=visibilityS,proto3" json:"visibility_s,omitempty"`
-	MaxReceives uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"` // 0: no record becomes a dead letter
-	Standby     bool                   `protobuf:"varint,9,opt,name=standby,proto3" json:"standby,omitempty"`                            // it does nothing until its stream, a mirror, is promoted. Feature level 13.
-	Generation  uint32                 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`                     // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	MaxReceives uint32                 `protobuf:"varint,5,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`  // 0: no record becomes a dead letter
+	Standby     bool                   `protobuf:"varint,9,opt,name=standby,proto3" json:"standby,omitempty"`                             // it does nothing until its stream, a mirror, is promoted. Feature level 13.
+	Generation  uint32                 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`                      // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
+	ActivatedMs int64                  `protobuf:"varint,11,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"` // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
 	// Only DescribeQueue uses the other fields.
 	Position      string `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`                        // the type of the starting position, as the API names it
 	PositionMs    int64  `protobuf:"varint,7,opt,name=position_ms,json=positionMs,proto3" json:"position_ms,omitempty"` // of AT_TIMESTAMP, Unix ms
@@ -2107,6 +2107,13 @@ func (x *Queue) GetStandby() bool {
 func (x *Queue) GetGeneration() uint32 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *Queue) GetActivatedMs() int64 {
+	if x != nil {
+		return x.ActivatedMs
 	}
 	return 0
 }
@@ -3234,7 +3241,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +
 	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\x12.\n" +
-	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xa6\x03\n" +
+	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xc9\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
@@ -3245,7 +3252,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\n" +
 	" \x01(\rR\n" +
-	"generation\x12\x1a\n" +
+	"generation\x12!\n" +
+	"\factivated_ms\x18\v \x01(\x03R\vactivatedMs\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\x12\x1f\n" +
 	"\vposition_ms\x18\a \x01(\x03R\n" +
 	"positionMs\x12\x1d\n" +

@@ -337,6 +337,7 @@ type Delivery struct {
 	// How many of the shard's recoveries the queue leader knows. A gateway that knows fewer could
 	// mistake a lost record for the new record at the same offset.
 	Recoveries    uint32 `protobuf:"varint,4,opt,name=recoveries,proto3" json:"recoveries,omitempty"`
+	Generation    uint32 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"` // of the queue, so it tells which stream has the record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,6 +396,13 @@ func (x *Delivery) GetFirstReceivedMs() int64 {
 func (x *Delivery) GetRecoveries() uint32 {
 	if x != nil {
 		return x.Recoveries
+	}
+	return 0
+}
+
+func (x *Delivery) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -779,6 +787,7 @@ type Backlog struct {
 	HeldBack      bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
 	Losses        *QueueLosses           `protobuf:"bytes,4,opt,name=losses,proto3" json:"losses,omitempty"`
 	Activity      *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"` // absent if the queue leader runs 1.0.0 or older
+	Standby       bool                   `protobuf:"varint,6,opt,name=standby,proto3" json:"standby,omitempty"`  // the queue delivers nothing until the promotion; the figures show where it would begin
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -846,6 +855,13 @@ func (x *Backlog) GetActivity() *QueueActivity {
 		return x.Activity
 	}
 	return nil
+}
+
+func (x *Backlog) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
 }
 
 // QueueLosses counts the records that expired or were lost without an acknowledgement.
@@ -1300,7 +1316,8 @@ type LedgerEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // the queue's time
 	Runs          []*LedgerRun           `protobuf:"bytes,2,rep,name=runs,proto3" json:"runs,omitempty"`
-	Losses        *QueueLosses           `protobuf:"bytes,3,opt,name=losses,proto3" json:"losses,omitempty"` // replaces the previous value, if present; 1.0.0 ignores it
+	Losses        *QueueLosses           `protobuf:"bytes,3,opt,name=losses,proto3" json:"losses,omitempty"`          // replaces the previous value, if present; 1.0.0 ignores it
+	Generation    uint32                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // of the queue; an entry of another generation does not count. Feature level 13.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1354,6 +1371,13 @@ func (x *LedgerEntry) GetLosses() *QueueLosses {
 		return x.Losses
 	}
 	return nil
+}
+
+func (x *LedgerEntry) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // LedgerRun replaces the state of a range of a shard's records.
@@ -1509,14 +1533,17 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x128\n" +
 	"\n" +
 	"deliveries\x18\x03 \x03(\v2\x18.shardstream.v1.DeliveryR\n" +
-	"deliveries\"\x9f\x01\n" +
+	"deliveries\"\xbf\x01\n" +
 	"\bDelivery\x121\n" +
 	"\areceipt\x18\x01 \x01(\v2\x17.shardstream.v1.ReceiptR\areceipt\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12*\n" +
 	"\x11first_received_ms\x18\x03 \x01(\x03R\x0ffirstReceivedMs\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x04 \x01(\rR\n" +
-	"recoveries\"M\n" +
+	"recoveries\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\rR\n" +
+	"generation\"M\n" +
 	"\aReceipt\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +
@@ -1553,13 +1580,14 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
 	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\x123\n" +
-	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x82\x02\n" +
+	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x9c\x02\n" +
 	"\aBacklog\x124\n" +
 	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
 	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
 	"\theld_back\x18\x03 \x01(\bR\bheldBack\x123\n" +
 	"\x06losses\x18\x04 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\x129\n" +
-	"\bactivity\x18\x05 \x01(\v2\x1d.shardstream.v1.QueueActivityR\bactivity\"F\n" +
+	"\bactivity\x18\x05 \x01(\v2\x1d.shardstream.v1.QueueActivityR\bactivity\x12\x18\n" +
+	"\astandby\x18\x06 \x01(\bR\astandby\"F\n" +
 	"\vQueueLosses\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\x04R\aexpired\x12\x1d\n" +
 	"\n" +
@@ -1598,11 +1626,14 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1b\n" +
 	"\tlog_start\x18\x03 \x01(\x04R\blogStart\x12%\n" +
-	"\x0ehigh_watermark\x18\x04 \x01(\x04R\rhighWatermark\"\x8a\x01\n" +
+	"\x0ehigh_watermark\x18\x04 \x01(\x04R\rhighWatermark\"\xaa\x01\n" +
 	"\vLedgerEntry\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12-\n" +
 	"\x04runs\x18\x02 \x03(\v2\x19.shardstream.v1.LedgerRunR\x04runs\x123\n" +
-	"\x06losses\x18\x03 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\"\xe4\x02\n" +
+	"\x06losses\x18\x03 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\rR\n" +
+	"generation\"\xe4\x02\n" +
 	"\tLedgerRun\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +

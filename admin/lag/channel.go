@@ -21,6 +21,8 @@ type Channel struct {
 	// Unattended means that work has been due for a minute, and no gateway has taken it.
 	Unattended bool      `json:"unattended"`
 	Troubles   []Trouble `json:"troubles,omitempty"`
+	// Standby means that the channel waits for its mirror's promotion. Lag is then what it would begin with.
+	Standby bool `json:"standby,omitempty"`
 
 	Records     uint64 `json:"records"`
 	BytesIn     uint64 `json:"bytesIn"`
@@ -84,7 +86,7 @@ func (r channelReader) progress(nowMs int64) *Channel {
 	n := &Channel{
 		Shards: []ChannelShard{}, Records: t.GetRecords(), BytesIn: t.GetBytesIn(), BytesOut: t.GetBytesOut(),
 		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
-		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(),
+		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
 	}
 	// A running round may have read records that have expired since. It counts the others itself.
 	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0
@@ -92,7 +94,7 @@ func (r channelReader) progress(nowMs int64) *Channel {
 		cursor := p.query.Offsets[r.readers[i]]
 		row := ChannelShard{Number: p.shard.Number, Next: max(cursor, p.answer.Start), End: p.answer.HighWatermark, Problem: p.answer.Problem}
 		if row.Problem == "" {
-			if !running {
+			if !running && !metadata.ChannelStartsAtOldest(ch, row.Number) {
 				n.Expired += row.Next - cursor
 			}
 			lag := p.lag(p.answer.Readers[r.readers[i]], 0)
@@ -108,10 +110,10 @@ func (r channelReader) progress(nowMs int64) *Channel {
 	slices.SortFunc(n.Shards, func(a, b ChannelShard) int {
 		return cmp.Or(cmp.Compare(b.Problem, a.Problem), cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Number, b.Number))
 	})
-	lastSign := max(ch.CreatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
+	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
 	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
-		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.Delivers(ch) && (overdue || ch.Round != nil))
+		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.Delivers(ch) && !ch.Standby && (overdue || ch.Round != nil))
 	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), nowMs)
 	return n
 }

@@ -53,7 +53,7 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, nowMs int64) []Trouble {
 	case p.Failures >= failuresToReport:
 		n.trouble(Failing, "mend the cause before the records expire; see "+status,
 			"has failed to deliver %d times in a row", p.Failures)
-	case len(p.Shards) > 0 && p.Shards[0].Problem != "":
+	case len(p.Shards) > 0 && p.Shards[0].Problem != "" && !ch.Standby:
 		n.trouble(Stalled, "see "+status, "can't read some shards")
 	}
 	if missed || isRecent(ch.ExpiredMs, nowMs) {

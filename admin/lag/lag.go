@@ -67,6 +67,8 @@ type Consumer struct {
 	Workers       int     `json:"workers"`       // owners of active leases, or of a mapping's assignment
 	Shards        []Shard `json:"shards,omitempty"`
 	DeadLetters   uint64  `json:"deadLetters,omitempty"` // of a queue; Lag excludes them
+	// Standby means that a mapping or a queue waits for its mirror's promotion. Lag is then what it would begin with.
+	Standby bool `json:"standby,omitempty"`
 
 	Mapping  *MappingState `json:"mapping,omitempty"`
 	Troubles []Trouble     `json:"troubles,omitempty"`
@@ -154,6 +156,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		for _, m := range s.Mappings {
 			if f.matches(m.Id, name) && !c.NoTables && !metadata.IsDeleted(s.Stream) {
 				if n, fits := add(m.Id, Mapping, s); fits {
+					n.Standby = m.Standby
 					mappings = append(mappings, &mapping{Consumer: n, stream: s, stored: m})
 				}
 			}
@@ -161,6 +164,7 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 		for _, id := range s.Ledgers {
 			if ledger := c.Meta.Stream(id); ledger != nil && f.matches(ledger.Queue.GetName(), name) {
 				if n, fits := add(ledger.Queue.GetName(), Queue, s); fits {
+					n.Standby = ledger.Queue.GetStandby()
 					node := metadata.LeaderNode(ledger.Shard(0))
 					queues[node] = append(queues[node], queue{n, id})
 				}

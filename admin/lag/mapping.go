@@ -148,7 +148,7 @@ func locateMappings(ctx context.Context, store ownstore.Store, list []*mapping, 
 			continue
 		}
 		n.nowMs = nowMs
-		n.locate(all[n.Name], assigned[n.Name])
+		n.locate(all[n.Name].OfGeneration(n.stored.Generation), assigned[n.Name])
 		located = append(located, n.Consumer)
 	}
 	return located
@@ -165,7 +165,7 @@ func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assign
 		p.saved = saved
 	}
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
-		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs))
+		changed := time.UnixMilli(max(n.stored.ModifiedMs, n.stored.TransitionAfterMs, n.stored.ActivatedMs))
 		p.FailingShards, p.Unattended = sum.FailingShards, assignment.Owner == "" && time.Since(changed) > assignmentTime
 		if n.refusal = assignment.Refusal; n.refusal != "" { // a gateway is there, and another one would not help
 			p.Unattended = false
@@ -205,15 +205,19 @@ func offsetText(offset uint64) string { return "offset " + strconv.FormatUint(of
 
 // move is the change of a mapping's checkpoint in one shard.
 type move struct {
-	mapping   string
-	epoch     string // of the free assignment, at the time of the plan
-	cursor    *pb.ChannelCursor
-	createdMs int64  // of the shard
-	start     uint64 // of the shard's records that have not expired
-	nowMs     int64
+	mapping    string
+	epoch      string // of the free assignment, at the time of the plan
+	cursor     *pb.ChannelCursor
+	createdMs  int64  // of the shard
+	start      uint64 // of the shard's records that have not expired
+	nowMs      int64
+	generation uint32 // of the mapping
 }
 
 func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to Target) ([]Step, error) {
+	if m.Standby {
+		return nil, Refusal{InUse: true, error: errors.New("the mapping is a standby, so its mirror sets its position: rewind it after the promotion")}
+	}
 	if m.Enabled {
 		return nil, Refusal{InUse: true, error: fmt.Errorf("the mapping is enabled: first run 'shardstream mapping pause %s'", m.Id)}
 	}
@@ -241,7 +245,7 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
 			move: &move{
 				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
-				start, oldest[shard].nowMs,
+				start, oldest[shard].nowMs, m.Generation,
 			},
 		})
 	}
@@ -255,6 +259,9 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	source, m := c.Meta.Mapping(id)
 	if m == nil || m.Enabled {
 		return errors.New("the mapping was resumed or deleted after the plan; nothing was changed")
+	}
+	if m.Generation != steps[0].move.generation {
+		return errors.New("a mirror has replaced the mapping's stream after the plan; nothing was changed")
 	}
 	epoch, err := c.Assignments().Take(ctx, id, steps[0].move.epoch, "")
 	if errors.Is(err, ownstore.ErrNoTable) { // a recovery has lost it; an operator's certificate can't create tables
@@ -271,11 +278,11 @@ func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	}
 	var moved []*pb.MappingCheckpoint
 	for _, s := range steps {
-		c := cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard})
+		c := checkpoints.OfGeneration(cmp.Or(all[id][s.Shard], &pb.MappingCheckpoint{Shard: s.Shard}), m.Generation)
 		from, to := metadata.MappingPosition(m, c, source.Shard(s.Shard)), s.move.cursor.Offset
 		c.Totals = cmp.Or(c.Totals, &pb.MappingTotals{})
 		c.Totals.Skipped += to - min(to, max(from, s.move.start))
-		if from < s.move.start { // the rewind must not hide this loss
+		if from < s.move.start && !metadata.MappingStartsAtOldest(m, c, source.Shard(s.Shard)) { // the rewind must not hide this loss
 			c.Totals.Expired, c.ExpiredMs = c.Totals.Expired+s.move.start-from, s.move.nowMs
 		}
 		if c.Version, c.Cursor, c.ShardCreatedMs = c.Version+1, s.move.cursor, s.move.createdMs; c.Error != nil {

@@ -10,6 +10,7 @@ import (
 	"shardstream/internal/ownstore/checkpoints"
 	words "shardstream/internal/text"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // This file accounts for a mapping's records, and finds its troubles. It needs no report from a gateway, because a gateway
@@ -38,6 +39,9 @@ func (n *mapping) account() {
 	if p == nil {
 		return
 	}
+	if n.stored.Standby {
+		return
+	}
 	missed := n.missed()
 	p.Expired += missed
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
@@ -49,11 +53,16 @@ func (n *mapping) account() {
 
 // missed returns the number of records that are gone, and that no checkpoint has passed yet.
 func (n *mapping) missed() (records uint64) {
+	counts := func(shard *pb.Shard) bool {
+		return !metadata.MappingStartsAtOldest(n.stored, n.saved[shard.Number], shard)
+	}
 	for _, row := range n.Shards {
-		records += row.missed
+		if counts(n.stream.Shard(row.Number)) {
+			records += row.missed
+		}
 	}
 	for _, shard := range n.stream.Shards {
-		if !metadata.IsListed(shard) {
+		if !metadata.IsListed(shard) && counts(shard) {
 			records += shard.FinalOffset - min(shard.FinalOffset, metadata.MappingPosition(n.stored, n.saved[shard.Number], shard))
 		}
 	}
@@ -122,7 +131,7 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 	windowsMs := int64(n.stored.Settings.GetBatchingWindowS()+n.stored.Settings.GetTumblingWindowS()) * 1000
 	finishedMs := make(map[uint32]int64) // the present, until a shard and its ancestors are finished
 	for _, row := range n.Shards {       // parents come before their children
-		sinceMs := max(n.stored.ModifiedMs, n.saved[row.Number].GetWrittenMs())
+		sinceMs := max(n.stored.ModifiedMs, n.stored.ActivatedMs, n.saved[row.Number].GetWrittenMs())
 		for _, parent := range n.stream.Shard(row.Number).Parents {
 			sinceMs = max(sinceMs, finishedMs[parent])
 		}
@@ -158,7 +167,7 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
 	}
 	// After a change, a filter that few records pass gets some time.
 	never := p.Filtered > 0 && p.Handled+p.Discarded == 0 && p.HandledMs == 0
-	changedMs := n.stored.ModifiedMs
+	changedMs := max(n.stored.ModifiedMs, n.stored.ActivatedMs)
 	lately := max(p.HandledMs, p.DiscardedMs) < changedMs && p.FilteredMs > changedMs+stallTime.Milliseconds()
 	if len(n.stored.Settings.GetFilters()) > 0 && p.FailingShards == 0 && (never || lately) {
 		what := "since its last change"

@@ -108,6 +108,9 @@ func (e *Exporter) measure(ctx context.Context) {
 			continue // a table can name one stream in two ways, and equal labels would fail the scrape
 		}
 		m.totals = append(m.totals, n.message())
+		if n.Standby {
+			continue // its backlog is no lag
+		}
 		labels := []string{n.Name, n.Stream, string(n.Kind)}
 		add(descUnknown, float64(n.UnknownShards), labels...)
 		for _, t := range n.Troubles {

@@ -13,6 +13,9 @@ const queuePatience = 5 * time.Minute
 
 // QueueTroubles returns the losses and the standstill that a queue's backlog shows. b may be nil.
 func QueueTroubles(name string, b *pb.Backlog) []Trouble {
+	if b.GetStandby() {
+		return nil
+	}
 	var n Consumer
 	t, a := b.GetTotal(), b.GetActivity()
 	longAgo := func(ms int64) bool {

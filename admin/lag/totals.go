@@ -51,13 +51,20 @@ func FromTotals(totals *pb.LagTotals) []*Consumer {
 	return list
 }
 
-// NameFunctions adds to the result of FromTotals what the metadata has of each mapping.
+// NameFunctions adds to the result of FromTotals what the metadata has of each mapping and queue.
 func NameFunctions(m *metadata.View, list []*Consumer) {
 	for _, n := range list {
-		if s := m.StreamByName(n.Stream); n.Kind == Mapping && s != nil {
+		switch s := m.StreamByName(n.Stream); {
+		case s == nil:
+		case n.Kind == Mapping:
 			if stored := metadata.MappingByID(s.Stream, n.Name); stored != nil {
-				n.Mapping = stateOf(stored)
+				n.Mapping, n.Standby = stateOf(stored), stored.Standby
 			}
+		case n.Kind == Queue:
+			n.Standby = slices.ContainsFunc(s.Ledgers, func(id uint64) bool {
+				ledger := m.Stream(id)
+				return ledger != nil && ledger.Queue.GetName() == n.Name && ledger.Queue.GetStandby()
+			})
 		}
 	}
 }

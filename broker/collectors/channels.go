@@ -75,6 +75,9 @@ func (cc Channels) Collect(out chan<- prometheus.Metric) {
 			send(descChannelDeadLetters, counter, c.Totals.GetDeadLetters())
 			send(descChannelExpired, counter, c.Totals.GetExpired())
 			send(descChannelRetention, gauge, uint64(s.RetentionHours)*3600)
+			if c.Standby {
+				continue // its backlog is no lag
+			}
 			if pending, oldestMs, known := cc.lag(ctx, c, state.Shards(s.Id)); known {
 				send(descChannelPending, gauge, pending)
 				send(descChannelOldest, gauge, uint64(oldestMs/1000))

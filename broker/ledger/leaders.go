@@ -112,12 +112,13 @@ func (s *Leaders[L]) lead(ctx context.Context, id uint64) {
 func (s *Leaders[L]) leadEpoch(ctx context.Context, id uint64) error {
 	changed := make(chan struct{}, 1)
 	defer s.Host.Notify(id, changed)()
-	if q := s.Control.Meta.State().Stream(id).GetQueue(); q != nil {
+	q := s.Control.Meta.State().Stream(id).GetQueue()
+	if q != nil {
 		defer s.Host.Notify(q.StreamId, changed)()
 	}
 	state := s.Control.Meta.State()
 	log, err := s.Host.Leader(stream.ShardID{Stream: stream.StreamID(id)})
-	if err != nil || state.Stream(id) == nil {
+	if err != nil || state.Stream(id) == nil || state.Stream(id).GetQueue().GetStreamId() != q.GetStreamId() {
 		return ErrNotLeader
 	}
 	epoch, woken := state.Shard(id, 0).GetEpoch(), make(chan struct{}, 1)

@@ -82,6 +82,9 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 		if settings == nil || source == nil {
 			return // a new queue may already have the same labels
 		}
+		if settings.Standby {
+			return // its backlog is no lag
+		}
 		if b, err := s.measure(ctx, q); err == nil {
 			q.export(out, state.Cluster(), source, settings.Name, b)
 		}

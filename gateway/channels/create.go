@@ -40,7 +40,7 @@ func createChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.Create
 	if failure != nil {
 		return nil, failure
 	}
-	kind, at, failure := startOf(in.Tags)
+	kind, at, failure := startOf(in.Tags, made.Standby)
 	if failure != nil {
 		return nil, failure
 	}
@@ -67,6 +67,7 @@ func createChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.Create
 	if failure != nil {
 		return nil, failure
 	}
+	c.WarnOfDoubleProcessing(v, metadata.KindChannel, made.Name)
 	if c.Config.DeliverJobs > 0 { // otherwise there may be no gateway that ends the state
 		c.AwaitView(func(m *metadata.View) bool {
 			return metadata.ChannelByID(source(m, ch), made.Id).GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_CREATING
@@ -74,7 +75,8 @@ func createChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.Create
 	}
 	// A broker in this process may have kept the command's messages.
 	ch.Channel = &pb.Channel{Id: made.Id, Name: made.Name, Status: pb.ChannelStatus_CHANNEL_STATUS_CREATING, CreatedMs: createdMs, Settings: made.Settings}
-	return &kinesis.CreateChannelOutput{ChannelDescription: describe(c, ch)}, nil
+	out := &kinesis.CreateChannelOutput{ChannelDescription: describe(c, ch)}
+	return operation.WithStandbyField(c, out, "ShardstreamStandby", true), nil
 }
 
 // newChannel returns the channel that the input asks for, with a new id and all defaults.
@@ -87,7 +89,7 @@ func newChannel(c *operation.Call, in *kinesis.CreateChannelInput) (*pb.Channel,
 		RoleArn: *in.ServiceExecutionRoleARN, Format: *record.RecordFormatType,
 		KmsKeyId: operation.Deref(operation.Deref(in.EncryptionConfiguration).KeyId),
 	}
-	ch := &pb.Channel{Id: newID(), Name: *in.ChannelName, Tags: in.Tags, Settings: s}
+	ch := &pb.Channel{Id: newID(), Name: *in.ChannelName, Tags: in.Tags, Settings: s, Standby: c.WantsStandby()}
 	var failure *kinesis.Error
 	switch objects, table := in.S3DestinationConfiguration, in.S3TablesDestinationConfiguration; {
 	case (objects == nil) == (table == nil):
@@ -186,6 +188,9 @@ func freshness(c *operation.Call, seconds *int32) (uint32, *kinesis.Error) {
 // checkSource makes the checks that need the channel's stream.
 func checkSource(c *operation.Call, ch operation.Channel) *kinesis.Error {
 	v, account := ch.Source, ch.Metadata.Cluster.AccountId
+	if obstacle := c.StandbyObstacle(ch.Metadata, v); obstacle != "" {
+		return kinesis.Validation(obstacle)
+	}
 	if err := keys.Check(v.Name, ch.Channel); err != nil {
 		return kinesis.Validation(err.Error())
 	}
@@ -243,13 +248,13 @@ func resolveDestination(c *operation.Call, set *deliveryroles.Set, ch *pb.Channe
 }
 
 // startOf returns the starting position that a channel's tags ask for. kind is a ShardIteratorType.
-func startOf(tags map[string]string) (kind string, _ kinesis.Timestamp, _ *kinesis.Error) {
+func startOf(tags map[string]string, standby bool) (kind string, _ kinesis.Timestamp, _ *kinesis.Error) {
 	from, tagged := tags[delivery.FromTag]
 	switch {
+	case !tagged && standby || from == "trim-horizon":
+		return kinesis.ShardIteratorTypeTrimHorizon, 0, nil
 	case !tagged || from == "latest":
 		return kinesis.ShardIteratorTypeLatest, 0, nil
-	case from == "trim-horizon":
-		return kinesis.ShardIteratorTypeTrimHorizon, 0, nil
 	}
 	at, err := time.Parse(time.RFC3339, from)
 	if err != nil || at.Unix() < 0 {

@@ -61,7 +61,7 @@ func create(c call) (any, *kinesis.Error) {
 	if _, consumer, _ := address.ParseConsumer(in.EventSourceArn); v == nil || metadata.IsDeleted(v.Stream) || consumer != nil && v.Consumer(consumer) == nil {
 		return nil, invalid("Stream not found: %s", in.EventSourceArn)
 	}
-	if failure := cmp.Or(checkRoom(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {
+	if failure := cmp.Or(c.checkStandby(m, v), checkRoom(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {
 		return nil, failure
 	}
 	// Only a new mapping unpacks, because the handlers of 1.0.0's mappings expect aggregates.
@@ -70,6 +70,7 @@ func create(c call) (any, *kinesis.Error) {
 		c.Log.Warn("a new event source mapping will not unpack aggregates; for that, create it when the update is finished", "stream", v.Name)
 	}
 	made := found{m, v, &pb.Mapping{Id: uuid.NewString(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
+	made.Standby = c.WantsStandby()
 	if failure := c.checkFilters(made); failure != nil {
 		return nil, failure
 	}
@@ -88,6 +89,9 @@ func create(c call) (any, *kinesis.Error) {
 	answer, failure := c.transit(made, pb.MappingTransition_MAPPING_TRANSITION_CREATING)
 	if reserved != "" && failure != nil && failure.Status < http.StatusInternalServerError {
 		_ = assignments.Store(store).Drop(c.Context(), made.Id, reserved) // otherwise a sweep does
+	}
+	if failure == nil {
+		c.WarnOfDoubleProcessing(v, metadata.KindMapping, made.Id)
 	}
 	return answer, failure
 }
@@ -150,6 +154,13 @@ func (c call) checkTargets(m *metadata.View, source string, s *pb.MappingSetting
 		if v, _ := addr.Find(m); v == nil {
 			return invalid("Shardstream puts the failure records for %s into the stream %s. Create that stream first.", s.OnFailure, failures)
 		}
+	}
+	return nil
+}
+
+func (c call) checkStandby(m *metadata.View, v *metadata.Stream) *kinesis.Error {
+	if obstacle := c.StandbyObstacle(m, v); obstacle != "" {
+		return invalid("%s", obstacle)
 	}
 	return nil
 }

@@ -50,6 +50,7 @@ type description struct {
 	LastProcessingResult                                     string `json:",omitempty"`
 	StartingPosition                                         string
 	StartingPositionTimestamp                                *float64 `json:",omitempty"`
+	ShardstreamStandby                                       bool     `json:",omitempty"`
 	changes
 
 	of found
@@ -73,7 +74,7 @@ func (f found) describe(t pb.MappingTransition) *description {
 		UUID: f.Id, EventSourceMappingArn: address.MappingARN(s.Region, account, f.Id),
 		EventSourceArn: pump.SourceARN(f.source, s, account), FunctionArn: pump.FunctionARN(s, account),
 		State: cmp.Or(transitionNames[t], state), StateTransitionReason: "User action", LastModified: float64(f.ModifiedMs) / 1000,
-		StartingPosition: s.StartingPosition, changes: changesOf(s), of: f,
+		StartingPosition: s.StartingPosition, ShardstreamStandby: f.Standby, changes: changesOf(s), of: f,
 	}
 	if s.StartingPosition == kinesis.ShardIteratorTypeAtTimestamp {
 		d.StartingPositionTimestamp = new(float64(s.StartingMs) / 1000)

@@ -30,7 +30,7 @@ const (
 )
 
 func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.CreateQueueOutput, *kinesis.Error) {
-	queue, failure := newQueue(in)
+	queue, failure := newQueue(in, c.WantsStandby())
 	if failure != nil {
 		return nil, failure
 	}
@@ -40,6 +40,9 @@ func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.Crea
 	m, v, failure := c.Locate(nil, in.StreamConfigurationList[0].StreamARN)
 	if failure != nil {
 		return nil, failure
+	}
+	if obstacle := c.StandbyObstacle(m, v); obstacle != "" {
+		return nil, kinesis.Validation(obstacle)
 	}
 	account := m.Cluster.AccountId
 	if failure := resources.CheckTags(in.Tags, v.Name, account); failure != nil {
@@ -66,13 +69,15 @@ func createQueue(c *operation.Call, in *kinesis.CreateQueueInput) (*kinesis.Crea
 	if failure != nil {
 		return nil, failure
 	}
+	c.WarnOfDoubleProcessing(v, metadata.KindQueue, queue.Name)
 	c.AwaitTransition(r.StreamId)
 	ledger := &pb.Stream{Queue: queue, CreatedMs: int64(r.Current), Status: pb.StreamStatus_STREAM_STATUS_CREATING}
-	return &kinesis.CreateQueueOutput{QueueDescription: describe(c, a, v, ledger)}, nil
+	out := &kinesis.CreateQueueOutput{QueueDescription: describe(c, a, v, ledger)}
+	return operation.WithStandbyField(c, out, "ShardstreamStandby", true), nil
 }
 
 // newQueue returns the name, settings and position that the input asks for.
-func newQueue(in *kinesis.CreateQueueInput) (*pb.Queue, *kinesis.Error) {
+func newQueue(in *kinesis.CreateQueueInput, standby bool) (*pb.Queue, *kinesis.Error) {
 	if len(in.StreamConfigurationList) != 1 {
 		return nil, kinesis.Validation("StreamConfigurationList must have exactly one entry.")
 	}
@@ -81,9 +86,13 @@ func newQueue(in *kinesis.CreateQueueInput) (*pb.Queue, *kinesis.Error) {
 		return nil, failure
 	}
 	p := operation.Deref(in.StreamConfigurationList[0].StartingPosition)
+	position := kinesis.QueueStartingPositionTypeLatest
+	if standby {
+		position = kinesis.QueueStartingPositionTypeTrimHorizon
+	}
 	q := &pb.Queue{
-		Name: *in.QueueName, VisibilityS: defaultVisibilityS, MaxReceives: defaultMaxReceives,
-		Position: cmp.Or(operation.Deref(p.Type), kinesis.QueueStartingPositionTypeLatest), PositionMs: int64(operation.Deref(p.Timestamp)),
+		Name: *in.QueueName, Standby: standby, VisibilityS: defaultVisibilityS, MaxReceives: defaultMaxReceives,
+		Position: cmp.Or(operation.Deref(p.Type), position), PositionMs: int64(operation.Deref(p.Timestamp)),
 	}
 	if (q.Position == kinesis.QueueStartingPositionTypeAtTimestamp) != (p.Timestamp != nil) {
 		return nil, kinesis.Validation("Timestamp is required with AT_TIMESTAMP, and not allowed with other types of StartingPosition.")

@@ -59,10 +59,11 @@ func (r *reader) find(d *pb.Delivery) (_ record, goneTo stream.Offset, _ error) 
 	return found, goneTo, err
 }
 
-// shard returns a delivery's shard, or nil if the shard has expired. The queue leader may know a new
-// shard or a recovery before the metacache does.
+// shard returns a delivery's shard, or nil if the shard is gone. The queue leader may know a new
+// shard, a recovery or a new generation before the metacache does.
 func (r *reader) shard(d *pb.Delivery) (*pb.Shard, error) {
-	if s := r.queue.Source.Shard(d.Receipt.Shard); s != nil && len(s.Recoveries) >= int(d.Recoveries) {
+	s := r.queue.Source.Shard(d.Receipt.Shard)
+	if s != nil && len(s.Recoveries) >= int(d.Recoveries) && r.queue.Ledger.Queue.Generation == d.Generation {
 		return s, nil
 	}
 	if _, err := r.Metacache.Linearizable(r.Context()); err != nil {
@@ -73,6 +74,9 @@ func (r *reader) shard(d *pb.Delivery) (*pb.Shard, error) {
 		return nil, err
 	}
 	r.queue = q
+	if q.Ledger.Queue.Generation != d.Generation { // a mirror has replaced the record's stream
+		return nil, nil
+	}
 	return q.Source.Shard(d.Receipt.Shard), nil
 }
 

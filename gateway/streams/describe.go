@@ -60,7 +60,7 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 	if failure != nil {
 		return nil, failure
 	}
-	return &kinesis.DescribeStreamSummaryOutput{StreamDescriptionSummary: &kinesis.StreamDescriptionSummary{
+	out := &kinesis.DescribeStreamSummaryOutput{StreamDescriptionSummary: &kinesis.StreamDescriptionSummary{
 		StreamName: v.Name, StreamARN: v.ARN(c.Region(), m.Cluster.AccountId), StreamStatus: operation.StatusName(v.Status),
 		StreamModeDetails: operation.ModeDetails(v.Mode), RetentionPeriodHours: int32(v.RetentionHours),
 		StreamCreationTimestamp: kinesis.Timestamp(v.CreatedMs), EnhancedMonitoring: monitoring(v),
@@ -68,7 +68,8 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 		ConsumerCount: new(int32(len(v.Consumers))), QueueCount: new(int32(len(v.Ledgers))), ChannelCount: new(int32(len(v.Channels))),
 		MaxRecordSizeInKiB: new(int32(v.MaxRecordKib)),
 		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()), RecordDistributionStrategy: distribution(v),
-	}}, nil
+	}}
+	return operation.WithStandbyField(c, out, "ShardstreamMirror", v.Mirror != nil), nil
 }
 
 // monitoring returns the EnhancedMonitoring list, which always has one element

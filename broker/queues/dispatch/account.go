@@ -3,6 +3,7 @@ package dispatch
 import (
 	"time"
 
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -28,9 +29,9 @@ func (l *Leader) countLost(h *shard, from, to uint64) {
 }
 
 // countTrimmed counts the unfinished records before a shard's start. A queue from the trim horizon has no stored
-// start, so the first mark sets it.
+// start, so the first mark sets it. The same goes for a former standby, whose counterpart had the older records.
 func (l *Leader) countTrimmed(h *shard, start uint64) {
-	if h.tracked || l.cfg.Queue.Position != "TRIM_HORIZON" {
+	if h.tracked || l.cfg.Queue.Position != "TRIM_HORIZON" && !metadata.BeganAsStandby(l.cfg.Queue) {
 		l.countLost(h, 0, start)
 	}
 }
@@ -65,7 +66,7 @@ func (h *shard) returnsAt(nowMs int64) bool {
 
 // Account returns the queue's losses, which are immutable, and the activity of its workers.
 func (l *Leader) Account(nowMs int64) (*pb.QueueLosses, *pb.QueueActivity) {
-	a := &pb.QueueActivity{NowMs: nowMs, CalledMs: l.calledMs, FailingMs: l.failingMs}
+	a := &pb.QueueActivity{NowMs: nowMs, CalledMs: max(l.calledMs, l.cfg.Queue.ActivatedMs), FailingMs: l.failingMs}
 	for _, h := range l.shards {
 		if h.returnsAt(nowMs) && h.returnedMs-h.firstReturnedMs >= blockedAfter.Milliseconds() {
 			a.BlockedShards++

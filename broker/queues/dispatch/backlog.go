@@ -11,9 +11,10 @@ import (
 // Snapshot is a queue's state at one moment, including uncommitted changes. It stays valid while the
 // Leader continues, so that counting a million runs delays no call.
 type Snapshot struct {
-	now    int64
-	full   bool
-	shards []shardSnapshot
+	now     int64
+	full    bool
+	standby bool
+	shards  []shardSnapshot
 }
 
 type shardSnapshot struct {
@@ -29,11 +30,12 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 	if !l.log.Ready() || l.err != nil {
 		return Snapshot{}, stream.Errorf(stream.Unavailable, "ledger.Snapshot", "the leader of queue %s is changing", l.cfg.Queue.Name)
 	}
-	s := Snapshot{now: l.now, full: l.roomForFresh() == 0}
+	s := Snapshot{now: l.now, full: l.roomForFresh() == 0, standby: l.cfg.Queue.Standby}
 	for _, meta := range l.cfg.Shards {
 		if metadata.IsListed(meta) {
 			h := l.shard(meta.Number)
-			s.shards = append(s.shards, shardSnapshot{meta, h.runs.Clone(), h.mark, h.served() || metadata.IsClosedEmpty(meta)})
+			known := h.served() || metadata.IsClosedEmpty(meta) || s.standby && h.mark != nil
+			s.shards = append(s.shards, shardSnapshot{meta, h.runs.Clone(), h.mark, known})
 		}
 	}
 	return s, nil
@@ -41,23 +43,26 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 
 // Backlog counts the unfinished records. It sets no ages, because a ledger has no arrival times.
 func (s Snapshot) Backlog() *pb.Backlog {
-	b := &pb.Backlog{Total: &pb.BacklogFigures{}}
+	b := &pb.Backlog{Total: &pb.BacklogFigures{}, Standby: s.standby}
 	for _, h := range s.shards {
 		of := &pb.ShardBacklog{Shard: h.meta.Number, Figures: &pb.BacklogFigures{Incomplete: !h.known}}
 		h.runs.Ascend(func(r *run) bool {
-			to, oldest := r.to, &of.OldestOffset
+			from, to, oldest := r.from, r.to, &of.OldestOffset
+			if s.standby { // its runs do not follow the trims
+				from = max(from, h.mark.GetLogStart())
+			}
 			switch r.phase {
 			case fresh:
 				to = min(to, h.mark.GetHighWatermark())
 			case dead:
 				oldest = &of.OldestDeadOffset
 			}
-			records := metadata.RecordsIn(h.meta, r.from, to)
+			records := metadata.RecordsIn(h.meta, from, to)
 			if r.phase == finished || records == 0 {
 				return true
 			}
 			if *oldest == nil {
-				*oldest = new(r.from)
+				*oldest = new(from)
 			}
 			*s.figure(of.Figures, r) += records
 			*s.figure(b.Total, r) += records

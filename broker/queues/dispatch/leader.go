@@ -97,8 +97,9 @@ type Leader struct {
 	state
 	attempts attempts
 
-	err     error // why the Leader has ended
-	changed bool  // the metadata or a mark needs followShards
+	err      error // why the Leader has ended
+	changed  bool  // the metadata or a mark needs followShards
+	replayed bool  // the state has an entry of the ledger
 
 	// The queue's time, in ms, continues from the ledger's last entry by a monotonic clock. So no
 	// wrong clock can end a timeout early (Q4), or prolong it (Q6).
@@ -126,9 +127,16 @@ func New(cfg Config) *Leader {
 	return &Leader{cfg: cfg, log: log, state: newState(cfg.Queue.Starts), changed: true, grant: cfg.FirstGrant, next: &entry{}}
 }
 
-// SetMetadata sets the queue's settings and the shards of its stream.
+// SetMetadata sets the queue's settings and the shards of its stream. A new generation ends the Leader.
 func (l *Leader) SetMetadata(queue *pb.Queue, shards []*pb.Shard) {
+	old := l.cfg.Queue
 	l.cfg.Queue, l.cfg.Shards, l.changed = queue, shards, true
+	switch {
+	case queue.Generation != old.Generation:
+		l.Close(errReplaced)
+	case old.Standby && !sameStarts(old, queue):
+		l.resetState()
+	}
 	l.cfg.Wake()
 }
 
@@ -229,8 +237,12 @@ func (l *Leader) apply(data []byte) bool {
 		return false
 	}
 	l.now, l.written = e.TimeMs, e.TimeMs
-	l.losses = cmp.Or(e.Losses, l.losses)
 	l.length += 1 + len(e.Runs)
+	if e.Generation != l.cfg.Queue.Generation {
+		l.skipForeignEntry()
+		return true
+	}
+	l.losses, l.replayed = cmp.Or(e.Losses, l.losses), true
 	for _, encoded := range e.Runs {
 		r, valid := decodeRun(encoded)
 		if !valid {
@@ -250,7 +262,7 @@ func (l *Leader) serve() (time.Duration, error) {
 		return tick, err
 	}
 	l.attempts.expire(l.now)
-	if l.changed {
+	if l.changed && !l.cfg.Queue.Standby { // so no shard of a standby is served
 		l.followShards()
 	}
 	compacts := l.compact()
@@ -312,7 +324,8 @@ func (l *Leader) write(h *shard, r run) *pb.LedgerRun {
 
 func (l *Leader) append() error {
 	e := l.next
-	if err := l.log.Append(&pb.LedgerEntry{TimeMs: l.now, Runs: e.runs, Losses: l.losses}, e.answer); err != nil {
+	encoded := &pb.LedgerEntry{TimeMs: l.now, Runs: e.runs, Losses: l.losses, Generation: l.cfg.Queue.Generation}
+	if err := l.log.Append(encoded, e.answer); err != nil {
 		return err
 	}
 	l.next, l.written, l.length = &entry{}, l.now, l.length+1+len(e.runs)
@@ -354,7 +367,7 @@ func (l *Leader) compact() bool {
 	c := l.compaction
 	for range l.cfg.Limits.EntryRuns / 2 {
 		i, _ := l.find(c.shard)
-		if i == len(l.shards) {
+		if i == len(l.shards) || l.cfg.Queue.Standby { // a standby's runs would outlast a move of its starts
 			l.log.EndCompaction()
 			l.compaction = nil
 			break

@@ -142,7 +142,7 @@ func (l *Leader) deliver(c *Call, h *shard, r run) {
 	for offset := r.from; offset < r.to; offset++ {
 		c.Deliveries = append(c.Deliveries, &pb.Delivery{
 			Receipt: &pb.Receipt{Shard: h.number, Offset: offset, Grant: r.grant}, Count: r.count, FirstReceivedMs: r.first,
-			Recoveries: h.recoveries,
+			Recoveries: h.recoveries, Generation: l.cfg.Queue.Generation,
 		})
 	}
 }

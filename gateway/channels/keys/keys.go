@@ -86,13 +86,16 @@ func (n Namer) DeadLetters(r *pb.ChannelRange) (string, error) {
 }
 
 // suffix makes a key unique. A shard and an offset are not enough: a recovery gives offsets to new
-// records, and a restored cluster plans other ranges from the same offsets. So the first part is a
-// hash of everything that tells such plans apart.
+// records, and a restored cluster or a later generation plans other ranges from the same offsets. So the
+// first part is a hash of everything that tells such plans apart.
 func (n Namer) suffix(r *pb.ChannelRange) (string, error) {
 	if n.Version != Version {
 		return "", fmt.Errorf("this release does not know version %d of object keys: update the gateway", n.Version)
 	}
 	plan := fmt.Appendf(nil, "%s %s %d", n.Channel.GetId(), n.Cluster, r.GetRecoveries())
+	if generation := n.Channel.GetGeneration(); generation > 0 {
+		plan = fmt.Appendf(plan, " g%d", generation)
+	}
 	if n.Choice > 0 {
 		plan = fmt.Appendf(plan, " %d", n.Choice)
 	}

@@ -45,8 +45,9 @@ func (w *worker) look(ctx context.Context, m *metadata.View, v *metadata.Stream,
 
 // cursor is a channel's next offset in a shard.
 type cursor struct {
-	shard  *pb.Shard
-	offset uint64
+	shard    *pb.Shard
+	offset   uint64
+	atOldest bool // see metadata.ChannelStartsAtOldest
 }
 
 // questions has the functions that want the backlog after each cursor. The idle channels of a stream
@@ -57,7 +58,7 @@ type questions map[cursor][]func(backlog)
 func (q questions) add(v *metadata.Stream, c *pb.Channel, found func(backlog)) {
 	for _, sh := range v.Shards {
 		if metadata.LeaderNode(sh) != "" && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
-			at := cursor{sh, metadata.ChannelStart(c, sh)}
+			at := cursor{sh, metadata.ChannelStart(c, sh), metadata.ChannelStartsAtOldest(c, sh.Number)}
 			q[at] = append(q[at], found)
 		}
 	}
@@ -85,6 +86,9 @@ func (w *worker) ask(ctx context.Context, m *metadata.View, q questions) (silent
 					return
 				}
 				for i, p := range response.Shards {
+					if cursors[i].atOldest && len(p.Readers) == 1 {
+						p.Readers[0].Offset = max(p.Readers[0].Offset, p.Start)
+					}
 					if b, ok := backlogOf(cursors[i].shard, p, response.NowMs); ok {
 						for _, found := range q[cursors[i]] {
 							found(b)

@@ -90,13 +90,13 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// followed returns the ids of a stream's channels that need a gateway. v may be nil.
+// followed returns the ids of a stream's channels that need a gateway. A standby needs one only for its first check. v may be nil.
 func followed(v *metadata.Stream) (ids []string) {
 	if v == nil {
 		return nil
 	}
 	for _, c := range v.Channels {
-		if metadata.Delivers(c) || c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING {
+		if metadata.Delivers(c) && !c.Standby || c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING {
 			ids = append(ids, c.Id)
 		}
 	}

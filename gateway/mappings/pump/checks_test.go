@@ -164,7 +164,7 @@ func (w *world) checkWrites(p *process, writes []*pb.WriteItem) {
 			w.T.Errorf("E3: the checkpoint of shard %d goes from %v to %v; by the holder: %t", c.Shard, old, c.Cursor, p == w.holder)
 		}
 		w.cursors[c.Shard] = c.Cursor
-		position := metadata.MappingPosition(nil, &c, w.State.Shard(w.ID, c.Shard))
+		position := metadata.MappingPosition(&pb.Mapping{Generation: c.Generation}, &c, w.State.Shard(w.ID, c.Shard))
 		w.checkSettled(w.Logs[c.Shard].Records[:min(int(position), len(w.Logs[c.Shard].Records))])
 	}
 }

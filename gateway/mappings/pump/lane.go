@@ -79,7 +79,7 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	if b.final {
 		limits = s.job.settings
 	}
-	if n := tooOld(limits, b.entries, s.agedUntil(b, beganMs)); n > 0 {
+	if n := s.job.tooOld(limits, b.entries, s.agedUntil(b, beganMs)); n > 0 {
 		if n < len(b.entries) {
 			rest = []batch{{entries: b.entries[n:], attempts: b.attempts}}
 		}

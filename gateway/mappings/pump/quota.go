@@ -41,7 +41,7 @@ func (s *shard) awaitQuota(ctx context.Context, st *step, scannedMs int64) error
 
 // isQuotaExempt reports whether a record costs nothing, because it has exceeded the age limit.
 func (s *shard) isQuotaExempt(arrivalMs int64) bool {
-	return s.job.settings.MaxAgeS >= 0 && tooOld(s.job.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.cfg.NowMs()) > 0
+	return s.job.settings.MaxAgeS >= 0 && s.job.tooOld(s.job.settings, []entry{{arrival: arrival{arrivalMs: arrivalMs}}}, s.cfg.NowMs()) > 0
 }
 
 // agedUntil returns the time at which a batch's age counts. Records that have waited for the quota get one call.

@@ -71,7 +71,7 @@ func (w *worker) newShard(ctx context.Context, j *job, sh *pb.Shard, others map[
 		done:       make(chan struct{}),
 		cache:      readCache{budget: &w.pump.cacheBudget},
 		lock:       make(chan struct{}, 1),
-		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}},
+		checkpoint: &pb.MappingCheckpoint{Shard: sh.Number, Totals: &pb.MappingTotals{}, Generation: j.mapping.Generation},
 	}
 	for _, p := range sh.Parents {
 		if others[p] != nil { // otherwise the cluster has forgotten the parent
@@ -125,9 +125,15 @@ func (s *shard) advance(ctx context.Context) error {
 		return err
 	}
 	defer s.cache.clear()
-	s.progress = s.job.resume(s.checkpoint, sh)
-	next := s.progress.at
 	s.recoveries = uint32(len(sh.Recoveries))
+	resumed := s.job.resume(s.checkpoint, sh)
+	if metadata.MappingStartsAtOldest(s.job.mapping, s.checkpoint, sh) {
+		if resumed.at.offset, err = s.oldestFrom(ctx, resumed.at.offset); err != nil {
+			return err
+		}
+	}
+	s.progress = resumed
+	next := s.progress.at
 	s.window = nil
 	s.saved = next
 	s.checkpoint.Cursor = &pb.ChannelCursor{Offset: next.offset, Recoveries: s.recoveries}

@@ -204,7 +204,7 @@ func (w *worker) launch(ctx context.Context, s *shard, stored *pb.MappingCheckpo
 			<-previous
 			stored, err = s.reload(ctx)
 		}
-		proto.Merge(s.checkpoint, stored)
+		proto.Merge(s.checkpoint, checkpoints.OfGeneration(stored, s.job.mapping.Generation))
 		if err == nil {
 			err = s.awaitNotices(ctx)
 		}

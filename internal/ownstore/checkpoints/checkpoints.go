@@ -21,6 +21,24 @@ type Store ownstore.Store
 // Shards has the checkpoints of a mapping, by shard.
 type Shards map[uint32]*pb.MappingCheckpoint
 
+// OfGeneration returns a checkpoint as a mapping of a generation must see it. A checkpoint of another generation describes
+// another stream. It keeps only its version, which the next write needs. c may be nil.
+func OfGeneration(c *pb.MappingCheckpoint, generation uint32) *pb.MappingCheckpoint {
+	if c == nil || c.Generation == generation {
+		return c
+	}
+	return &pb.MappingCheckpoint{Shard: c.Shard, Version: c.Version, Generation: generation}
+}
+
+// OfGeneration returns each checkpoint as a mapping of a generation must see it.
+func (all Shards) OfGeneration(generation uint32) Shards {
+	current := make(Shards, len(all))
+	for shard, c := range all {
+		current[shard] = OfGeneration(c, generation)
+	}
+	return current
+}
+
 // Load returns the checkpoints of a mapping, by its id. Without an id, it returns those of all mappings.
 func (s Store) Load(ctx context.Context, mapping string) (map[string]Shards, error) {
 	items, err := ownstore.Store(s).Read(ctx, mapping)

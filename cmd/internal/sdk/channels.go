@@ -65,12 +65,15 @@ func (c *Channel) describe(ctx context.Context) error {
 
 // CreateChannel creates a channel, and waits until it is no longer CREATING. It calls waiting after each look
 // at a channel that is still CREATING.
-func CreateChannel(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, waiting func(*Channel)) (*Channel, error) {
-	out, err := Call(ctx, client.CreateChannel, in)
+func CreateChannel(ctx context.Context, client *kinesis.Client, in *kinesis.CreateChannelInput, standby bool, waiting func(*Channel)) (*Channel, error) {
+	out, ignored, err := callCreate(ctx, client.CreateChannel, in, standby)
 	if err != nil {
 		return nil, err
 	}
 	c := &Channel{ChannelDescription: *out.ChannelDescription, client: client}
+	if ignored {
+		return nil, deleteActive(ctx, "channel "+*in.ChannelName, c.Delete)
+	}
 	return c, c.awaitEnd(ctx, types.ChannelStatusCreating, waiting)
 }
 
@@ -109,6 +112,8 @@ func (c *Channel) AwaitDelivered(ctx context.Context) error {
 		switch {
 		case c.Progress == nil:
 			return errors.New("the endpoint does not report a channel's progress: only Shardstream does")
+		case c.Progress.Standby:
+			return fmt.Errorf("channel %s is a standby, so it delivers nothing until its mirror is promoted", *c.ChannelName)
 		case c.ChannelStatus == types.ChannelStatusFailed:
 			return fmt.Errorf("channel %s has failed: %s", *c.ChannelName, text.Printable([]byte(aws.ToString(c.ChannelStatusReason))))
 		}

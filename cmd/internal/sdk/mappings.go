@@ -48,6 +48,7 @@ func (s *MappingSettings) StartAt(p Position) {
 type Mapping struct {
 	MappingSettings
 	UUID, EventSourceMappingArn, FunctionArn, State, LastProcessingResult string
+	ShardstreamStandby                                                    bool
 
 	client *kinesis.Client
 }
@@ -122,15 +123,17 @@ func FindMapping(ctx context.Context, client *kinesis.Client, name string) (*Map
 	return nil, fmt.Errorf("function %s has %d mappings: give a UUID from 'shardstream mapping list'", name, len(all))
 }
 
+// newMapping is the input of CreateEventSourceMapping.
+type newMapping struct {
+	MappingSettings
+	FunctionName string
+	Enabled      bool
+}
+
 // CreateMapping creates a mapping, and waits until it is no longer Creating.
 func CreateMapping(ctx context.Context, client *kinesis.Client, function string, enabled bool, settings MappingSettings) (*Mapping, error) {
-	in := struct {
-		MappingSettings
-		FunctionName string
-		Enabled      bool
-	}{settings, function, enabled}
 	m := &Mapping{client: client}
-	if err := callLambda(ctx, client, http.MethodPost, "", in, m); err != nil {
+	if err := callLambda(ctx, client, http.MethodPost, "", newMapping{settings, function, enabled}, m); err != nil {
 		return nil, err
 	}
 	return m, m.settle(ctx)
@@ -188,7 +191,8 @@ func (m *Mapping) call(ctx context.Context, method string, in any) error {
 }
 
 // callLambda calls a path below Lambda's mappings, with the client's endpoint, credentials and trusted certificates.
-func callLambda(ctx context.Context, client *kinesis.Client, method, path string, in, out any) error {
+// Each of the headers gets the value true.
+func callLambda(ctx context.Context, client *kinesis.Client, method, path string, in, out any, headers ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	o := client.Options()
@@ -202,6 +206,9 @@ func callLambda(ctx context.Context, client *kinesis.Client, method, path string
 	request, err := signedRequest(ctx, o, "lambda", method, "/2015-03-31/event-source-mappings"+path, in)
 	if err != nil {
 		return err
+	}
+	for _, name := range headers {
+		request.Header.Set(name, "true")
 	}
 	response, err := o.HTTPClient.Do(request)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 )
@@ -55,11 +54,11 @@ func (q *Queue) describe(ctx context.Context) error {
 	return err
 }
 
-// AwaitStream waits until a stream is no longer CREATING, and returns its ARN. If create is set and
+// AwaitStream waits until a stream is no longer CREATING, and returns it. If create is set and
 // the stream does not exist, AwaitStream creates an on-demand stream.
-func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (streamARN arn.ARN, err error) {
+func AwaitStream(ctx context.Context, client *kinesis.Client, name string, create bool) (_ *Stream, err error) {
 	if name, err = StreamName(ctx, client, name); err != nil {
-		return streamARN, err
+		return nil, err
 	}
 	created := false
 	if create {
@@ -67,28 +66,31 @@ func AwaitStream(ctx context.Context, client *kinesis.Client, name string, creat
 			StreamName: &name, StreamModeDetails: &types.StreamModeDetails{StreamMode: types.StreamModeOnDemand},
 		})
 		if err != nil && CallCode(err) != "ResourceInUseException" {
-			return streamARN, err
+			return nil, err
 		}
 		created = err == nil
 	}
 	s, err := AwaitCreated(ctx, client, name)
 	if errors.Is(err, ErrNoStream) && !create {
-		return streamARN, fmt.Errorf("%w (--create-stream creates it)", err)
+		return nil, fmt.Errorf("%w (--create-stream creates it)", err)
 	} else if err != nil && created {
-		return streamARN, fmt.Errorf("created only stream %s: %w", name, err)
+		return nil, fmt.Errorf("created only stream %s: %w", name, err)
 	} else if err != nil {
-		return streamARN, err
+		return nil, err
 	}
-	return arn.Parse(*s.StreamARN)
+	return s, nil
 }
 
 // CreateQueue creates a queue and waits until it is no longer CREATING.
-func CreateQueue(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput) (*Queue, error) {
-	out, err := Call(ctx, client.CreateQueue, in)
+func CreateQueue(ctx context.Context, client *kinesis.Client, in *kinesis.CreateQueueInput, standby bool) (*Queue, error) {
+	out, ignored, err := callCreate(ctx, client.CreateQueue, in, standby)
 	if err != nil {
 		return nil, err
 	}
 	q := &Queue{*out.QueueDescription, client}
+	if ignored {
+		return nil, deleteActive(ctx, "queue "+*in.QueueName, q.Delete)
+	}
 	return q, q.AwaitCreated(ctx)
 }
 

@@ -20,7 +20,9 @@ var ErrNoStream = errors.New("there is no stream")
 // that change the stream wait until it is active, before and after the change.
 type Stream struct {
 	types.StreamDescriptionSummary
-	client *kinesis.Client
+	// IsMirror is nil if the endpoint knows no standby consumers, like AWS and release 1.1.0.
+	IsMirror *bool
+	client   *kinesis.Client
 }
 
 // FindStream returns the stream with a name or an ARN.
@@ -46,11 +48,12 @@ func AwaitCreated(ctx context.Context, client *kinesis.Client, name string) (s *
 }
 
 func (s *Stream) describe(ctx context.Context) error {
-	out, err := Call(ctx, s.client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: s.StreamName, StreamARN: s.StreamARN})
+	in := &kinesis.DescribeStreamSummaryInput{StreamName: s.StreamName, StreamARN: s.StreamARN}
+	out, body, err := CallExtended(ctx, s.client.DescribeStreamSummary, in, standbyHeader)
 	if CallCode(err) == "ResourceNotFoundException" {
 		return fmt.Errorf("%w %s", ErrNoStream, *cmp.Or(s.StreamName, s.StreamARN))
 	} else if err == nil {
-		s.StreamDescriptionSummary = *out.StreamDescriptionSummary
+		s.StreamDescriptionSummary, s.IsMirror = *out.StreamDescriptionSummary, standbyFieldsOf(body).ShardstreamMirror
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -92,8 +93,8 @@ Examples:
 // slowCreation is how long channel create waits before it explains why.
 const slowCreation = 5 * time.Second
 
-func (c *channelCreateCmd) Run(e *cli.Env) error {
-	source, from, err := c.source()
+func (c *channelCreateCmd) Run(e *cli.Env, command *kong.Context) error {
+	source, from, err := c.source(command)
 	if err := cmp.Or(err, c.check()); err != nil {
 		return err
 	}
@@ -104,16 +105,18 @@ func (c *channelCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	streamARN, err := c.awaitSource(e, client, source, "channel")
 	if err != nil {
 		return err
 	}
 	in := c.input(streamARN)
 	if tag := from.ForChannel(); tag != "" {
 		in.Tags = map[string]string{delivery.FromTag: tag}
+	} else if c.Standby { // without the tag, a standby begins at the trim horizon
+		in.Tags = map[string]string{delivery.FromTag: "latest"}
 	}
 	began, said := time.Now(), ""
-	made, err := sdk.CreateChannel(e.Ctx, client, in, func(ch *sdk.Channel) {
+	made, err := sdk.CreateChannel(e.Ctx, client, in, c.Standby, func(ch *sdk.Channel) {
 		if ch.Progress == nil || time.Since(began) < slowCreation {
 			return
 		}

@@ -25,6 +25,7 @@ import (
 type channelRow struct {
 	Name    string `json:"name"`
 	Status  string `json:"status"`
+	Standby bool   `json:"standby,omitempty"` // known only together with the progress
 	Reason  string `json:"reason,omitempty"`
 	Stream  string `json:"stream"`
 	Created string `json:"created"`
@@ -45,6 +46,7 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 	r := &channelRow{
 		Name: *c.ChannelName, Status: string(c.ChannelStatus), Reason: aws.ToString(c.ChannelStatusReason), ARN: *c.ChannelARN,
 		Created: text.Time(c.ChannelCreationTimestamp.UnixMilli()), Role: *c.ServiceExecutionRoleARN, Progress: c.Progress,
+		Standby: c.Progress != nil && c.Progress.Standby,
 	}
 	for _, s := range c.StreamConfigurationList { // there is one
 		r.Stream, r.Format = path.Base(*s.StreamARN), flagWord(s.RecordConfiguration.RecordFormatType)
@@ -164,7 +166,7 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 				text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			r.Name, r.Status, r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
+			r.Name, withStandby(r.Status, r.Standby), r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
 	})
 }
 
@@ -210,7 +212,7 @@ const shownShards = 5
 
 func (r *channelRow) print(table io.Writer) {
 	line := detailLines(table)
-	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, r.Status, r.Created)
+	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, withStandby(r.Status, r.Standby), r.Created)
 	line("PROBLEM", r.problem())
 	if line("WARNING", r.warning()); r.warning() != "" {
 		line("", "Then run: shardstream channel update "+r.Name+" --clear-warning")

@@ -159,15 +159,22 @@ func printConsumers(table io.Writer, list []*lag.Consumer) {
 	}
 }
 
-// kindOf adds the function to the kind of a mapping, whose name is only a UUID.
+// kindOf adds the function to the kind of a mapping, whose name is only a UUID. It also tells why a consumer rests.
 func kindOf(n *lag.Consumer) string {
-	switch {
-	case n.Mapping == nil:
-		return string(n.Kind)
-	case !n.Mapping.Enabled:
-		return fmt.Sprintf("%s (%s, paused)", n.Kind, n.Mapping.Function)
+	var notes []string
+	if n.Mapping != nil {
+		notes = append(notes, n.Mapping.Function)
+		if !n.Mapping.Enabled {
+			notes = append(notes, "paused")
+		}
 	}
-	return fmt.Sprintf("%s (%s)", n.Kind, n.Mapping.Function)
+	if n.Standby {
+		notes = append(notes, "standby")
+	}
+	if notes == nil {
+		return string(n.Kind)
+	}
+	return fmt.Sprintf("%s (%s)", n.Kind, strings.Join(notes, ", "))
 }
 
 // cell escapes the control characters in a text that a client wrote. It also cuts the text, because

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
@@ -78,8 +79,8 @@ Examples:
   shardstream mapping create ship orders --filter '{"data": {"status": ["paid"]}}' --dry-run`
 }
 
-func (c *mappingCreateCmd) Run(e *cli.Env) error {
-	source, from, err := c.source()
+func (c *mappingCreateCmd) Run(e *cli.Env, command *kong.Context) error {
+	source, from, err := c.source(command)
 	if err := cmp.Or(err, c.check()); err != nil {
 		return err
 	}
@@ -95,11 +96,15 @@ func (c *mappingCreateCmd) Run(e *cli.Env) error {
 			return c.explain(err)
 		}
 	}
-	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	streamARN, err := c.awaitSource(e, client, source, "mapping")
 	if err != nil {
 		return err
 	}
-	m, err := sdk.CreateMapping(e.Ctx, client, c.Function, !c.Paused, c.settings(streamARN, from))
+	create := sdk.CreateMapping
+	if c.Standby {
+		create = sdk.CreateStandbyMapping
+	}
+	m, err := create(e.Ctx, client, c.Function, !c.Paused, c.settings(streamARN, from))
 	if m != nil {
 		err = excuseDenied(e, "mapping", err)
 	}

@@ -21,6 +21,7 @@ type mappingRow struct {
 	Function   string              `json:"function"`
 	Stream     string              `json:"stream"`
 	State      string              `json:"state"`
+	Standby    bool                `json:"standby,omitempty"`
 	ARN        string              `json:"arn"`
 	LastResult string              `json:"lastResult"`
 	Settings   sdk.MappingSettings `json:"settings"` // with the names of Lambda's API
@@ -37,7 +38,7 @@ type mappingRow struct {
 func mappingRowOf(m *sdk.Mapping, n *lag.Consumer) *mappingRow {
 	r := &mappingRow{
 		UUID: m.UUID, Function: m.Function(), Stream: m.Stream(), State: m.State, ARN: m.EventSourceMappingArn,
-		LastResult: m.LastProcessingResult, Settings: m.MappingSettings,
+		LastResult: m.LastProcessingResult, Settings: m.MappingSettings, Standby: m.ShardstreamStandby,
 	}
 	if n != nil && n.Mapping != nil {
 		r.Lag, r.Progress, r.shards, r.Troubles, r.Problem = n.Lag, n.Mapping.Progress, n.Shards, n.Troubles, problemOf(n)
@@ -117,7 +118,7 @@ func (c *mappingListCmd) Run(e *cli.Env) error {
 			behind = lagColumns(r.Lag)
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			r.UUID, r.Function, r.Stream, r.State, totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
+			r.UUID, r.Function, r.Stream, withStandby(r.State, r.Standby), totals, behind, text.Printable([]byte(cmp.Or(r.Problem, "none"))))
 	})
 }
 
@@ -159,7 +160,7 @@ func detailLines(w io.Writer) func(name, value string) {
 
 func (r *mappingRow) print(w io.Writer) {
 	line, s := detailLines(w), r.Settings
-	fmt.Fprintf(w, "mapping %s: %s\n", r.UUID, r.State)
+	fmt.Fprintf(w, "mapping %s: %s\n", r.UUID, withStandby(r.State, r.Standby))
 	line("PROBLEM", r.Problem)
 	for _, t := range r.Troubles {
 		if t.Reason != lag.Unattended && t.Reason != lag.Failing { // the problem says it all

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
@@ -64,6 +65,7 @@ func (f queueFlags) open(e *cli.Env) (*sdk.Queue, error) {
 type queueRow struct {
 	Name    string `json:"name"`
 	Status  string `json:"status"`
+	Standby bool   `json:"standby,omitempty"` // known only together with the backlog
 	Stream  string `json:"stream"`
 	Created string `json:"created"`
 	ARN     string `json:"arn"`
@@ -111,7 +113,7 @@ func (c *queueListCmd) Run(e *cli.Env) error {
 	}
 	const header = "NAME\tSTATUS\tSTREAM\t" + backlogColumns + "\tCREATED\tARN"
 	err = cli.PrintList(e, c.JSON, "queues", rows, header, func(w io.Writer, r *queueRow) {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Status, r.Stream, r.Backlog.columns(), r.Created, r.ARN)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, withStandby(r.Status, r.Standby), r.Stream, r.Backlog.columns(), r.Created, r.ARN)
 	})
 	for _, r := range rows {
 		if r.Problem != "" && !c.JSON {
@@ -179,7 +181,7 @@ func (d queueDetails) print(w io.Writer) {
 		receives = fmt.Sprintf("%d, then a record becomes a dead letter", d.MaxReceives)
 	}
 	line := detailLines(w)
-	fmt.Fprintf(w, "queue %s: %s, created %s\n", d.Name, d.Status, d.Created)
+	fmt.Fprintf(w, "queue %s: %s, created %s\n", d.Name, withStandby(d.Status, d.Standby), d.Created)
 	line("PROBLEM", d.Problem)
 	line("ARN", d.ARN)
 	line("stream", fmt.Sprintf("%s, from %s (%s)", d.Stream, d.From, cli.Dash(d.Start)))
@@ -213,8 +215,8 @@ Examples:
   shardstream queue create billing orders --from trim-horizon --max-receives 3`
 }
 
-func (c *queueCreateCmd) Run(e *cli.Env) error {
-	source, from, err := c.source()
+func (c *queueCreateCmd) Run(e *cli.Env, command *kong.Context) error {
+	source, from, err := c.source(command)
 	if err != nil {
 		return err
 	}
@@ -229,7 +231,7 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	streamARN, err := sdk.AwaitStream(e.Ctx, client, source, c.CreateStream)
+	streamARN, err := c.awaitSource(e, client, source, "queue")
 	if err != nil {
 		return err
 	}
@@ -237,7 +239,7 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 		QueueName:               &c.Name,
 		StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: new(streamARN.String()), StartingPosition: from.ForQueue()}},
 		QueueAttributes:         &types.QueueAttributes{VisibilityTimeoutSeconds: sdk.Seconds(c.Visibility), DeadLetterConfiguration: dead},
-	})
+	}, c.Standby)
 	if q != nil {
 		err = excuseDenied(e, "queue", err)
 	}
@@ -249,7 +251,9 @@ func (c *queueCreateCmd) Run(e *cli.Env) error {
 	case err != nil:
 		return err
 	}
-	return c.Printf(e, detailsOf(q), "%s", *q.QueueARN)
+	details := detailsOf(q)
+	details.Standby = c.Standby
+	return c.Printf(e, details, "%s", *q.QueueARN)
 }
 
 type queueDeleteCmd struct {

@@ -77,6 +77,7 @@ func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow
 }
 
 func (r *queueRow) setBacklog(backlog *pb.Backlog) {
+	r.Standby = backlog.GetStandby()
 	r.Backlog, r.Troubles = backlogOf(backlog), lag.QueueTroubles(r.Name, backlog)
 	switch b := r.Backlog; {
 	case len(r.Troubles) == 0:
@@ -104,6 +105,7 @@ const askedAtOnce = 8
 type streamQueueRow struct {
 	Name    string      `json:"name"`
 	Status  string      `json:"status"`
+	Standby bool        `json:"standby,omitempty"`
 	Leader  string      `json:"leader"` // node id; empty while the queue is offline
 	Backlog *backlogRow `json:"backlog,omitempty"`
 	ledger  uint64
@@ -113,7 +115,9 @@ func streamQueueRows(ctx context.Context, v *health.View, s *metadata.Stream) []
 	rows := []*streamQueueRow{}
 	for _, name := range v.Meta.LedgerNames() {
 		if l := v.Meta.StreamByName(name); l.Queue.GetStreamId() == s.Id {
-			rows = append(rows, &streamQueueRow{Name: l.Queue.Name, Status: rowOf(l).Status, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id})
+			rows = append(rows, &streamQueueRow{
+				Name: l.Queue.Name, Status: rowOf(l).Status, Standby: l.Queue.Standby, Leader: metadata.LeaderNode(l.Shard(0)), ledger: l.Id,
+			})
 		}
 	}
 	slices.SortFunc(rows, func(a, b *streamQueueRow) int { return cmp.Compare(a.Name, b.Name) })
@@ -127,6 +131,6 @@ func printStreamQueues(table io.Writer, rows []*streamQueueRow) {
 	}
 	fmt.Fprintln(table, "\nQUEUE\tSTATUS\tLEADER\t"+backlogColumns)
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, r.Status, cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", r.Name, withStandby(r.Status, r.Standby), cmp.Or(r.Leader, "OFFLINE"), r.Backlog.columns())
 	}
 }

@@ -3,6 +3,13 @@ package use
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+
+	"github.com/alecthomas/kong"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/arn"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
@@ -14,17 +21,48 @@ type sourceFlags struct {
 	StreamFlag   string `name:"stream" env:"-" placeholder:"NAME" help:"The stream, instead of the second argument."`
 	CreateStream bool   `help:"Create the stream in on-demand mode if it does not exist."`
 	From         string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), or a time such as 10m or 2026-01-31T12:00:00Z (${default})."`
+	Standby      bool   `env:"-" help:"On a mirror: do nothing until the promotion, and then continue where the source's consumer was. --from then defaults to trim-horizon."`
 }
 
-func (f sourceFlags) source() (stream string, from sdk.Position, err error) {
+func (f sourceFlags) source(command *kong.Context) (stream string, from sdk.Position, err error) {
 	switch stream = cmp.Or(f.StreamFlag, f.StreamName); {
 	case stream == "":
 		return "", from, cli.Usagef("name the stream, as the second argument or with --stream")
 	case f.StreamName != "" && f.StreamName != stream:
 		return "", from, cli.Usagef("the argument names the stream %s, but --stream names %s", f.StreamName, stream)
+	case f.Standby && f.CreateStream:
+		return "", from, cli.Usagef("--standby needs a mirror, so it can't be used with --create-stream")
+	case f.Standby && cli.OriginOf(command, "from").Rank == cli.ByDefault:
+		f.From = "trim-horizon"
 	}
 	from, err = parsePosition(f.From)
 	return stream, from, err
+}
+
+// awaitSource returns the ARN of the stream when it is ready. It refuses a standby that the endpoint would make active, and
+// warns of an active consumer of a mirror.
+func (f sourceFlags) awaitSource(e *cli.Env, client *kinesis.Client, name, kind string) (arn.ARN, error) {
+	s, err := sdk.AwaitStream(e.Ctx, client, name, f.CreateStream)
+	switch {
+	case err != nil:
+		return arn.ARN{}, err
+	case f.Standby && s.IsMirror == nil:
+		return arn.ARN{}, errors.New("--standby: the endpoint knows no standby consumers; it is AWS, or a gateway of 1.1.0 or older")
+	case f.Standby && !*s.IsMirror:
+		return arn.ARN{}, fmt.Errorf("--standby: stream %s is not a mirror", *s.StreamName)
+	case !f.Standby && aws.ToBool(s.IsMirror):
+		fmt.Fprintf(e.Stderr, "warning: stream %s is a mirror. If its source has this %s too, both sites process each record. "+
+			"With --standby, the %[2]s waits for the promotion.\n", *s.StreamName, kind)
+	}
+	return arn.Parse(*s.StreamARN)
+}
+
+// withStandby returns a consumer's status for a table or a title. It has no space, because scripts count columns.
+func withStandby(status string, standby bool) string {
+	if standby {
+		return status + ",standby"
+	}
+	return status
 }
 
 // removalFlags belong to the commands that delete a queue or a channel. They can't ask, because

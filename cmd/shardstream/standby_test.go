@@ -1,0 +1,66 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const standbySummary = `200{"StreamDescriptionSummary":{"StreamName":"orders","StreamARN":"` + ordersARN + `","StreamStatus":"ACTIVE"}`
+
+var createsConsumer = []string{"mapping create charge orders", "queue create q orders", "channel create c orders --bucket b"}
+
+func TestStandbyIsRefusedBeforeItsCreation(t *testing.T) {
+	t.Parallel()
+	for _, create := range createsConsumer {
+		for end, want := range map[string]string{"}": "knows no standby", `,"ShardstreamMirror":false}`: "is not a mirror"} {
+			if g := startScript(t, standbySummary+end).expect(t, create+" --standby", exitFailure, want); len(g.requests) != 1 {
+				t.Errorf("the gateway got %q", g.requests)
+			}
+		}
+		startScript(t, "cut").expect(t, create+" --standby --create-stream", exitUsage, "needs a mirror").got(t)
+		startScript(t, standbySummary+`,"ShardstreamMirror":true}`, `400{"__type":"ValidationException"}`).
+			expect(t, create, exitFailure, "warning: stream orders is a mirror.*--standby")
+	}
+}
+
+func TestConsumerIsDeletedIfAnOlderGatewayHasMadeItActive(t *testing.T) {
+	t.Parallel()
+	const mirror, gone = standbySummary + `,"ShardstreamMirror":true}`, `400{"__type":"ResourceNotFoundException"}`
+	g := startScript(t, mirror, `200{"QueueDescription":{"QueueARN":"`+ordersARN+`"}}`, "200{}", gone).
+		expect(t, "queue create q orders --standby", exitFailure, "has deleted queue q")
+	if !strings.Contains(g.requests[1], "TRIM_HORIZON") {
+		t.Errorf("the gateway got %s", g.requests[1])
+	}
+	g = startScript(t, mirror, `202{"UUID":"u","State":"Disabled"}`, `403{"message":"AccessDeniedException"}`).
+		expect(t, "mapping create charge orders --standby --from latest", exitFailure, "mapping u is not one: delete it now")
+	if created := g.requests[1]; !strings.Contains(created, `"Enabled":false`) || !strings.Contains(created, "LATEST") {
+		t.Errorf("the gateway got %s", created)
+	}
+}
+
+func TestStandbysBeginAtThePromotion(t *testing.T) {
+	t.Parallel()
+	source := startNode(t, "--stream=orders:1", "--console=off")
+	roles := filepath.Join(t.TempDir(), "roles.yaml")
+	writeFile(t, roles, `roles: [{arn: "arn:aws:iam::000000000000:role/far", access-key: a, secret-key: s, region: us-east-1,
+  kinesis: {endpoint: "`+source.endpoint+`", streams: ["*"]}}]`)
+	function := startFunction(t)[:2]
+	n := startNode(t, append(function, "--transition-delay=0s", "--queues-on-provisioned", "--delivery-roles", roles)...)
+	cli := n.at(t)
+	runCLI(t, "first\n", "put", "orders", "--partition-key", "k", "--endpoint", source.endpoint)
+	cli("mirror create orders --role far --poll 200ms", exitOK)
+	cli("mirror status orders --wait", exitOK)
+
+	cli("mapping create charge orders --standby --retries 0 --json", exitOK, `"standby": true`, `"state": "Enabled"`, "TRIM_HORIZON")
+	cli("queue create waits orders --standby", exitOK, "^arn:")
+	cli("queue create active orders", exitOK, "warning: .* mirror")
+	cli("mapping list", exitOK, `Enabled,standby +0 +0 +1 .* none`)
+	n.until("queue list", `waits +ACTIVE,standby +orders +1 +0`)
+	n.until("consumers list", `(?s)mapping \(charge, standby\).*queue \(standby\)|queue \(standby\).*mapping \(charge, standby\)`)
+
+	cli("mirror promote orders --force --yes", exitOK)
+	n.until("mapping list", `Enabled +0 +1 +0`)
+	cli("queue receive waits", exitOK, "first")
+	cli("queue create late orders --standby", exitFailure, "is not a mirror")
+}

@@ -1,9 +1,8 @@
 package lag
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -13,38 +12,84 @@ import (
 	"shardstream/stream"
 )
 
-// PrepareLeases removes the owners from the items of a source's table, so that workers take the leases at once. It fails
-// if the items name several streams, or if a checkpoint is older than its shard. created returns 0 for an unknown shard.
-func PrepareLeases(t *pb.Table, items []*pb.Item, created func(shard uint32) int64) error {
+// lapsed is the expiry time of a copied lease that keeps its owner.
+const lapsed = "1970-01-01T00:00:00Z"
+
+// PreparedLeases is the content of a mirror's copy of a lease table.
+type PreparedLeases struct {
+	Items        []*pb.Item
+	OtherStreams []string // those that the items name apart from the mirror's source, sorted
+}
+
+// PrepareLeases removes all that would make new workers wait for the workers at a mirror's source. It changes the items in
+// place. It fails if a checkpoint for the source is older than its shard. created returns 0 for an unknown shard.
+func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created func(shard uint32) int64) (PreparedLeases, error) {
+	items = slices.DeleteFunc(items, describesWorker)
 	l := layoutOf(t)
 	if l == nil {
-		return nil
+		return PreparedLeases{Items: items}, nil
 	}
-	streamName := ""
+	others := make(map[string]bool)
 	for _, item := range items {
 		encoded, _ := proto.Marshal(item) // parsed items always encode
 		from, leases := l.parse(t.Name, encoded)
-		if streamName = cmp.Or(streamName, from.streamName); from.streamName != "" && from.streamName != streamName {
-			return errors.New("its items name several streams, and a mirror copies the checkpoints of one")
+		l.disown(item)
+		if from.streamName != "" && from.streamName != sourceName {
+			others[from.streamName] = true
+			continue
 		}
 		for _, lease := range leases {
-			if second := created(lease.shard); lease.hasSequence() && lease.sequence.Created < second {
-				return fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
-			}
-		}
-		l.disown(item)
-		for _, shard := range leasestore.Get(item, "shards").GetMap().GetAttributes() { // of lifion
-			if nested := shard.Value.GetMap(); nested != nil && l.kind == Lifion {
-				l.disown(nested)
+			if lease.hasSequence() && lease.sequence.Created < created(lease.shard) {
+				return PreparedLeases{}, fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
 			}
 		}
 	}
-	return nil
+	return PreparedLeases{items, slices.Sorted(maps.Keys(others))}, nil
 }
 
-// disown also removes checkpointOwner, with which KCL 3 waits for the previous owner's handover.
+// describesWorker reports whether an item is a worker's lock or its sign of life. Such an item has no checkpoint.
+func describesWorker(item *pb.Item) bool {
+	has := func(names ...string) bool {
+		return !slices.ContainsFunc(names, func(name string) bool { return leasestore.Get(item, name) == nil })
+	}
+	switch {
+	case has("ownerName", "leaseDuration", "recordVersionNumber"): // AWS's lock client, with which KCL 3 elects its leader
+		return true
+	case has("lockKey", "lockOwner"): // Spring's lock of a shard
+		return true
+	}
+	// The leader of KCL 3 assigns leases to each worker that has reported its load recently. Before 3.5, those reports had a table of their own.
+	return string(leasestore.Get(item, "entityType").GetScalar()) == "WORKER_METRIC_STATS" || has("wid", "lut")
+}
+
+// disown makes the leases in an item free.
 func (l *layout) disown(item *pb.Item) {
-	item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool {
-		return a.Name == l.owner || l.kind == KCL && a.Name == "checkpointOwner"
-	})
+	switch l.kind {
+	case KCL: // with checkpointOwner, KCL 3 waits for the previous owner's handover
+		removeAttributes(item, l.owner, "checkpointOwner")
+	case VMware: // a claim reserves the lease for the worker that wants to steal it
+		removeAttributes(item, l.owner, "ClaimRequest")
+	case Redpanda: // it finishes a closed shard only if the lease has an owner and has lapsed
+		if expiry := leasestore.Get(item, l.expiry); expiry.GetType() == pb.Value_TYPE_S {
+			expiry.Scalar = []byte(lapsed)
+		} else {
+			removeAttributes(item, l.owner)
+		}
+	case Lifion:
+		for _, shard := range leasestore.Get(item, "shards").GetMap().GetAttributes() {
+			removeAttributes(shard.Value.GetMap(), l.owner)
+		}
+		// A worker takes only its share of the shards, and counts each listed one. Standalone workers have their checkpoints here.
+		if workers := leasestore.Get(item, "consumers").GetMap(); workers != nil {
+			workers.Attributes = slices.DeleteFunc(workers.Attributes, func(w *pb.Attribute) bool {
+				return !leasestore.Get(w.Value.GetMap(), "isStandalone").GetTruth()
+			})
+		}
+	}
+}
+
+func removeAttributes(item *pb.Item, names ...string) {
+	if item != nil {
+		item.Attributes = slices.DeleteFunc(item.Attributes, func(a *pb.Attribute) bool { return slices.Contains(names, a.Name) })
+	}
 }

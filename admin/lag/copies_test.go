@@ -42,27 +42,29 @@ func TestPreparedLeasesLoseOnlyTheirOwners(t *testing.T) {
 		}, "checkpoint", []any{"leaseOwner", "w"}},
 	} {
 		got, want := c.with(append(c.owners, c.number, after(3, 4))...), c.with(c.number, after(3, 4))
-		if err := PrepareLeases(tableWithKey(c.key...), items(got), createdAtSource); err != nil || !proto.Equal(got, want) {
+		if _, err := PrepareLeases(tableWithKey(c.key...), items(got), "orders", createdAtSource); err != nil || !proto.Equal(got, want) {
 			t.Errorf("%s: got %v, %v", name, got, err)
 		}
 		renewed := stream.RecordSequence(3, 2, 0, 2)
-		if err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), createdAtSource); err != nil {
+		if _, err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), "orders", createdAtSource); err != nil {
 			t.Errorf("%s with a renewed second: %v", name, err)
 		}
-		err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), func(uint32) int64 { return 3 })
+		_, err := PrepareLeases(tableWithKey(c.key...), items(c.with(c.number, renewed)), "orders", func(uint32) int64 { return 3 })
 		if !strings.Contains(fmt.Sprint(err), "belongs to another stream") {
 			t.Errorf("%s with a foreign checkpoint: %v", name, err)
 		}
 	}
 
 	unknown := kcl(3, twin)
-	if err := PrepareLeases(tableWithKey("id"), items(unknown), createdAtSource); err != nil || !proto.Equal(unknown, kcl(3, twin)) {
+	if _, err := PrepareLeases(tableWithKey("id"), items(unknown), "orders", createdAtSource); err != nil || !proto.Equal(unknown, kcl(3, twin)) {
 		t.Errorf("the table of an unknown library: got %v, %v", unknown, err)
 	}
-	if err := PrepareLeases(tableWithKey("leaseKey"), items(kcl(0, twin), kcl(3, trimHorizon)), createdAtSource); err != nil {
+	if _, err := PrepareLeases(tableWithKey("leaseKey"), items(kcl(0, twin), kcl(3, trimHorizon)), "orders", createdAtSource); err != nil {
 		t.Errorf("an expired shard and an unread one: %v", err)
 	}
-	if err := PrepareLeases(tableWithKey("leaseKey"), multiStream, createdAtSource); !strings.Contains(fmt.Sprint(err), "several streams") {
-		t.Errorf("two streams: %v", err)
+	ofLeft := item("leaseKey", "0:left:1:"+shardName(3), "checkpoint", after(3, 4), "leaseOwner", "w")
+	got, err := PrepareLeases(tableWithKey("leaseKey"), items(ofLeft), "orders", func(uint32) int64 { return 3 })
+	if err != nil || !slices.Equal(got.OtherStreams, []string{"left"}) || len(ofLeft.Attributes) != 2 {
+		t.Errorf("a lease of another stream: got %v, %v", got, err)
 	}
 }

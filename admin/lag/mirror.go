@@ -115,6 +115,8 @@ type MirrorTable struct {
 	Items      uint32  `json:"items"`
 	// ActiveMs is when a scan last showed a running worker at the source, or 0.
 	ActiveMs int64 `json:"activeMs,omitempty"`
+	// ComparedMs is when the scan began with which the last one was compared, or 0 if there was none.
+	ComparedMs int64 `json:"comparedMs,omitempty"`
 	// Unmirrored lists the streams that the table's items name, and that have no mirror.
 	Unmirrored []string `json:"unmirrored,omitempty"`
 	Error      string   `json:"error,omitempty"`
@@ -167,8 +169,11 @@ func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int6
 	}
 	for _, name := range stored.Tables {
 		t := saved.GetTables()[name]
-		table := MirrorTable{Name: name, AgeSeconds: since(t.GetScannedMs()), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
-		table.ActiveMs, table.Unmirrored = t.GetActiveMs(), t.GetUnmirrored()
+		if t.GetAddedMs() != stored.AddedMs[name] { // the status is that of an earlier copy
+			t = nil
+		}
+		table := MirrorTable{Name: name, AgeSeconds: since(cmp.Or(t.GetScannedMs(), stored.AddedMs[name])), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
+		table.ActiveMs, table.ComparedMs, table.Unmirrored = t.GetActiveMs(), t.GetComparedMs(), t.GetUnmirrored()
 		if attended {
 			table.Error = t.GetError().GetText()
 		}

@@ -23,6 +23,14 @@ func (s *Console) createMirror(c *operation.Call, r Request) (any, *kinesis.Erro
 	return mirrors.Create(c, s.Roles(), r.Path["stream"], in)
 }
 
+func (s *Console) updateMirror(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in mirrors.Change
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	return mirrors.Update(c, s.Roles(), r.Path["stream"], in)
+}
+
 // mirrorStep serves a call that its caller repeats until it is done.
 func mirrorStep(step func(*operation.Call, string, mirrors.Wait) (*mirrors.Step, *kinesis.Error)) handler {
 	return func(c *operation.Call, r Request) (any, *kinesis.Error) {

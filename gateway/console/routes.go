@@ -43,6 +43,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET mirrors", name: "ListMirrors", serve: listMirrors, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},
+		{pattern: "POST streams/{stream}/mirror/update", name: "UpdateMirror", serve: s.updateMirror, needs: toCreateMirror},
 		{pattern: "POST streams/{stream}/mirror/release", name: "ReleaseMirrorTable", serve: mirrorStep(mirrors.Release), needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror/promote", name: "PromoteMirror", serve: mirrorStep(mirrors.Promote), needs: toPromote},
 

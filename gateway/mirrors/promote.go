@@ -31,6 +31,8 @@ type Wait struct {
 	SinceMs int64  `json:"sinceMs"` // 0 in the first call
 	Table   string `json:"table"`   // to release
 	Force   bool   `json:"force"`   // do not wait for the source
+	// IfIdle makes a release fail while a worker at the source writes to the table.
+	IfIdle bool `json:"ifIdle"`
 	// NewShards makes a promotion replace the open shards in a reshard.
 	NewShards bool `json:"newShards"`
 }

@@ -3,19 +3,24 @@ package mirrors
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
-	"shardstream/gateway/leases"
 	"shardstream/gateway/mirrors/copier"
 	"shardstream/gateway/operation"
-	"shardstream/internal/ownstore/mirrorstate"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began after the first call.
+// freshSeconds is the age up to which the copy of a table counts as current, without the mirror's poll interval.
+const freshSeconds = 30
+
+// Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
+// after the first call, and until the scans show whether the application still runs at the source.
 func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	t, failure := locate(c, name)
 	if failure != nil {
@@ -28,26 +33,22 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	if failure := mayUse(c, mirror, t.Account, permission.WriteLeases, in.Table); failure != nil {
 		return nil, failure
 	}
-	if !slices.Contains(mirror.Released, in.Table) {
-		if !slices.Contains(mirror.Tables, in.Table) {
-			return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
-		}
-		if !in.Force {
-			shown, _ := describe(c, t.Stream)
-			if step.WaitsFor, failure = awaitTables(c, shown[0], step.SinceMs, in.Table); failure != nil || step.WaitsFor != "" {
-				return step, failure
-			}
-		}
-		follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
-		if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
-			return nil, failure
+	owner := findOwner(t, in.Table)
+	switch {
+	case owner == nil:
+		return nil, kinesis.InvalidArgument(fmt.Sprintf("The mirror %s copies no table %q. Its tables are %q.", name, in.Table, mirror.Tables))
+	case owner != t.Stream:
+		return nil, otherOwner(c, t, owner, in.Table, "release %s %s")
+	case slices.Contains(mirror.Tables, in.Table):
+		if failure := stopCopy(c, t, in, step); failure != nil || step.WaitsFor != "" {
+			return step, failure
 		}
 	}
 	c.AuditResources("stream", []string{name + "/released/" + in.Table})
 	if failure := unlock(c, t, in.Table); failure != nil {
 		return nil, failure
 	}
-	switch table, err := mirrorstate.Store(leases.OwnStore(c.Service)).Copy(mirror.Id, in.Table).Describe(c.Context()); {
+	switch table, err := tableStore(c).Copy(mirror.Id, in.Table).Describe(c.Context()); {
 	case err != nil:
 		return nil, c.Fail(err, subjectOf(t))
 	case table == nil:
@@ -57,12 +58,108 @@ func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	return step, nil
 }
 
+// stopCopy commits the release of a table, or sets what the step waits for.
+func stopCopy(c *operation.Call, t leaders.Target, in Wait, step *Step) (failure *kinesis.Error) {
+	shown, _ := describe(c, t.Stream)
+	m := shown[0]
+	table := m.Tables[slices.IndexFunc(m.Tables, func(t lag.MirrorTable) bool { return t.Name == in.Table })]
+	if !in.Force {
+		step.WaitsFor, failure = awaitTables(c, m, step.SinceMs, in.Table)
+		if failure == nil && step.WaitsFor == "" && needsAnotherScan(table, step.SinceMs) {
+			_, failure = awaitTables(c, m, table.ScannedMs+1, in.Table)
+			step.WaitsFor = "a scan that shows whether a worker at the source still writes to the table " + in.Table
+		}
+		if failure != nil || step.WaitsFor != "" {
+			return failure
+		}
+	}
+	if in.IfIdle && isActive(table) {
+		return conflict("TableIsActive", "The table is not released yet, because %s.", activityWarning(m, table))
+	}
+	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
+	follow := &pb.FollowSource{StreamId: t.Stream.Id, Release: in.Table}
+	if _, failure := propose(c, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: follow}}, subjectOf(t)); failure != nil {
+		return failure
+	}
+	step.Warnings = tableWarnings(m, table)
+	return nil
+}
+
+// needsAnotherScan reports whether the scans so far leave open if a worker has written to a table since a time.
+func needsAnotherScan(t lag.MirrorTable, sinceMs int64) bool {
+	if t.ComparedMs == 0 {
+		return t.ScannedMs < sinceMs+copier.ScanEvery.Milliseconds() // a gateway of 1.1.0 never compares
+	}
+	return isActive(t) && t.ComparedMs < sinceMs // the change may be the last checkpoint of a worker that has stopped
+}
+
+// isActive reports whether the last scan of a table showed a write.
+func isActive(t lag.MirrorTable) bool { return t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs }
+
+func activityWarning(m *lag.Mirror, t lag.MirrorTable) string {
+	return fmt.Sprintf("a scan %d s ago showed that a worker at the source writes to the table %s. While it runs, both sites can process each record",
+		max(0, m.NowMs-t.ActiveMs)/1000, t.Name)
+}
+
+// tableWarnings returns what an operator must know who gives a table to clients now.
+func tableWarnings(m *lag.Mirror, t lag.MirrorTable) (warnings []string) {
+	switch {
+	case t.Released:
+		return nil
+	case m.Problem != "":
+		return []string{fmt.Sprintf("it is unknown whether the table %s was copied, and whether its application still runs at the source: %s", t.Name, m.Problem)}
+	case t.ScannedMs == 0:
+		warnings = append(warnings, fmt.Sprintf("the table %s was never copied, so its application begins at its default position, and may skip records", t.Name))
+	}
+	isOld := t.ScannedMs != 0 && t.AgeSeconds > freshSeconds+2*float64(m.PollMs)/1000
+	if isOld {
+		warnings = append(warnings, fmt.Sprintf("the copy of the table %s is %v old, so its application repeats the work since then", t.Name, time.Duration(t.AgeSeconds)*time.Second))
+	}
+	switch {
+	case isActive(t):
+		warnings = append(warnings, activityWarning(m, t))
+	case t.ComparedMs == 0 || isOld:
+		warnings = append(warnings, fmt.Sprintf("it is unknown whether the application of the table %s still runs at the source", t.Name))
+	}
+	if len(t.Unmirrored) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the table %s has checkpoints for streams without a mirror: %s", t.Name, strings.Join(t.Unmirrored, ", ")))
+	}
+	return warnings
+}
+
+// findOwner returns the mirror of the target's role that copies a table, or else one that has released it, or nil.
+// It prefers the target.
+func findOwner(t leaders.Target, table string) *metadata.Stream {
+	candidates := []*metadata.Stream{t.Stream}
+	for v := range t.Metadata.Mirrors {
+		if v.Mirror.RoleArn == t.Stream.Mirror.RoleArn {
+			candidates = append(candidates, v)
+		}
+	}
+	for _, tablesOf := range []func(*pb.Mirror) []string{(*pb.Mirror).GetTables, (*pb.Mirror).GetReleased} {
+		if i := slices.IndexFunc(candidates, func(v *metadata.Stream) bool { return slices.Contains(tablesOf(v.Mirror), table) }); i >= 0 {
+			return candidates[i]
+		}
+	}
+	return nil
+}
+
+// otherOwner names the mirror that has a table, if the caller may see it. command is a format for that mirror and the table.
+// The request is not passed on, because a mistyped name would then change another stream's application.
+func otherOwner(c *operation.Call, t leaders.Target, owner *metadata.Stream, table, command string) *kinesis.Error {
+	text := fmt.Sprintf("The mirror %s copies no table %q. That table belongs to ", t.Stream.Name, table)
+	if !c.May(kinesis.DescribeStreamSummary, owner.Name) {
+		return kinesis.InvalidArgument(text + "another mirror of its role.")
+	}
+	return kinesis.InvalidArgument(text + "the mirror " + owner.Name + ", for all its streams. Run: shardstream mirror " + fmt.Sprintf(command, owner.Name, table))
+}
+
 func subjectOf(t leaders.Target) operation.Subject {
 	return operation.Subject{Name: t.Stream.Name, Account: t.Account}
 }
 
 func unlock(c *operation.Call, t leaders.Target, table string) *kinesis.Error {
-	if err := mirrorstate.Store(leases.OwnStore(c.Service)).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
+	if err := tableStore(c).Copy(t.Stream.Mirror.Id, table).Unlock(c.Context()); err != nil {
 		return c.Fail(err, subjectOf(t))
 	}
 	return nil

@@ -40,7 +40,7 @@ func examineTables(ctx context.Context, from *source.Stream, names []string, lis
 		}
 		items, err := from.Items(ctx, name)
 		if err == nil {
-			err = lag.PrepareLeases(t, items, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
+			_, err = lag.PrepareLeases(t, items, from.Name, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
 		}
 		if err != nil {
 			return nil, fmt.Errorf("table %s: %w", name, err)

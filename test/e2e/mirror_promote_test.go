@@ -161,7 +161,6 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 	expect(m.dynamo("BatchWriteItem", `{"RequestItems":{"billing":[{"PutRequest":{"Item":{"leaseKey":{"S":"x"}}}}]}}`), "400 ", locked)
 	expect(m.dynamo("TransactWriteItems", `{"TransactItems":[{"Delete":`+key+`}}]}`), "400 ", locked)
 	expect(m.dynamo("DeleteTable", `{"TableName":"billing"}`), "400 ", locked)
-	m.fails("mirror create two --role source --source orders --leases trial", "The table trial exists")
 
 	// The table of a deleted mirror stays. A new mirror replaces it, unless a client has written to it.
 	m.run("stream delete one --yes")

@@ -135,12 +135,6 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 	return status, err
 }
 
-// Release copies a lease table a last time, and opens it for clients. With force, it omits that copy.
-func (m Mirror) Release(ctx context.Context, table string, force bool) error {
-	_, err := m.steps(ctx, "/release", map[string]any{"table": table, "force": force})
-	return err
-}
-
 // Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source.
 func (m Mirror) Promote(ctx context.Context, force, newShards bool) (Promotion, error) {
 	in := map[string]any{"force": force}

@@ -21,6 +21,7 @@ type MirrorCmd struct {
 	Create  mirrorCreateCmd  `cmd:"" help:"Create a read-only stream that follows a stream on AWS or in another cluster."`
 	List    mirrorListCmd    `cmd:"" help:"List the mirrors and their lag."`
 	Status  mirrorStatusCmd  `cmd:"" aliases:"describe" help:"Show a mirror's state, lag, last error, gaps and lease tables."`
+	Update  mirrorUpdateCmd  `cmd:"" help:"Change a mirror's lease tables, rate or poll interval, or resume it."`
 	Release mirrorReleaseCmd `cmd:"" help:"Copy a lease table a last time, and let clients write to it."`
 	Promote mirrorPromoteCmd `cmd:"" help:"Finish the copy, and make the mirror an ordinary stream."`
 }

@@ -2,20 +2,25 @@ package use
 
 import (
 	"context"
+	"fmt"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
 )
 
 type mirrorReleaseCmd struct {
 	mirrorFlags
 	Table string `arg:"" help:"Name of the lease table."`
 	Force bool   `env:"-" help:"Keep the table as it is, without a last copy. Use this if the source's table is gone."`
+	yesFlag
 }
 
 func (mirrorReleaseCmd) Help() string {
 	return `Stop the table's application at the source first. After the release, start the application with this cluster's
-endpoint: it continues at its checkpoints, and the mirror continues to copy records. A release can't be undone.
+endpoint: it continues at its checkpoints, and the mirror continues to copy records.
+If a worker at the source still writes to the table, the command asks for 'yes' on a terminal, and otherwise warns.
+To undo a release, and discard the checkpoints made here: shardstream mirror update MIRROR --add-leases TABLE --replace
 
 Examples:
   shardstream mirror release orders billing`
@@ -26,11 +31,32 @@ func (c *mirrorReleaseCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := c.await(e, m, "has not confirmed the release", func(ctx context.Context, m sdk.Mirror) error {
-		return m.Release(ctx, c.Table, c.Force)
-	}); err != nil {
+	warnings, err := c.release(e, m, !c.Yes && text.IsTerminal(e.Stdin))
+	if sdk.CallCode(err) == sdk.TableIsActive {
+		const loss = "A worker at the source still writes to the table %s. After a release, both sites can process each record"
+		if err := c.ask(e, fmt.Sprintf(loss, cell(c.Table)), "yes"); err != nil {
+			return err
+		}
+		warnings, err = c.release(e, m, false)
+	}
+	if err != nil {
 		return err
 	}
+	printTableWarnings(e, warnings)
 	return c.Printf(e, map[string]any{"stream": m.Name, "released": []string{c.Table}},
 		"released table %s of mirror %s: clients can now write to it", cell(c.Table), m.Name)
+}
+
+func (c *mirrorReleaseCmd) release(e *cli.Env, m sdk.Mirror, ifIdle bool) (warnings []string, err error) {
+	err = c.await(e, m, "has not confirmed the release", func(ctx context.Context, m sdk.Mirror) (err error) {
+		warnings, err = m.Release(ctx, sdk.TableRelease{Table: c.Table, Force: c.Force, IfIdle: ifIdle})
+		return err
+	})
+	return warnings, err
+}
+
+func printTableWarnings(e *cli.Env, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(e.Stderr, "warning:", text.Printable([]byte(warning)))
+	}
 }

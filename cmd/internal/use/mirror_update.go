@@ -1,9 +1,100 @@
 package use
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/values"
 )
+
+type mirrorUpdateCmd struct {
+	mirrorFlags
+	AddLeases    []string       `env:"-" placeholder:"TABLE" help:"Also copy these lease tables, repeatable or comma-separated."`
+	RemoveLeases []string       `env:"-" placeholder:"TABLE" help:"Stop copying these lease tables. Their copies stay, and clients can write to them."`
+	Replace      bool           `env:"-" help:"Let --add-leases replace a table that was released or exists here. This discards its checkpoints."`
+	Rate         *string        `env:"-" placeholder:"SIZE" help:"How much the copy may read from each shard in a second, such as 512KiB, or default or unlimited."`
+	Poll         *time.Duration `env:"-" placeholder:"DURATION" help:"How often to ask each shard of the source for new records, from 200ms to 1m."`
+	CoversRole   *bool          `env:"-" help:"Whether the status reports the role's streams that have no mirror: --covers-role=true or --covers-role=false."`
+	Resume       bool           `env:"-" help:"Continue a broken mirror whose source has the copied history again."`
+	yesFlag
+}
+
+func (mirrorUpdateCmd) Help() string {
+	return `Settings without a flag stay as they are, and you can repeat the command. Before you use --replace, stop the table's
+application in this cluster. The command then asks for 'yes'.
+
+Examples:
+  shardstream mirror update orders --add-leases shipping --rate 512KiB
+  shardstream mirror update orders --add-leases billing --replace`
+}
+
+func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
+	change, err := c.change()
+	if err != nil {
+		return err
+	}
+	m, err := c.find(e)
+	if err != nil {
+		return err
+	}
+	if c.Replace {
+		loss := fmt.Sprintf("This replaces the checkpoints in %s at %s with those of the source", cell(strings.Join(change.AddLeases, ", ")), c.Endpoint)
+		if err := c.ask(e, loss, "yes"); err != nil {
+			return err
+		}
+	}
+	var updated mirrorRow
+	var warnings []string
+	if err := c.await(e, m, "has not confirmed the update", func(ctx context.Context, m sdk.Mirror) (err error) {
+		updated.Mirror, warnings, err = m.Update(ctx, change)
+		return err
+	}); err != nil {
+		return err
+	}
+	printTableWarnings(e, warnings)
+	return c.Print(e, updated, func(w io.Writer) {
+		fmt.Fprintf(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
+	})
+}
+
+func (c *mirrorUpdateCmd) change() (sdk.MirrorChange, error) {
+	change := sdk.MirrorChange{
+		AddLeases: trimTableNames(c.AddLeases), RemoveLeases: trimTableNames(c.RemoveLeases),
+		Replace: c.Replace, CoversRole: c.CoversRole, Resume: c.Resume,
+	}
+	switch {
+	case c.Replace && len(c.AddLeases) == 0:
+		return change, cli.Usagef("--replace needs --add-leases")
+	case len(c.AddLeases)+len(c.RemoveLeases) == 0 && c.Rate == nil && c.Poll == nil && c.CoversRole == nil && !c.Resume:
+		return change, cli.Usagef("nothing to change: give --add-leases, --remove-leases, --rate, --poll, --covers-role or --resume")
+	}
+	if c.Poll != nil {
+		if *c.Poll < 200*time.Millisecond || *c.Poll > time.Minute {
+			return change, cli.Usagef("--poll %v: want 200ms to 1m", *c.Poll)
+		}
+		change.PollMs = new(c.Poll.Milliseconds())
+	}
+	if c.Rate != nil {
+		rate, err := parseMirrorRate(*c.Rate)
+		if err != nil {
+			return change, err
+		}
+		change.ShardRate = &rate
+	}
+	return change, nil
+}
+
+func trimTableNames(names []string) (trimmed []string) {
+	for _, name := range names {
+		trimmed = append(trimmed, strings.TrimSpace(name))
+	}
+	return trimmed
+}
 
 // minMirrorRate catches a number that lacks its unit.
 const minMirrorRate = 1 << 10

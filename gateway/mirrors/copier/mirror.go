@@ -79,9 +79,7 @@ func (m *mirror) run(ctx context.Context) {
 	defer workers.Wait()
 	workers.Go(func() { m.keepSurveying(ctx) })
 	workers.Go(func() { m.keepSaving(ctx) })
-	for _, name := range m.stored.Tables {
-		workers.Go(func() { m.keepCopying(ctx, name) })
-	}
+	workers.Go(func() { m.keepTables(ctx) })
 	var seen *metadata.Stream
 	for {
 		view, err := m.cfg.Metadata.Await(ctx, func(view *metadata.View) bool { return view.Stream(m.id) != nil && view.Stream(m.id) != seen })

@@ -36,7 +36,7 @@ var allMutants = []mutants.Mutant{
 	{Name: "future-times-stay", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "return latestMs > m.cfg.NowMs()+AheadMs", "return latestMs < 0"}}},
 	{Name: "promotion-ignores-renewal", Rule: "M6", Edits: []mutants.Edit{{"metadata/apply_seal.go", "e.shard(n).GetRenewedS())", "0)"}}},
 	{Name: "new-stream-renews", Rule: "M7", Edits: []mutants.Edit{{dir + "shard.go", "s.mirror.surveyed.confirmedMs > sinceMs", "sinceMs > 0"}}},
-	{Name: "table-does-not-wait", Rule: "M5", Edits: []mutants.Edit{{dir + "tables.go", "m.status.CompleteMs > scannedMs", "scannedMs > 0"}}},
+	{Name: "table-does-not-wait", Rule: "M5", Edits: []mutants.Edit{{dir + "tables.go", "t.mirror.status.CompleteMs > scannedMs", "scannedMs > 0"}}},
 	{Name: "complete-ignores-a-shard", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "range m.surveyed.open {", "range m.surveyed.open[:min(1, len(m.surveyed.open))] {"}}},
 	{Name: "complete-ignores-children", Rule: "M5", Edits: []mutants.Edit{{dir + "status.go", "completeMs = 0", "continue"}}},
 	{Name: "any-page-catches-up", Rule: "M5", Edits: []mutants.Edit{

@@ -3,8 +3,13 @@ package copier
 import (
 	"context"
 	"errors"
+	"hash/maphash"
+	"maps"
 	"slices"
+	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
 	"shardstream/gateway/mirrors/redact"
@@ -16,76 +21,180 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-const scanEvery = 10 * time.Second
+// ScanEvery is the least time between the starts of two scans of a lease table.
+const ScanEvery = 10 * time.Second
 
-// keepCopying copies a lease table until it is released.
-func (m *mirror) keepCopying(ctx context.Context, name string) {
-	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
-		v := m.cfg.Metadata.Load().Stream(m.id)
-		if v == nil || !slices.Contains(v.Mirror.GetTables(), name) {
+// table is the work on one copy of a lease table. A table that is added again gets a new one.
+type table struct {
+	*mirror
+	name    string
+	addedMs int64 // as in the metadata
+
+	cancel  func()
+	running sync.WaitGroup
+
+	// The last scan, also if it was not written.
+	seed       maphash.Seed
+	lastHashes map[uint64]bool // of its items
+	lastMs     int64           // when it began; 0 if there was none
+}
+
+// keepTables owns a goroutine for each table that the metadata names.
+func (m *mirror) keepTables(ctx context.Context) {
+	tables := make(map[string]*table)
+	defer func() {
+		for _, t := range tables {
+			t.stop()
+		}
+	}()
+	var seen *pb.Mirror
+	for {
+		view, err := m.cfg.Metadata.Await(ctx, func(view *metadata.View) bool {
+			v := view.Stream(m.id)
+			return v != nil && v.Mirror != seen
+		})
+		if err != nil {
 			return
 		}
-		began, beganMs := time.Now(), m.cfg.NowMs()
-		items, err := m.copyTable(ctx, name)
-		pause = max(firstPause, scanEvery-time.Since(began))
-		m.mu.Lock()
-		was := m.status.Tables[name]
-		t := &pb.MirrorTable{ScannedMs: beganMs, Items: uint32(items)}
-		if err != nil {
-			t = &pb.MirrorTable{ScannedMs: was.GetScannedMs(), Items: was.GetItems()}
-			t.Error = &pb.MirrorError{Text: err.Error(), PublicText: redact.PublicText(err), SinceMs: beganMs}
-			if was.GetError() != nil {
-				t.Error.SinceMs = was.Error.SinceMs
+		seen = view.Stream(m.id).Mirror
+		isOver := func(name string, addedMs int64) bool {
+			return !slices.Contains(seen.GetTables(), name) || seen.AddedMs[name] != addedMs
+		}
+		for name, t := range tables {
+			if isOver(name, t.addedMs) {
+				t.stop()
+				delete(tables, name)
 			}
 		}
-		m.status.Tables[name] = t
+		m.mu.Lock()
+		maps.DeleteFunc(m.status.Tables, func(name string, t *pb.MirrorTable) bool { return isOver(name, t.AddedMs) })
 		m.mu.Unlock()
-		if err != nil && ctx.Err() == nil && was.GetError().GetText() != err.Error() {
-			m.log.Warn("cannot copy a mirror's table", "table", name, "error", foreign.ForOperator(source.Detail(err)))
+		for _, name := range seen.GetTables() {
+			if tables[name] == nil {
+				tables[name] = m.startTable(ctx, name, seen.AddedMs[name])
+			}
 		}
 	}
 }
 
-// copyTable writes a scan only when the mirror has all that the source had at the scan's end (M5).
-func (m *mirror) copyTable(ctx context.Context, name string) (int, error) {
-	from, err := m.cfg.Source(m.stored)
-	if err != nil {
-		return 0, err
+func (m *mirror) startTable(ctx context.Context, name string, addedMs int64) *table {
+	t := &table{mirror: m, name: name, addedMs: addedMs, seed: maphash.MakeSeed()}
+	ctx, t.cancel = context.WithCancel(ctx)
+	t.running.Go(func() { t.keepCopying(ctx) })
+	return t
+}
+
+func (t *table) stop() {
+	t.cancel()
+	t.running.Wait()
+}
+
+func (t *table) keepCopying(ctx context.Context) {
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil; {
+		began, beganMs := time.Now(), t.cfg.NowMs()
+		status := &pb.MirrorTable{AddedMs: t.addedMs}
+		t.mu.Lock()
+		proto.Merge(status, t.status.Tables[t.name])
+		t.mu.Unlock()
+		was := status.Error
+		status.Error = nil
+
+		err := t.copyOnce(ctx, beganMs, status)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			status.Error = &pb.MirrorError{Text: err.Error(), PublicText: redact.PublicText(err), SinceMs: beganMs}
+			if was != nil {
+				status.Error.SinceMs = was.SinceMs
+			}
+			if was.GetText() != err.Error() {
+				t.log.Warn("cannot copy a mirror's table", "table", t.name, "error", foreign.ForOperator(source.Detail(err)))
+			}
+		}
+		t.mu.Lock()
+		t.status.Tables[t.name] = status
+		t.mu.Unlock()
+		pause = max(firstPause, ScanEvery-time.Since(began))
 	}
-	items, err := from.Items(ctx, name)
+}
+
+// copyOnce scans the table, and updates its status. It writes the scan only when the mirrors of its streams have all that
+// their sources had at the scan's end (M5).
+func (t *table) copyOnce(ctx context.Context, beganMs int64, status *pb.MirrorTable) error {
+	from, err := t.cfg.Source(t.stored)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	scannedMs := m.cfg.NowMs()
-	wait.Wake(m.surveyNow)
-	if err := m.await(ctx, func() bool {
-		m.sumLocked()
-		return m.status.CompleteMs > scannedMs
+	items, err := from.Items(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	scannedMs, comparedMs := t.cfg.NowMs(), t.lastMs
+	hasChanged := t.noteScan(items, beganMs)
+	if hasChanged {
+		status.ActiveMs = beganMs
+	}
+
+	wait.Wake(t.surveyNow)
+	if err := t.await(ctx, func() bool {
+		t.sumLocked()
+		return t.mirror.status.CompleteMs > scannedMs
 	}); err != nil {
-		return 0, err
+		return err
 	}
-	local := mirrorstate.Store(m.cfg.Store).Copy(m.stored.Id, name)
-	t, err := local.Describe(ctx)
-	v := m.cfg.Metadata.Load().Stream(m.id)
+	local := mirrorstate.Store(t.cfg.Store).Copy(t.stored.Id, t.name)
+	prepared, err := t.prepare(ctx, local, items)
+	if err != nil {
+		return err
+	}
+	unmirrored, err := t.awaitOthers(ctx, prepared.OtherStreams, scannedMs)
+	if err != nil {
+		return err
+	}
+
+	switch err := local.Replace(ctx, t.epoch, prepared.Items); {
+	case errors.Is(err, mirrorstate.ErrNotCopy):
+		return redact.Public(err)
+	case err != nil:
+		return redact.InCluster("cannot write it", err)
+	}
+	status.ScannedMs, status.ComparedMs = beganMs, comparedMs
+	status.Items, status.Unmirrored = uint32(len(prepared.Items)), unmirrored
+	return nil
+}
+
+// noteScan remembers a scan, and reports whether an item is new or has changed since the last one. Workers write their
+// renewals and checkpoints differently in each library, so any write counts.
+func (t *table) noteScan(items []*pb.Item, beganMs int64) (hasChanged bool) {
+	hashes := make(map[uint64]bool, len(items))
+	for _, item := range items {
+		encoded, _ := proto.Marshal(item) // parsed items always encode
+		hash := maphash.Bytes(t.seed, encoded)
+		hashes[hash] = true
+		hasChanged = hasChanged || t.lastHashes != nil && !t.lastHashes[hash]
+	}
+	t.lastHashes, t.lastMs = hashes, beganMs
+	return hasChanged
+}
+
+// prepare checks a scan against the copy and the mirror's shards, and frees its leases.
+func (t *table) prepare(ctx context.Context, local mirrorstate.Copy, items []*pb.Item) (prepared lag.PreparedLeases, _ error) {
+	def, err := local.Describe(ctx)
+	v := t.cfg.Metadata.Load().Stream(t.id)
 	switch {
 	case err != nil:
-		return 0, redact.InCluster("cannot read it", err)
-	case t == nil || v == nil:
-		return 0, redact.Public(mirrorstate.ErrNotCopy)
-	case len(items) == 0 && t.Items > 0: // a running application always has a lease
-		return 0, redact.Public(errors.New("the source's table has become empty, so the mirror keeps its last copy"))
+		return prepared, redact.InCluster("cannot read it", err)
+	case def == nil || v == nil:
+		return prepared, redact.Public(mirrorstate.ErrNotCopy)
+	case len(items) == 0 && def.Items > 0: // a running application always has a lease
+		return prepared, redact.Public(errors.New("the source's table has become empty, so the mirror keeps its last copy"))
 	}
-	if err := lag.PrepareLeases(t, items, func(shard uint32) int64 {
+	prepared, err = lag.PrepareLeases(def, items, sourceName(t.stored), func(shard uint32) int64 {
 		if sh := v.Shard(shard); sh.GetMirrored() {
 			return metadata.CreatedSecond(sh)
 		}
 		return 0
-	}); err != nil {
-		return 0, redact.Public(err)
-	}
-	err = local.Replace(ctx, m.epoch, items)
-	if err != nil && !errors.Is(err, mirrorstate.ErrNotCopy) {
-		return len(items), redact.InCluster("cannot write it", err)
-	}
-	return len(items), redact.Public(err)
+	})
+	return prepared, redact.Public(err)
 }

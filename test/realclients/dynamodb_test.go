@@ -58,3 +58,13 @@ func (s *server) items(t *testing.T, table string) []attributes {
 	s.call(t, "Scan", map[string]any{"TableName": table, "ConsistentRead": true}, &out)
 	return out.Items
 }
+
+// createHarlowTable creates a table for the checkpoints of harlow/kinesis-consumer or Telegraf.
+func (s *server) createHarlowTable(t *testing.T, name string) {
+	t.Helper()
+	s.call(t, "CreateTable", map[string]any{
+		"TableName": name, "BillingMode": "PAY_PER_REQUEST",
+		"AttributeDefinitions": []map[string]string{{"AttributeName": "namespace", "AttributeType": "S"}, {"AttributeName": "shard_id", "AttributeType": "S"}},
+		"KeySchema":            []map[string]string{{"AttributeName": "namespace", "KeyType": "HASH"}, {"AttributeName": "shard_id", "KeyType": "RANGE"}},
+	}, nil)
+}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -109,13 +110,17 @@ type move struct {
 	source, mirror *server
 	history        *history.History
 	load           *history.Load
+	interval       time.Duration // between the load's batches
 }
 
 // startMove starts both sites, and puts records at the source. The role old-site may mirror it.
-func startMove(t *testing.T) *move {
-	m := &move{application: newApplication(), source: startNamedServer(t, "source"), history: history.New()}
+func startMove(t *testing.T) *move { return startMoveAs(t, workerKey, batchInterval) }
+
+// startMoveAs works like startMove, with another access key for the role, and another interval between batches.
+func startMoveAs(t *testing.T, roleKey string, interval time.Duration) *move {
+	m := &move{application: newApplication(), source: startNamedServer(t, "source"), history: history.New(), interval: interval}
 	role := fmt.Sprintf(`{arn: "arn:aws:iam::000000000000:role/old-site", access-key: %s, secret-key: %s, region: us-east-1, kinesis: {endpoint: %q, streams: [%s]}}`,
-		workerKey, secretKey, m.source.endpoint, movedStream)
+		roleKey, secretKey, m.source.endpoint, movedStream)
 	m.mirror = startNamedServer(t, "mirror", "--delivery-roles", proctest.SourceRoles(t, m.source.endpoint, role))
 	proctest.CreateStream(t, m.source.client(t), movedStream, 3)
 	m.produce(t, "source", m.source)
@@ -125,7 +130,7 @@ func startMove(t *testing.T) *move {
 // produce starts the load at a site. Both sites get the same keys, so a key's order counts across the promotion.
 func (m *move) produce(t *testing.T, site string, s *server) {
 	m.load = m.history.StartLoad(t, s.client(t), movedStream, site, 0)
-	putBatches(m.load, site, batchInterval)
+	putBatches(m.load, site, m.interval)
 }
 
 // command runs `shardstream mirror`.

@@ -27,6 +27,7 @@ type server struct {
 	endpoint string // its URL
 	trust    string // the path of its certificate; "" without TLS
 	admin    string // the address of its admin port
+	process  *process
 }
 
 // startServer starts `shardstream dev` on free ports and waits until it accepts requests. Requests
@@ -42,7 +43,7 @@ func startNamedServer(t *testing.T, name string, args ...string) *server {
 	admin := proctest.Addresses(t, 1)[0]
 	args = append([]string{program, "dev", "--http-listen", admin, "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0", "--transition-delay", "100ms", "--auth", "sigv4", "--credentials", writeKeys(t)}, args...)
 	p := launch(t, name, clientEnv(), nil, args...)
-	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust"), admin: admin}
+	return &server{endpoint: p.Banner(t, "endpoint"), trust: p.Banner(t, "trust"), admin: admin, process: p}
 }
 
 // workerKey is an access key that may use only the stream and the tables of the KCL's tests.

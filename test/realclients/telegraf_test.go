@@ -27,11 +27,7 @@ func TestTelegraf(t *testing.T) {
 	c := s.client(t)
 	proctest.CreateStream(t, c, sourceStream, 4)
 	proctest.CreateStream(t, c, copyStream, 2)
-	s.call(t, "CreateTable", map[string]any{
-		"TableName": "telegraf", "BillingMode": "PAY_PER_REQUEST",
-		"AttributeDefinitions": []map[string]string{{"AttributeName": "namespace", "AttributeType": "S"}, {"AttributeName": "shard_id", "AttributeType": "S"}},
-		"KeySchema":            []map[string]string{{"AttributeName": "namespace", "KeyType": "HASH"}, {"AttributeName": "shard_id", "KeyType": "RANGE"}},
-	}, nil)
+	s.createHarlowTable(t, "telegraf")
 
 	// Telegraf drops the records of an answer that ends a shard. One GetRecords reads all of this
 	// closed shard, so a server that ends the shard in the same answer always fails the test.

@@ -9,7 +9,7 @@ const net = require("net");
 const os = require("os");
 const path = require("path");
 
-const { APPLICATION, DYNAMODB, ENDPOINT, RETRIEVAL, STREAM, WORKER } = process.env;
+const { APPLICATION, DEFAULTS, DYNAMODB, ENDPOINT, RETRIEVAL, STREAM, WORKER } = process.env;
 const dir = fs.mkdtempSync(path.join(os.tmpdir(), "shardstream-kcl-"));
 process.on("exit", () => fs.rmSync(dir, { recursive: true }));
 
@@ -31,12 +31,12 @@ regionName = us-east-1
 kinesisEndpoint = ${ENDPOINT}
 dynamoDBEndpoint = ${DYNAMODB}
 cloudWatchClient.endpointOverride = ${ENDPOINT}
-initialPositionInStream = TRIM_HORIZON
+` + (DEFAULTS ? "" : `initialPositionInStream = TRIM_HORIZON
 retrievalMode = ${RETRIEVAL === "fanout" ? "FANOUT" : "POLLING"}
 failoverTimeMillis = 5000
 shardSyncIntervalMillis = 5000
 parentShardPollIntervalMillis = 1000
-`);
+`));
 
 const jars = path.join(__dirname, "..", "java", "multilang", "target", "lib", "*");
 const daemon = spawn("java", [

@@ -3,14 +3,14 @@
 // standard input is closed.
 const Kinesis = require("lifion-kinesis");
 
-const { APPLICATION, DYNAMODB, ENDPOINT, STREAM } = process.env;
+const { APPLICATION, DEFAULTS, DYNAMODB, ENDPOINT, STREAM } = process.env;
 const say = (level) => (...args) => console.error(level, ...args);
 
 const kinesis = new Kinesis({
   streamName: STREAM, endpoint: ENDPOINT, region: "us-east-1", consumerGroup: APPLICATION,
   dynamoDb: { endpoint: DYNAMODB, region: "us-east-1", tags: { owner: "tests" } },
-  createStreamIfNeeded: false, initialPositionInStream: "TRIM_HORIZON", leaseAcquisitionInterval: 2000,
-  shouldParseJson: false,
+  createStreamIfNeeded: false, shouldParseJson: false,
+  ...(DEFAULTS ? {} : { initialPositionInStream: "TRIM_HORIZON", leaseAcquisitionInterval: 2000 }),
   logger: { debug: say("debug"), warn: say("warn"), error: say("error") },
 });
 kinesis.on("data", ({ records, shardId }) => {

@@ -2,7 +2,7 @@
 
 ENDPOINT is the server's address, STREAM the stream's name, and POSITIONS the file: a JSON object with a sequence number
 or SHARD_END for each shard. The program prints the events of ../java/kcl/src/main/java/Worker.java, and exits when its
-standard input is closed.
+standard input is closed. If SHARDS has comma-separated shard IDs, the program reads only those, and never lists the shards.
 """
 
 import json
@@ -41,8 +41,14 @@ def read_page(shard):
         save(shard, page["Records"][-1]["SequenceNumber"])
 
 
+def list_shards():
+    if "SHARDS" in os.environ:
+        return [{"ShardId": shard} for shard in os.environ["SHARDS"].split(",")]
+    return kinesis.list_shards(StreamName=STREAM)["Shards"]
+
+
 while not select.select([sys.stdin], [], [], 0.25)[0]:
-    for s in kinesis.list_shards(StreamName=STREAM)["Shards"]:
+    for s in list_shards():
         parents = [s[name] for name in ("ParentShardId", "AdjacentParentShardId") if name in s]
         if positions.get(s["ShardId"]) != END and all(positions.get(p) == END for p in parents):
             read_page(s["ShardId"])

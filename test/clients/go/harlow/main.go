@@ -1,16 +1,20 @@
 // Command harlow reads the stream STREAM from the server at ENDPOINT with harlow/kinesis-consumer,
-// a library that uses the AWS SDK for Go v1.
+// a library that uses the AWS SDK for Go v1. If DEFAULTS is set, it keeps the library's start position,
+// and saves its checkpoints in the existing table APPLICATION.
 package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
 	"github.com/aws/aws-sdk-go/aws"
 	"github.com/aws/aws-sdk-go/aws/session"
+	"github.com/aws/aws-sdk-go/service/dynamodb"
 	"github.com/aws/aws-sdk-go/service/kinesis"
 	consumer "github.com/harlow/kinesis-consumer"
+	"github.com/harlow/kinesis-consumer/store/ddb"
 	store "github.com/harlow/kinesis-consumer/store/memory"
 
 	"shardstream-test-clients/events"
@@ -23,17 +27,24 @@ func main() {
 	}
 }
 
-func run() error {
+func run() (failure error) {
 	s, err := session.NewSession(&aws.Config{Endpoint: aws.String(os.Getenv("ENDPOINT")), Region: aws.String("us-east-1")})
 	if err != nil {
 		return err
 	}
-	c, err := consumer.New(os.Getenv("STREAM"),
+	options := []consumer.Option{consumer.WithShardIteratorType(kinesis.ShardIteratorTypeTrimHorizon), consumer.WithStore(store.New())}
+	if os.Getenv("DEFAULTS") != "" {
+		table, err := ddb.New("harlow", os.Getenv("APPLICATION"), ddb.WithDynamoClient(dynamodb.New(s)))
+		if err != nil {
+			return err
+		}
+		defer func() { failure = errors.Join(failure, table.Shutdown()) }()
+		options = []consumer.Option{consumer.WithStore(table)}
+	}
+	c, err := consumer.New(os.Getenv("STREAM"), append(options,
 		consumer.WithClient(kinesis.New(s)),
-		consumer.WithShardIteratorType(kinesis.ShardIteratorTypeTrimHorizon),
-		consumer.WithStore(store.New()),
 		consumer.WithShardClosedHandler(func(_, shard string) error { events.Ended(shard); return nil }),
-	)
+	)...)
 	if err != nil {
 		return err
 	}

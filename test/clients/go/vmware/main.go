@@ -16,11 +16,13 @@ import (
 func main() {
 	cfg := config.NewKinesisClientLibConfig(os.Getenv("APPLICATION"), os.Getenv("STREAM"), "us-east-1", os.Getenv("WORKER")).
 		WithKinesisEndpoint(os.Getenv("ENDPOINT")).
-		WithDynamoDBEndpoint(os.Getenv("DYNAMODB")).
-		WithInitialPositionInStream(config.TRIM_HORIZON).
-		WithShardSyncIntervalMillis(1000).
-		WithFailoverTimeMillis(10000).
-		WithLeaseRefreshPeriodMillis(5000)
+		WithDynamoDBEndpoint(os.Getenv("DYNAMODB"))
+	if os.Getenv("DEFAULTS") == "" {
+		cfg = cfg.WithInitialPositionInStream(config.TRIM_HORIZON).
+			WithShardSyncIntervalMillis(1000).
+			WithFailoverTimeMillis(10000).
+			WithLeaseRefreshPeriodMillis(5000)
+	}
 	if os.Getenv("RETRIEVAL") == "fanout" {
 		cfg = cfg.WithEnhancedFanOutConsumer(true)
 	}

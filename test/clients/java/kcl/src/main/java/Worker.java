@@ -10,8 +10,10 @@ import software.amazon.kinesis.common.ConfigsBuilder;
 import software.amazon.kinesis.common.InitialPositionInStream;
 import software.amazon.kinesis.common.InitialPositionInStreamExtended;
 import software.amazon.kinesis.common.KinesisClientUtil;
+import software.amazon.kinesis.coordinator.CoordinatorConfig;
 import software.amazon.kinesis.coordinator.Scheduler;
 import software.amazon.kinesis.exceptions.KinesisClientLibException;
+import software.amazon.kinesis.leases.LeaseManagementConfig;
 import software.amazon.kinesis.lifecycle.events.InitializationInput;
 import software.amazon.kinesis.lifecycle.events.LeaseLostInput;
 import software.amazon.kinesis.lifecycle.events.ProcessRecordsInput;
@@ -40,7 +42,7 @@ import software.amazon.kinesis.retrieval.polling.PollingConfig;
  *
  * <p>Its settings are environment variables. ENDPOINT and DYNAMODB are the addresses of the two services; STREAM,
  * APPLICATION and WORKER are names; RETRIEVAL is polling or fanout. Timeouts are short, so that within seconds the other
- * workers take the leases of one that was killed.
+ * workers take the leases of one that was killed. If DEFAULTS is set, the library keeps all its default settings instead.
  */
 public final class Worker {
     private static final PrintStream out = System.out;
@@ -52,23 +54,26 @@ public final class Worker {
                 .endpointOverride(URI.create(env("DYNAMODB"))).region(Region.US_EAST_1).build();
         CloudWatchAsyncClient cloudWatch = CloudWatchAsyncClient.builder()
                 .endpointOverride(URI.create(env("ENDPOINT"))).region(Region.US_EAST_1).build();
-        SingleStreamTracker stream = new SingleStreamTracker(env("STREAM"),
+        boolean defaults = System.getenv("DEFAULTS") != null;
+        SingleStreamTracker stream = defaults ? new SingleStreamTracker(env("STREAM")) : new SingleStreamTracker(env("STREAM"),
                 InitialPositionInStreamExtended.newInitialPosition(InitialPositionInStream.TRIM_HORIZON));
         ConfigsBuilder configs = new ConfigsBuilder(
                 stream, env("APPLICATION"), kinesis, dynamo, cloudWatch, env("WORKER"), Processor::new);
         RetrievalConfig retrieval = configs.retrievalConfig();
-        if (env("RETRIEVAL").equals("fanout")) {
-            retrieval.retrievalSpecificConfig(
-                    new FanOutConfig(kinesis).streamName(env("STREAM")).applicationName(env("APPLICATION")));
-        } else {
-            retrieval.retrievalSpecificConfig(
-                    new PollingConfig(env("STREAM"), kinesis).idleTimeBetweenReadsInMillis(250));
+        CoordinatorConfig coordinator = configs.coordinatorConfig();
+        LeaseManagementConfig leases = Tuning.workerMetrics(configs.leaseManagementConfig());
+        if (!defaults) {
+            retrieval.retrievalSpecificConfig(env("RETRIEVAL").equals("fanout")
+                    ? new FanOutConfig(kinesis).streamName(env("STREAM")).applicationName(env("APPLICATION"))
+                    : new PollingConfig(env("STREAM"), kinesis).idleTimeBetweenReadsInMillis(250));
+            coordinator = Tuning.migration(coordinator.parentShardPollIntervalMillis(1000));
+            leases = Tuning.shortTimes(leases.failoverTimeMillis(5000).shardSyncIntervalMillis(5000)
+                    .leasesRecoveryAuditorExecutionFrequencyMillis(5000));
         }
         Scheduler scheduler = new Scheduler(
                 configs.checkpointConfig(),
-                Tuning.migration(configs.coordinatorConfig().parentShardPollIntervalMillis(1000)),
-                Tuning.shortTimes(configs.leaseManagementConfig().failoverTimeMillis(5000).shardSyncIntervalMillis(5000)
-                        .leasesRecoveryAuditorExecutionFrequencyMillis(5000)),
+                coordinator,
+                leases,
                 configs.lifecycleConfig(),
                 configs.metricsConfig(),
                 configs.processorConfig(),

@@ -30,13 +30,15 @@ public final class Worker {
         KinesisClientLibConfiguration configuration = new KinesisClientLibConfiguration(
                 System.getenv("APPLICATION"), System.getenv("STREAM"), new DefaultAWSCredentialsProviderChain(), System.getenv("WORKER"))
                 .withKinesisEndpoint(System.getenv("ENDPOINT"))
-                .withDynamoDBEndpoint(System.getenv("DYNAMODB"))
-                .withInitialPositionInStream(InitialPositionInStream.TRIM_HORIZON)
-                .withFailoverTimeMillis(5000)
-                .withShardSyncIntervalMillis(5000)
-                .withParentShardPollIntervalMillis(1000)
-                .withIdleTimeBetweenReadsInMillis(250)
-                .withLeasesRecoveryAuditorExecutionFrequencyMillis(5000);
+                .withDynamoDBEndpoint(System.getenv("DYNAMODB"));
+        if (System.getenv("DEFAULTS") == null) {
+            configuration.withInitialPositionInStream(InitialPositionInStream.TRIM_HORIZON)
+                    .withFailoverTimeMillis(5000)
+                    .withShardSyncIntervalMillis(5000)
+                    .withParentShardPollIntervalMillis(1000)
+                    .withIdleTimeBetweenReadsInMillis(250)
+                    .withLeasesRecoveryAuditorExecutionFrequencyMillis(5000);
+        }
         com.amazonaws.services.kinesis.clientlibrary.lib.worker.Worker worker =
                 new com.amazonaws.services.kinesis.clientlibrary.lib.worker.Worker.Builder()
                         .cloudWatchClient(AmazonCloudWatchClientBuilder.standard()

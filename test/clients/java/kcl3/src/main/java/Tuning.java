@@ -3,13 +3,18 @@ import software.amazon.kinesis.leases.LeaseManagementConfig;
 
 /** The settings that differ between KCL 2 and KCL 3. */
 final class Tuning {
+    /** With the system property disableWorkerMetrics, a worker does not ask EC2's metadata service about its machine. */
+    static LeaseManagementConfig workerMetrics(LeaseManagementConfig c) {
+        c.workerUtilizationAwareAssignmentConfig().disableWorkerMetrics(Boolean.getBoolean("disableWorkerMetrics"));
+        return c;
+    }
+
     /**
      * In KCL 3 one worker, the leader, assigns the leases by the load that the workers report. Here workers report every
-     * few seconds, and replace a dead leader as quickly. With the system property disableWorkerMetrics, a worker
-     * does not ask EC2's metadata service about its machine.
+     * few seconds, and replace a dead leader as quickly.
      */
     static LeaseManagementConfig shortTimes(LeaseManagementConfig c) {
-        c.workerUtilizationAwareAssignmentConfig().disableWorkerMetrics(Boolean.getBoolean("disableWorkerMetrics"))
+        c.workerUtilizationAwareAssignmentConfig()
                 .inMemoryWorkerMetricsCaptureFrequencyMillis(500).workerMetricsReporterFreqInMillis(2000);
         return c.leaseAssignmentIntervalMillis(4000L)
                 .dynamoDbLockBasedLeaderLeaseDurationInMillis(6000)

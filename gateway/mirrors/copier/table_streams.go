@@ -43,7 +43,7 @@ func findOthers(view *metadata.View, role string, names []string) (mirrors []*me
 		}
 	}
 	for _, name := range names {
-		if !found[name] && !wasPromoted(view.StreamByName(name)) && validStreamName().MatchString(name) && len(unmirrored) < maxTableUnmirrored {
+		if !found[name] && !isFormerMirror(view.StreamByName(name)) && validStreamName().MatchString(name) && len(unmirrored) < maxTableUnmirrored {
 			unmirrored = append(unmirrored, name)
 		}
 	}
@@ -51,7 +51,7 @@ func findOthers(view *metadata.View, role string, names []string) (mirrors []*me
 	return mirrors, unmirrored
 }
 
-func wasPromoted(v *metadata.Stream) bool {
+func isFormerMirror(v *metadata.Stream) bool {
 	return v != nil && v.Mirror == nil && slices.ContainsFunc(v.Shards, (*pb.Shard).GetMirrored)
 }
 

@@ -48,6 +48,9 @@ type Config struct {
 	// itself that its task is gone.
 	Interruptible bool
 
+	// Misses reports whether this gateway's last call to a target has missed it. It may be nil. Otherwise the user keeps probing
+	// such targets, so a ban lasts as long as Misses says, and no task moves to a gateway with a ban.
+	Misses func(target string) bool
 	// BlockedStreams returns the ids of the streams in which no task may start yet. It may be nil.
 	BlockedStreams func(*metadata.View, assignments.Roster) map[uint64]bool
 	// CleanUp runs at the end of each round that has read the roster, with the tasks that have a worker. It may be nil.
@@ -59,6 +62,7 @@ type Kind struct {
 	Key      string // of the attribute with the task's name
 	Singular string // with its article
 	Plural   string
+	Target   string // what a task calls, with its article
 }
 
 // Task is a piece of work that one gateway does at a time.

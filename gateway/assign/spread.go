@@ -49,6 +49,13 @@ func (l *loop) offer(tasks map[string]Task) assignments.Offer {
 		o.Capabilities = capabilities(tasks)
 	}
 	for target, b := range l.bans {
+		if l.cfg.Misses != nil {
+			if !l.cfg.Misses(target) {
+				delete(l.bans, target)
+				continue
+			}
+			b = l.renewBan(target)
+		}
 		if b.holds() {
 			o.MissedMs[target] = b.renewed.UnixMilli()
 		} else if time.Since(b.renewed) > 2*longestBan {
@@ -121,9 +128,9 @@ func (l *loop) spread(tasks map[string]Task, roster *Roster) {
 
 // moveForReach bans this gateway for a target that it can't reach, and lets another gateway try.
 func (l *loop) moveForReach(a *Assignment, target string, state WorkerState, next candidate, roster *Roster) {
-	const reason = "this gateway can't reach the function"
+	reason := "this gateway can't reach " + l.cfg.Kind.Target
 	b := l.renewBan(target)
-	rotates := state.Unreachable >= RotateAfter
+	rotates := state.Unreachable >= RotateAfter && l.cfg.Misses == nil
 	switch {
 	case state.OldestCall >= unreachableAfter: // that call has reached the target
 	case next.name != "" && (!next.banned || rotates):

@@ -13,9 +13,11 @@ type Trim struct {
 	Offset   uint64 // of the first record, or of the next iterator if there is none
 	Skipped  bool   // Offset is beyond the request's iterator
 	Mirrored bool   // the counters in the shard's sequence numbers do not follow from offsets
+	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
+	PromotedS int64
 }
 
 func (t Trim) appendJSON(dst []byte) []byte {
-	const format = `"ShardstreamTrim":{"BeforeMs":%d,"AgeMs":%d,"Offset":%d,"Skipped":%t,"Mirrored":%t},`
-	return fmt.Appendf(dst, format, t.BeforeMs, t.AgeMs, t.Offset, t.Skipped, t.Mirrored)
+	const format = `"ShardstreamTrim":{"BeforeMs":%d,"AgeMs":%d,"Offset":%d,"Skipped":%t,"Mirrored":%t,"PromotedS":%d},`
+	return fmt.Appendf(dst, format, t.BeforeMs, t.AgeMs, t.Offset, t.Skipped, t.Mirrored, t.PromotedS)
 }

@@ -20,6 +20,7 @@ func openSource(roles *deliveryroles.Set, m *pb.Mirror) (copier.Source, error) {
 	if err != nil {
 		return nil, redact.Public(err)
 	}
+	from.MirrorID = m.Id
 	return publicSource{from}, nil
 }
 

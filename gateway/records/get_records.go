@@ -72,6 +72,9 @@ func getRecords(c *operation.Call) *kinesis.Error {
 	if failure != nil {
 		return failure
 	}
+	if failure := c.RefuseOwnMirror(t.Stream); failure != nil {
+		return failure
+	}
 	if t.Shard.Mirrored && !i.Mirrored {
 		return kinesis.IteratorOfOlderGateway(i.Name)
 	}

@@ -53,6 +53,6 @@ func reportTrim(c *operation.Call, t leaders.Target, from stream.Offset, p shard
 	}
 	return &kinesis.Trim{
 		BeforeMs: v.TrimmedBeforeMs, AgeMs: c.Clock.NowMs() - v.TrimmedBeforeMs,
-		Offset: uint64(first), Skipped: skipped, Mirrored: t.Shard.Mirrored,
+		Offset: uint64(first), Skipped: skipped, Mirrored: t.Shard.Mirrored, PromotedS: metadata.PromotedSecond(t.Shard),
 	}, nil
 }

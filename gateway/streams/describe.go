@@ -55,12 +55,16 @@ func describeStream(c *operation.Call, in *kinesis.DescribeStreamInput) (*kinesi
 	}}, nil
 }
 
-func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryInput) (*kinesis.DescribeStreamSummaryOutput, *kinesis.Error) {
+// describeStreamSummary encodes its response itself, because a mirror gets a field that the API's model lacks.
+func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryInput) (*operation.Empty, *kinesis.Error) {
 	m, v, failure := c.Locate(in.StreamName, in.StreamARN)
 	if failure != nil {
 		return nil, failure
 	}
-	return &kinesis.DescribeStreamSummaryOutput{StreamDescriptionSummary: &kinesis.StreamDescriptionSummary{
+	if failure := c.RefuseOwnMirror(v); failure != nil {
+		return nil, failure
+	}
+	out := &kinesis.DescribeStreamSummaryOutput{StreamDescriptionSummary: &kinesis.StreamDescriptionSummary{
 		StreamName: v.Name, StreamARN: v.ARN(c.Region(), m.Cluster.AccountId), StreamStatus: operation.StatusName(v.Status),
 		StreamModeDetails: operation.ModeDetails(v.Mode), RetentionPeriodHours: int32(v.RetentionHours),
 		StreamCreationTimestamp: kinesis.Timestamp(v.CreatedMs), EnhancedMonitoring: monitoring(v),
@@ -68,7 +72,13 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 		ConsumerCount: new(int32(len(v.Consumers))), QueueCount: new(int32(len(v.Ledgers))), ChannelCount: new(int32(len(v.Channels))),
 		MaxRecordSizeInKiB: new(int32(v.MaxRecordKib)),
 		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()), RecordDistributionStrategy: distribution(v),
-	}}, nil
+	}}
+	c.Out = kinesis.AppendOutput(c.Out[:0], c.Format, out)
+	if c.Format != kinesis.CBOR && c.Header.Get(kinesis.MirrorHeader) != "" {
+		facts := kinesis.SourceFacts{IsMirror: v.Mirror != nil, HasShardLimits: slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits)}
+		c.Out = facts.InsertInto(c.Out)
+	}
+	return nil, nil
 }
 
 // monitoring returns the EnhancedMonitoring list, which always has one element
@@ -222,6 +232,9 @@ type shardFilter struct {
 func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListShardsOutput, *kinesis.Error) {
 	m, v, t, failure := shardsPage(c, in)
 	if failure != nil {
+		return nil, failure
+	}
+	if failure := c.RefuseOwnMirror(v); failure != nil {
 		return nil, failure
 	}
 	limit := maxListedShards

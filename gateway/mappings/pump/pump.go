@@ -55,7 +55,7 @@ func Run(ctx context.Context, cfg Config) {
 	p := &pump{cfg: &cfg, events: membudget.New(maxEvents), reads: make(chan struct{}, maxReads)}
 	assign.Run(ctx, assign.Config{
 		Name:           cfg.Name,
-		Kind:           assign.Kind{Key: "mapping", Singular: "an event source mapping", Plural: "event source mappings"},
+		Kind:           assign.Kind{Key: "mapping", Singular: "an event source mapping", Plural: "event source mappings", Target: "the function"},
 		Log:            cfg.Log,
 		Metadata:       cfg.Metadata,
 		Store:          cfg.Store,

@@ -117,7 +117,7 @@ func (w *world) contradicts() bool {
 
 // mayBreak adds the losses that a mirror need not notice.
 func (w *world) mayBreak() bool {
-	return w.contradicts() || slices.ContainsFunc(w.source.shards, func(sh *remoteShard) bool {
+	return w.contradicts() || w.source.staleUntilMs != 0 || slices.ContainsFunc(w.source.shards, func(sh *remoteShard) bool {
 		last := w.lastOf(sh.Number)
 		return last != nil && last.lost || w.covers(sh.Number) && !w.source.isListed(sh) && w.State.Shard(w.ID, sh.Number).GetState() != pb.ShardState_SHARD_STATE_CLOSED
 	})
@@ -127,6 +127,9 @@ func (w *world) mayBreak() bool {
 func (w *world) checkCommand(c *pb.Command, before *pb.Stream) {
 	if why := c.GetFollowSource().GetBroken(); why != "" && metadata.MirrorRuns(before) && !w.mayBreak() {
 		w.T.Errorf("M7: a healthy source has broken the mirror: %s", why)
+	}
+	if f := c.GetFollowSource(); f.GetBroken() != "" && !f.Resumable {
+		w.T.Error("M7: the source has broken the mirror, and an operator can't resume it")
 	}
 	if w.stream().RetentionHours < before.RetentionHours {
 		w.T.Error("M7: the mirror has lowered its retention")
@@ -159,13 +162,27 @@ func (w *world) checkShards() {
 		case sh.Mirrored && there != nil && (!proto.Equal(sh.Range, there.Range) || !slices.Equal(sh.Parents, there.Parents)):
 			w.T.Errorf("M2: the shard %v differs from the source's %v", sh, there.SourceShard)
 		case sh.Mirrored && isOpen && w.promoted:
-			w.T.Errorf("M6: the mirrored shard %d is open after the promotion", sh.Number)
+			w.checkPromoted(sh)
 		case sh.Mirrored:
 			if newest = max(newest, metadata.CreatedSecond(sh)); w.lastOf(sh.Number) != nil {
 				newest = max(newest, w.lastOf(sh.Number).Number.Created)
 			}
 		case isOpen && metadata.CreatedSecond(sh) <= newest:
 			w.T.Errorf("M6: the numbers of shard %d are not higher than all copied ones", sh.Number)
+		}
+	}
+}
+
+// checkPromoted checks a mirrored shard that has stayed open.
+func (w *world) checkPromoted(sh *pb.Shard) {
+	if metadata.TakesCopies(sh) {
+		w.T.Errorf("M6: shard %d takes copies after the promotion", sh.Number)
+	}
+	own := stream.SequenceNumber{Created: metadata.PromotedSecond(sh), Shard: sh.Number}
+	for _, rec := range w.Logs[sh.Number].Records {
+		if rec.Number.Created >= own.Created || rec.Number.Compare(own) >= 0 {
+			w.T.Errorf("M6: shard %d has a copied number of the second %d, and is promoted in the second %d", sh.Number, rec.Number.Created, own.Created)
+			return
 		}
 	}
 }
@@ -220,6 +237,7 @@ func (w *world) checkStatus(s *pb.MirrorStatus) {
 	if s.ThroughMs > nowMs() {
 		w.T.Errorf("M5: through_ms is %d ms in the future, and hides as much lag", s.ThroughMs-nowMs())
 	}
+	w.checkHas("M1: checked_ms has passed a record", s.CheckedMs-max(0, w.source.skewMs), w.source.shards...)
 	w.checkHas("M1, M5: complete_ms has passed a record", s.CompleteMs, w.source.shards...)
 	for _, sh := range w.source.shards {
 		if sh.madeMs < s.CompleteMs && w.covers(sh.Number) && w.State.Shard(w.ID, sh.Number) == nil {
@@ -269,11 +287,12 @@ func (w *world) checkpoints() map[uint32]string {
 	return all
 }
 
-// isSettled reports whether the mirror has stopped, or shows that it has all that the source had at a time.
+// isSettled reports whether the mirror has stopped, or has the source's retention and all that the source had at a time.
 func (w *world) isSettled(sinceMs int64) bool {
 	s := w.saved()
 	copiesTable := slices.Contains(w.stream().GetMirror().GetTables(), leaseTable)
 	return w.stream().Reshard == nil && (!metadata.MirrorRuns(w.stream()) || !w.contradicts() && len(w.troubles()) == 0 &&
+		w.stream().RetentionHours >= w.source.retentionHours &&
 		min(s.GetCompleteMs(), s.GetThroughMs()) > sinceMs && (!copiesTable || s.Tables[leaseTable].GetScannedMs() > sinceMs))
 }
 
@@ -290,8 +309,5 @@ func (w *world) checkSettled() {
 	}
 	if got := w.checkpoints(); len(w.stream().Mirror.Tables) > 0 && !maps.Equal(got, w.source.leases) {
 		w.T.Errorf("M5: the table has %v instead of %v", got, w.source.leases)
-	}
-	if w.stream().RetentionHours < w.source.retentionHours {
-		w.T.Error("M7: the mirror keeps records for less time than its source")
 	}
 }

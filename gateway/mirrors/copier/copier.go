@@ -54,18 +54,24 @@ type Config struct {
 type copier struct {
 	cfg       *Config
 	responses *membudget.Budget // of the sources, until their records are stored (M8)
+	// rechecks is for the responses of recheckLast. Its callers hold a part of responses, so they must not wait for more of that.
+	rechecks *membudget.Budget
 
 	mu         sync.Mutex
-	startError string // the last one in the log, until a mirror starts
+	startError string          // the last one in the log, until a mirror starts
+	missed     map[string]bool // the targets that the last call did not reach
 }
 
 // Run works on mirrors until ctx ends, and then frees its assignments. An assignment only avoids duplicate work, so
 // the copy of records continues while the lease store is down.
 func Run(ctx context.Context, cfg Config) {
-	c := &copier{cfg: &cfg, responses: membudget.New(source.MaxAnswer)}
+	c := &copier{cfg: &cfg, responses: membudget.New(source.MaxAnswer), rechecks: membudget.New(source.MaxAnswer), missed: make(map[string]bool)}
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() { c.keepProbing(ctx) })
 	assign.Run(ctx, assign.Config{
 		Name:          cfg.Name,
-		Kind:          assign.Kind{Key: "mirror", Singular: "a mirror", Plural: "mirrors"},
+		Kind:          assign.Kind{Key: "mirror", Singular: "a mirror", Plural: "mirrors", Target: "the source"},
 		Log:           cfg.Log,
 		Metadata:      cfg.Metadata,
 		Store:         cfg.Store,
@@ -73,6 +79,7 @@ func Run(ctx context.Context, cfg Config) {
 		Changed:       func(before, after *metadata.Stream) bool { return isRunning(before) != isRunning(after) },
 		NewWorker:     func(a *assign.Assignment) assign.Worker { return &worker{copier: c, assignment: a} },
 		Interruptible: true,
+		Misses:        c.misses,
 	})
 }
 
@@ -93,6 +100,7 @@ func (c *copier) tasks(view *metadata.View) []assign.Task {
 			ID:         v.Mirror.Id,
 			Name:       v.Name,
 			CanRun:     err == nil,
+			Target:     targetOf(v.Mirror),
 			Capability: "mirror/" + v.Mirror.Id, // a function's name has no slash, so no pump passes a mapping to a copier
 		})
 	}
@@ -142,8 +150,11 @@ func (w *worker) TakeFailed(err error) {
 	w.assignment.Release()
 }
 
-// State asks for a restart after the cluster time was turned back. A mirror moves only for balance.
+// State asks for a restart after the cluster time was turned back. It also reports an unreachable source.
 func (w *worker) State() assign.WorkerState {
 	m := w.mirror.Load()
-	return assign.WorkerState{NeedsRestart: m != nil && m.isAhead()}
+	if m == nil {
+		return assign.WorkerState{}
+	}
+	return assign.WorkerState{NeedsRestart: m.isAhead(), Unreachable: m.unreachableFor()}
 }

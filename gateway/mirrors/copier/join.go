@@ -3,6 +3,7 @@ package copier
 import (
 	"context"
 	"errors"
+	"time"
 
 	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
@@ -22,16 +23,19 @@ const (
 	safeAgeMs = 23 * 3600_000
 	// clockSlackMs bounds the difference between the two sites' clocks. AWS refuses a signature beyond that.
 	clockSlackMs = 5 * 60_000
+	// recheckCalls bounds the throttles and empty pages for which a doubted page is kept.
+	recheckCalls = 3
 )
 
 // reader is an iterator, with what is known about it.
 type reader struct {
-	iterator  string
-	polledMs  int64  // when the call began that has returned the iterator
-	listedEnd string // the shard's end in a listing that is older than the iterator
-	joined    bool   // the iterator has continued the log
-	doubted   bool   // it may have moved since then
-	advanced  bool   // it has brought records or caught up, so a new one would not just repeat its pages
+	iterator   string
+	polledMs   int64  // when the call began that has returned the iterator
+	listedEnd  string // the shard's end in a listing that is older than the iterator
+	joined     bool   // the iterator has continued the log
+	doubted    bool   // it may have moved since then
+	advanced   bool   // it has brought records or caught up, so a new one would not just repeat its pages
+	emptyPages int    // how many of its latest pages were empty and behind
 }
 
 // owedMs returns the arrival time from which the shard may lack records. A mirror owes none that were gone at its creation.
@@ -50,17 +54,48 @@ func (s *shard) updateDoubt() {
 	}
 }
 
+// recheckLast reports whether a new iterator finds the last copied record. If so, a page that was read earlier has not moved
+// either, because records expire in order, and a record that a source has lost does not return.
+func (s *shard) recheckLast(ctx context.Context, from Source) bool {
+	if s.last == nil {
+		return false
+	}
+	iterator, err := from.Iterator(ctx, s.number, source.Position{Number: s.lastNumber()})
+	if err != nil {
+		return false
+	}
+	for n := range recheckCalls {
+		if n > 0 && wait.For(ctx, throttlePause) != nil {
+			break
+		}
+		reserve, release := s.reservation(s.mirror.copier.rechecks)
+		page, err := from.Records(ctx, iterator, 1, reserve)
+		release()
+		switch {
+		case source.IsThrottle(err):
+		case len(page.Records) > 0:
+			return s.isLast(page.Records[0])
+		case page.BehindMs > 0 && page.Next != "":
+			iterator = page.Next
+		default:
+			return false
+		}
+	}
+	return false
+}
+
 // doubtedPage is what remains of a page that was dropped.
 type doubtedPage struct {
 	first   stream.SequenceNumber // zero if the page was empty
+	began   time.Time
 	beganMs int64
 }
 
 // confirm returns the previous doubted page if this one begins as that did, or else nil. In between, a new iterator has
 // found the last copied record, so that page had not moved. Without this rule, a slow source could stop the copy.
-func (s *shard) confirm(page source.Page, beganMs int64) *doubtedPage {
+func (s *shard) confirm(page *polledPage) *doubtedPage {
 	previous := s.dropped
-	s.dropped = &doubtedPage{beganMs: beganMs}
+	s.dropped = &doubtedPage{began: page.began, beganMs: page.beganMs}
 	if len(page.Records) > 0 {
 		s.dropped.first = page.Records[0].Number
 	}
@@ -168,6 +203,9 @@ func (s *shard) hasGap(ctx context.Context, o overlap, nowMs, expiredMs int64) (
 	if o.retentionWasLower {
 		return true, nil
 	}
+	s.mirror.mu.Lock()
+	s.mirror.surveyed.wantedMs = max(s.mirror.surveyed.wantedMs, nowMs)
+	s.mirror.mu.Unlock()
 	if err := s.awaitSurvey(ctx, func() bool { return s.mirror.surveyed.describedMs >= nowMs }); err != nil {
 		return false, redact.Public(errors.New("cannot read the source's retention"))
 	}
@@ -188,7 +226,7 @@ func (s *shard) gapBefore(records []source.Record, nowMs int64) *pb.MirrorGap {
 func (s *shard) horizonMs(expiredMs int64) int64 {
 	s.mirror.mu.Lock()
 	defer s.mirror.mu.Unlock()
-	return max(s.cfg.NowMs()-s.mirror.surveyed.retentionMs, expiredMs) + 2*clockSlackMs
+	return max(s.cfg.NowMs()-retentionMs(s.mirror.surveyed.described), expiredMs) + 2*clockSlackMs
 }
 
 // awaitSurvey asks for a survey, and waits until ok returns true under the mirror's lock.

@@ -25,7 +25,7 @@ const (
 	firstPause, throttlePause, longestPause = 250 * time.Millisecond, time.Second, 10 * time.Second
 	// An error is shown once it has lasted this long. A throttle is usual while a backlog is copied.
 	errorGraceMs, throttleGraceMs = 1000, 30_000
-	// confirmMs is how long a contradiction must last, because AWS's listings can be old.
+	// confirmMs is how long a contradiction must last, unless it comes from a listing that can lag.
 	confirmMs = 5000
 )
 
@@ -48,6 +48,8 @@ type mirror struct {
 	failures map[*attempts]failure
 	logged   string // the last error in the log, until no attempt fails
 	surveyed surveyed
+	// All surveys between these times have missed the source. They are zero after any other result.
+	firstMiss, lastMiss time.Time
 }
 
 func newMirror(c *copier, v *metadata.Stream, epoch string, saved *pb.MirrorStatus) *mirror {
@@ -144,6 +146,7 @@ type attempts struct {
 	pause          time.Duration // 0 after a success
 	sinceMs        int64
 	contradictedMs int64 // the first contradiction since the last success
+	patienceMs     int64 // replaces confirmMs if it is longer
 }
 
 func (a *attempts) succeed() {
@@ -203,12 +206,12 @@ func (a *attempts) noteContradiction(ctx context.Context, why contradiction, beg
 		a.contradictedMs = m.cfg.NowMs()
 		return
 	}
-	if beganMs < a.contradictedMs+confirmMs {
+	if beganMs < a.contradictedMs+max(confirmMs, a.patienceMs) {
 		return
 	}
-	err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: m.id, Broken: string(why)}}})
+	err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: m.id, Broken: string(why), Resumable: true}}})
 	if err == nil {
-		m.log.Error("a mirror has stopped for good", "reason", string(why))
+		m.log.Error("a mirror has stopped, because its source contradicts the copy", "reason", string(why))
 	}
 }
 

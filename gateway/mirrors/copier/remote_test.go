@@ -34,6 +34,7 @@ type remote struct {
 	lazyMs  int64  // how long it keeps records beyond its retention
 	quirks  int    // how many of 100 calls meet a throttle, an empty or short page, or an old listing
 	endLate bool   // the last records of a shard come with an iterator, and only the next answer ends it
+	awsHabits
 
 	createdMs, expiredMs int64 // by its own clock
 	trimmedMs            int64 // by its own clock; 0 without a trim
@@ -59,6 +60,8 @@ type remoteShard struct {
 	madeMs   int64 // by the cluster's clock
 	closedMs int64 // by the source's clock; 0 while it is open
 	records  []*record
+	awsShard
+	promotedS int64 // the second of its own records, if it is a promoted copy
 }
 
 type record struct {
@@ -83,6 +86,7 @@ type iterator struct {
 	shard    *remoteShard
 	from     stream.SequenceNumber
 	issuedMs int64
+	atMs     int64 // the arrival time up to which it has searched
 }
 
 func behind(n stream.SequenceNumber) stream.SequenceNumber {
@@ -166,6 +170,9 @@ func (r *remote) put(n int) {
 				rec.previous = sh.records[len(sh.records)-1]
 				rec.Number.Counter, rec.raisedMs = rec.Number.Counter+rec.previous.Number.Counter, max(rec.raisedMs, rec.previous.raisedMs)
 				rec.Number.Created = rec.previous.Number.Created
+			}
+			if sh.promotedS != 0 {
+				rec.Number.Created, rec.Number.Counter = sh.promotedS, uint64(len(sh.records)+1)
 			}
 			if r.renews && rec.Number.Arrival > rec.Number.Created && r.w.Rand.IntN(60) == 0 {
 				rec.Number.Created, rec.Number.Counter = rec.Number.Arrival, r.w.Rand.Uint64N(2)
@@ -258,7 +265,7 @@ func text(name, value string) *pb.Attribute {
 }
 
 func (r *remote) issue(sh *remoteShard, from stream.SequenceNumber) string {
-	r.iterators = append(r.iterators, iterator{sh, from, nowMs()})
+	r.iterators = append(r.iterators, iterator{shard: sh, from: from, issuedMs: nowMs()})
 	return strconv.Itoa(len(r.iterators) - 1)
 }
 
@@ -269,7 +276,7 @@ func (r *remote) page(it iterator, limit int) (p source.Page) {
 	if p.Trim.Skipped {
 		it.from = behind(it.shard.records[p.Trim.Offset-1].Number)
 	}
-	n := min(len(left), limit, 40)
+	n := min(len(left), limit, r.pageCap)
 	if r.w.Chance(r.quirks) {
 		n = min(n, 1+r.w.Rand.IntN(2))
 	} else if r.w.Chance(r.quirks) {
@@ -289,16 +296,18 @@ func (r *remote) page(it iterator, limit int) (p source.Page) {
 
 var errRefused = errors.New("the source refuses the call")
 
+var errThrottled = &source.Error{Text: "the source throttles", Throttled: true}
+
 // ask is one call of a gateway to the source.
 func ask[T any](ctx context.Context, p *process, f func(*remote) (T, error)) (answer T, _ error) {
 	r, hangs := p.w.source, false
 	err := p.Call(ctx, func() (err error) {
 		switch r.calls++; {
-		case nowMs() < r.downUntilMs:
+		case nowMs() < r.downUntilMs || p.lacksRoute:
 			hangs = r.hangs
-			return errors.New("cannot reach the source")
+			return source.ErrUnreachable
 		case r.w.Chance(r.quirks / 3):
-			return &source.Error{Text: "the source throttles", Throttled: true}
+			return errThrottled
 		}
 		answer, err = f(r)
 		return err
@@ -310,21 +319,27 @@ func ask[T any](ctx context.Context, p *process, f func(*remote) (T, error)) (an
 }
 
 func (r *remote) summary() source.Summary {
-	return source.Summary{CreatedMs: r.createdMs, Settings: &pb.FollowSource{
+	return source.Summary{CreatedMs: r.createdMs, IsShardstream: r.dense && !r.isRelease110, IsMirror: r.isMirror, Settings: &pb.FollowSource{
 		Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, MaxRecordKib: 1024, RetentionHours: r.retentionHours,
 	}}
 }
 
 func (p *process) Describe(ctx context.Context) (source.Summary, error) {
-	return ask(ctx, p, func(r *remote) (source.Summary, error) { return r.summary(), nil })
+	return ask(ctx, p, func(r *remote) (source.Summary, error) {
+		r.describes++
+		return r.summary(), nil
+	})
 }
 
 func (p *process) ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error) {
 	return ask(ctx, p, func(r *remote) ([]source.Shard, error) {
-		if i := slices.IndexFunc(r.listings, func(l listing) bool { return l.untilMs > nowMs()-maxListingAgeMs }); i >= 0 && r.w.Chance(3*r.quirks) {
-			return r.listings[i].shards, nil
+		if nowMs() < r.staleUntilMs {
+			return r.listings[0].shards, nil
 		}
-		return r.list(), nil
+		if i := slices.IndexFunc(r.listings, func(l listing) bool { return l.untilMs > nowMs()-maxListingAgeMs }); i >= 0 && r.w.Chance(3*r.quirks) {
+			return r.withoutHidden(r.listings[i].shards), nil
+		}
+		return r.withoutHidden(r.list()), nil
 	})
 }
 
@@ -332,6 +347,7 @@ func (p *process) Iterator(ctx context.Context, shard uint32, at source.Position
 	return ask(ctx, p, func(r *remote) (string, error) {
 		sh := r.shard(shard)
 		n, _ := stream.ParseSequence(at.Number)
+		atMs := max(at.FromMs, n.Arrival*1000)
 		if !r.isListed(sh) || at.Number != "" && n.Created < sh.CreatedS {
 			return "", errRefused
 		}
@@ -343,7 +359,9 @@ func (p *process) Iterator(ctx context.Context, shard uint32, at source.Position
 		if !n.Behind {
 			n.Arrival = 0 // a recovered source finds the record that has the counter now
 		}
-		return r.issue(sh, n.SequenceNumber), nil
+		id := r.issue(sh, n.SequenceNumber)
+		r.iterators[len(r.iterators)-1].atMs = atMs
+		return id, nil
 	})
 }
 
@@ -351,12 +369,13 @@ func (p *process) Records(ctx context.Context, id string, limit int, reserve sou
 	page, err := ask(ctx, p, func(r *remote) (source.Page, error) {
 		i, _ := strconv.Atoi(id)
 		if it := r.iterators[i]; r.isListed(it.shard) && nowMs()-it.issuedMs < iteratorLifeMs {
-			return r.page(it, limit), nil
+			return r.serve(it, limit)
 		}
 		return source.Page{}, errRefused
 	})
 	if err == nil && len(page.Records) > 0 { // so that a copier stops if it does not return its budget
 		err = reserve(ctx, source.MaxAnswer/3)
+		time.Sleep(time.Duration(len(page.Records)) * p.w.source.transferTime)
 	}
 	return page, err
 }

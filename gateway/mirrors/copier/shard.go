@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
+	"shardstream/internal/membudget"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -18,14 +19,9 @@ import (
 )
 
 const (
-	// A page should have pageBytes, which a shard at AWS serves in a second. The limit of a call follows from that.
-	pageBytes                     = 2 << 20
-	minPage, firstPage, maxPage   = 10, 500, 10_000
 	maxBatchRecords, maxBatchSize = 500, 1 << 20
 	// responseCopies weighs a response in the budget, because its records are copied several times until they are stored.
 	responseCopies = 2
-	// callPause keeps a reader below AWS's five calls a second, unless its pages are full.
-	callPause = 200 * time.Millisecond
 	// behindSlackMs is the age that an unread record can have although a page with records is not behind.
 	behindSlackMs = 1000
 )
@@ -50,12 +46,13 @@ type shard struct {
 	dropped *doubtedPage // the last one at end
 	missed  *copied      // equal to last if the source seems to lack that record
 	nearMs  int64        // if the next page has records, the shard had caught up at this time
-	limit   int
+	pace    pace
 	passed  uint64 // a trimmed source's records below this offset are copied, counted as a gap, or not owed
 
 	// These need the mirror's lock, except that the shard's goroutine may read them.
 	throughMs  int64 // the shard has the records that arrived before this time; 0 if unknown
 	caughtUpMs int64 // like throughMs, but no clock of the source counts
+	checkedMs  int64 // like throughMs, but by the gateway's clock, because the cluster's time can be far ahead of the source's
 	hasPolled  bool
 	sourceEnd  string // the shard has all records up to this EndingSequenceNumber
 }
@@ -76,10 +73,11 @@ func copyOf(o stream.Origin, key, data []byte) *copied {
 }
 
 func (m *mirror) newShardLocked(v *metadata.Stream, sh *pb.Shard) *shard {
-	s := &shard{cfg: m.cfg, mirror: m, attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh), limit: firstPage}
+	s := &shard{cfg: m.cfg, mirror: m, attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh)}
 	s.renewed = max(s.created, sh.RenewedS)
 	s.isFirst = !slices.ContainsFunc(sh.Parents, func(p uint32) bool { return v.Shard(p).GetMirrored() })
 	s.throughMs = max(m.status.ThroughMs, min(m.stored.FromMs, m.cfg.NowMs()))
+	s.checkedMs = m.status.CheckedMs
 	return s
 }
 
@@ -98,19 +96,24 @@ func (s *shard) run(ctx context.Context) {
 			return
 		}
 		began, beganMs := time.Now(), s.cfg.NowMs()
-		every, err := s.poll(ctx, beganMs)
+		every, err := s.poll(ctx, began, beganMs)
 		<-s.mirror.calls
+		s.pace.wasSlow = time.Since(began).Milliseconds() > trustMs/2
 		if err != nil {
 			pause = s.attempts.fail(ctx, err, beganMs)
-			if !source.IsThrottle(err) {
+			if source.IsThrottle(err) {
+				pause = s.noteThrottle(pause)
+			} else {
 				s.restartFromLog()
 			}
+			s.awaitRate(ctx, began)
 			continue
 		}
-		pause = every - time.Since(began)
 		if s.reader.joined { // an empty page must not end a contradiction
 			s.attempts.succeed()
 		}
+		s.awaitRate(ctx, began)
+		pause = every - time.Since(began)
 	}
 }
 
@@ -128,7 +131,7 @@ func (s *shard) hasEnded(listed []source.Shard) bool {
 }
 
 // poll copies one page, and returns the time from its start to that of the next poll.
-func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _ error) {
+func (s *shard) poll(ctx context.Context, began time.Time, beganMs int64) (every time.Duration, _ error) {
 	from, err := s.cfg.Source(s.mirror.stored)
 	if err != nil {
 		return 0, err
@@ -136,14 +139,18 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 	if err := s.prepareIterator(ctx, from); err != nil {
 		return 0, err
 	}
-	page, releaseMemory, err := s.readPage(ctx, from, beganMs)
+	page, releaseMemory, err := s.readPage(ctx, from, began, beganMs)
 	defer releaseMemory()
 	if err != nil {
 		return 0, err
 	}
-	records, accepted, err := s.acceptPage(ctx, page)
+	if len(page.Records) == 0 && !page.atEnd && !page.atTip {
+		return s.shortPause(), s.passEmptyPage(ctx, from, page)
+	}
+	s.reader.emptyPages = 0
+	records, accepted, err := s.acceptPage(ctx, from, page)
 	if err != nil || !accepted {
-		return callPause, err
+		return s.shortPause(), err
 	}
 	if err := s.countTrimmed(ctx, page.Page, page.isFirst); err != nil {
 		return 0, err
@@ -162,9 +169,10 @@ func (s *shard) poll(ctx context.Context, beganMs int64) (every time.Duration, _
 // polledPage is a page with what its poll has found out.
 type polledPage struct {
 	source.Page
-	beganMs   int64 // the page shows the source as it was after this time
-	isFirst   bool  // its iterator had not joined the log
-	isDoubted bool  // its iterator may have moved
+	beganMs   int64     // the page shows the source as it was after this time
+	began     time.Time // the same by the gateway's clock
+	isFirst   bool      // its iterator had not joined the log
+	isDoubted bool      // its iterator may have moved
 	isFull    bool
 	atEnd     bool // of a closed shard
 	atTip     bool // of an open shard: the page is neither full nor behind
@@ -180,7 +188,8 @@ func (s *shard) prepareIterator(ctx context.Context, from Source) (err error) {
 		}
 	}
 	isUsable := s.reader.iterator != ""
-	if isUsable && s.reader.advanced {
+	// A new iterator repeats the last record. If that fills a page, the next page would be doubted too.
+	if isUsable && s.reader.advanced && s.pace.recordBytes < pageBytes {
 		s.updateDoubt()
 		isUsable = !s.reader.doubted
 	}
@@ -195,9 +204,36 @@ func (s *shard) prepareIterator(ctx context.Context, from Source) (err error) {
 }
 
 // readPage reads the iterator's page, and advances the iterator. The caller must call releaseMemory, also after an error.
-func (s *shard) readPage(ctx context.Context, from Source, beganMs int64) (_ *polledPage, releaseMemory func(), _ error) {
-	share, reserved := s.mirror.copier.responses.For(s.mirror.stored.Id), int64(0)
-	releaseMemory = func() { share.Release(reserved) }
+func (s *shard) readPage(ctx context.Context, from Source, began time.Time, beganMs int64) (_ *polledPage, releaseMemory func(), _ error) {
+	reserve, releaseMemory := s.reservation(s.mirror.copier.responses)
+	read := from.Records
+	if !s.reader.joined && s.last == nil { // a trim may have moved the iterator's start, which is no skip
+		read = from.RecordsWithLatestTrim
+	}
+	limit := s.pageLimit()
+	response, err := read(ctx, s.reader.iterator, limit, reserve)
+	if err != nil {
+		return nil, releaseMemory, err
+	}
+	s.updateDoubt() // the call itself can take long
+	s.notePace(response)
+	page := &polledPage{
+		Page:      response,
+		began:     began,
+		beganMs:   beganMs,
+		isFirst:   !s.reader.joined,
+		isDoubted: s.reader.doubted,
+		isFull:    len(response.Records) >= limit,
+		atEnd:     response.Next == "",
+	}
+	page.atTip = !page.atEnd && !page.isFull && page.BehindMs == 0
+	s.reader.iterator, s.reader.polledMs = page.Next, beganMs
+	return page, releaseMemory, nil
+}
+
+// reservation returns the functions that reserve a response's memory in a budget, and release it.
+func (s *shard) reservation(budget *membudget.Budget) (_ source.Reserve, release func()) {
+	share, reserved := budget.For(s.mirror.stored.Id), int64(0)
 	reserve := func(ctx context.Context, n int64) error {
 		n = min(responseCopies*n, source.MaxAnswer)
 		if err := share.Acquire(ctx, n); err != nil {
@@ -206,44 +242,31 @@ func (s *shard) readPage(ctx context.Context, from Source, beganMs int64) (_ *po
 		reserved += n
 		return nil
 	}
-	read := from.Records
-	if !s.reader.joined && s.last == nil { // a trim may have moved the iterator's start, which is no skip
-		read = from.RecordsWithLatestTrim
+	return reserve, func() { share.Release(reserved) }
+}
+
+// passEmptyPage follows an empty page that is behind.
+func (s *shard) passEmptyPage(ctx context.Context, from Source, page *polledPage) error {
+	if page.Trim.Skipped { // the next page would not report that again
+		s.reader = reader{}
+		return nil
 	}
-	response, err := read(ctx, s.reader.iterator, s.limit, reserve)
-	if err != nil {
-		return nil, releaseMemory, err
-	}
-	s.updateDoubt() // the call itself can take long
-	page := &polledPage{
-		Page:      response,
-		beganMs:   beganMs,
-		isFirst:   !s.reader.joined,
-		isDoubted: s.reader.doubted,
-		isFull:    len(response.Records) >= s.limit,
-		atEnd:     response.Next == "",
-	}
-	page.atTip = !page.atEnd && !page.isFull && page.BehindMs == 0
-	s.reader.iterator, s.reader.polledMs = page.Next, beganMs
-	return page, releaseMemory, nil
+	return s.crossQuietTime(ctx, from, page)
 }
 
 // acceptPage reports whether a page continues the log, and returns the records that the log lacks. It drops the iterator
-// if only a new one can continue. For a doubted page that it accepts, it lowers beganMs.
-func (s *shard) acceptPage(ctx context.Context, page *polledPage) (_ []source.Record, accepted bool, _ error) {
+// if only a new one can continue. For a doubted page, it may lower the times at which the poll began.
+func (s *shard) acceptPage(ctx context.Context, from Source, page *polledPage) (_ []source.Record, accepted bool, _ error) {
 	switch {
-	case len(page.Records) == 0 && !page.atEnd && !page.atTip:
-		if page.Trim.Skipped { // the next page would not report that again
-			s.reader = reader{}
-		}
-		return nil, false, nil
+	case page.isDoubted && s.recheckLast(ctx, from):
+		s.reader.doubted = false
 	case page.isDoubted:
-		confirmed := s.confirm(page.Page, page.beganMs)
+		confirmed := s.confirm(page)
 		if confirmed == nil {
 			s.reader = reader{}
 			return nil, false, nil
 		}
-		page.beganMs = confirmed.beganMs // the source may have changed since
+		page.began, page.beganMs = confirmed.began, confirmed.beganMs // the source may have changed since
 	case page.isFirst:
 		records, err := s.join(ctx, page.Page)
 		return records, s.reader.joined, err
@@ -258,19 +281,6 @@ func (s *shard) skipBeforeStart(records []source.Record) []source.Record {
 		records = records[1:]
 	}
 	return records
-}
-
-// pollInterval returns the time from the start of a page's poll to that of the next poll.
-func (s *shard) pollInterval(page *polledPage) time.Duration {
-	switch {
-	case page.atEnd:
-		return surveyPause
-	case page.isFull:
-		return 0
-	case page.hasCaughtUp() || page.atTip && !page.isFirst:
-		return time.Duration(s.mirror.stored.PollMs) * time.Millisecond
-	}
-	return callPause
 }
 
 // findLast reads the log's end.
@@ -301,7 +311,6 @@ func (s *shard) findLast(ctx context.Context) error {
 
 // store appends records in order, each batch at the offset that follows the previous one (M3).
 func (s *shard) store(ctx context.Context, records []source.Record) error {
-	all, total := len(records), 0
 	for len(records) > 0 {
 		previous, size := s.last, 0
 		var origins []stream.Origin
@@ -335,22 +344,21 @@ func (s *shard) store(ctx context.Context, records []source.Record) error {
 		s.end += stream.Offset(n)
 		s.last = copyOf(origins[n-1], records[n-1].Key, records[n-1].Data)
 		records = records[n:]
-		total += size
-	}
-	if all > 0 {
-		s.limit = int(min(max(int64(all)*pageBytes/int64(total), minPage), maxPage))
 	}
 	return nil
 }
 
 // renew prepares for records whose numbers have a later second of creation. A new stream of the same name has
-// such numbers too, so a later description must show that the source is still the same (M7).
+// such numbers too, so a survey after that second must show that the source is still the same (M7).
 func (s *shard) renew(ctx context.Context, created int64) error {
 	if created <= s.renewed {
 		return nil
 	}
 	sinceMs := s.cfg.NowMs()
-	if err := s.awaitSurvey(ctx, func() bool { return s.mirror.surveyed.confirmedMs > sinceMs }); err != nil {
+	isConfirmed := func() bool {
+		return s.mirror.surveyed.confirmedMs > sinceMs || s.mirror.surveyed.confirmedAt.UnixMilli() > created*1000+2*clockSlackMs
+	}
+	if err := s.awaitSurvey(ctx, isConfirmed); err != nil {
 		return redact.Public(errors.New("cannot confirm that the source is still the same stream"))
 	}
 	renewed := &pb.FollowSource{StreamId: s.mirror.id, Renewed: &pb.SourceShard{Number: s.number, CreatedS: created}}
@@ -380,12 +388,14 @@ func (s *shard) notePage(page *polledPage, hasStored bool) {
 		status.CopiedMs = s.cfg.NowMs()
 		s.caughtUpMs = max(s.caughtUpMs, s.nearMs)
 		s.throughMs = max(s.throughMs, min(s.last.ArrivalMs, page.beganMs)) // the source's clock can be ahead
+		s.checkedMs = max(s.checkedMs, min(s.last.ArrivalMs, page.began.UnixMilli()))
 		if s.caughtUpMs > status.WrittenAfterMs {
 			status.WrittenAfterMs, status.WrittenShard = s.caughtUpMs, s.number
 		}
 	}
 	if hasCaughtUp {
 		s.caughtUpMs = page.beganMs
+		s.checkedMs = page.began.UnixMilli()
 	}
 	s.throughMs = max(s.throughMs, s.caughtUpMs)
 	if page.atEnd {

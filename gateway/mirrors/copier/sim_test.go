@@ -14,7 +14,7 @@ import (
 	"shardstream/stream"
 )
 
-var runs = flag.Int("runs", 78, "how many random schedules TestSchedules runs")
+var runs = flag.Int("runs", 80, "how many random schedules TestSchedules runs")
 
 const tick = time.Second / 2
 
@@ -38,6 +38,9 @@ var stories = []struct {
 	{"trim-limit", (*world).trimToLimit},
 	{"trim-ahead", (*world).trimAhead},
 	{"trim-lost", (*world).trimRestored},
+	{"late", (*world).lateChildren},
+	{"resumed", (*world).resumeTooEarly},
+	{"source-promoted", (*world).promoteSource},
 }
 
 // TestSchedules runs gateways whose calls fail, come late, pause and kill them, while the source takes records,
@@ -49,7 +52,7 @@ func TestSchedules(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, seed)
 				if strings.HasPrefix(story.name, "trim-") { // only Shardstream trims
-					w.source.dense, w.source.renews = true, false
+					w.source.dense, w.source.renews, w.source.stride = true, false, 0
 				}
 				w.begin()
 				w.busy(20 + int(seed%7)*10)
@@ -274,7 +277,8 @@ func (w *world) disaster(change func(*remote)) {
 	w.busy(60)
 }
 
-// takeOver releases the table just before a write to it, if one comes. It then promotes the mirror by force.
+// takeOver releases the table just before a write to it, if one comes. It then promotes the mirror by force. Most
+// promotions keep the shards open.
 func (w *world) takeOver() {
 	clientWrites := func() bool {
 		item := &pb.Item{Attributes: []*pb.Attribute{text("checkpoint", "LATEST"), text("leaseKey", stream.ShardName(999))}}
@@ -298,10 +302,18 @@ func (w *world) takeOver() {
 		}
 	})
 	w.busy(20)
+	promote := &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: w.ID, Promote: true}}}
+	w.Do(func() {
+		if w.Chance(25) {
+			promote.Op = &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: w.ID, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}
+		}
+	})
 	if !w.run(200, func() bool {
 		w.onCopy = nil
-		promote := &pb.Reshard{StreamId: w.ID, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}
-		return w.commit(&pb.Command{Op: &pb.Command_Reshard{Reshard: promote}}).Error == pb.ErrorKind_ERROR_KIND_NONE
+		w.source.put(2) // so that appends are under way
+		isAccepted := w.commit(promote).Error == pb.ErrorKind_ERROR_KIND_NONE
+		w.checkShards()
+		return isAccepted
 	}) && !w.T.Failed() {
 		w.T.Error("M6: the metadata refuses the promotion")
 	}

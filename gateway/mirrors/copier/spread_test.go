@@ -31,7 +31,7 @@ const fleetMirrors = 6
 func inFleet(t *testing.T, test func(*fleet)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fleet{world: newWorld(t, 1), lastBatch: map[stream.ShardID]stream.Batch{}}
-		f.source.quirks, f.source.skewMs = 0, 0
+		f.source.quirks, f.source.skewMs, f.source.stride, f.source.transferTime = 0, 0, 0, 0
 		for i := range fleetMirrors {
 			f.addMirror(fmt.Sprint("m", i))
 		}
@@ -54,7 +54,7 @@ func (f *fleet) addMirror(id string) {
 }
 
 // join starts a gateway that has the roles of some mirrors, or of all if only is empty.
-func (f *fleet) join(name string, only ...string) {
+func (f *fleet) join(name string, only ...string) *process {
 	p := &process{w: f.world, Process: f.NewProcess(40, 5)}
 	p.launch(Config{
 		Name: name, Log: slog.New(slog.DiscardHandler), NowMs: nowMs, Metadata: p, Last: f.last, Append: f.append,
@@ -67,6 +67,7 @@ func (f *fleet) join(name string, only ...string) {
 			return p, nil
 		},
 	})
+	return p
 }
 
 // lease, last and append take the world's lock themselves.

@@ -85,8 +85,10 @@ func (m *mirror) sumLocked() {
 		return
 	}
 	throughMs, completeMs := int64(math.MaxInt64), m.surveyed.matchedMs
+	checkedMs := m.surveyed.confirmedAt.UnixMilli() // later polls may have read another stream
 	for _, s := range m.shards {
 		throughMs = min(throughMs, s.throughMs)
+		checkedMs = min(checkedMs, s.checkedMs)
 	}
 	for _, number := range m.surveyed.open {
 		if s := m.shards[number]; s != nil {
@@ -96,6 +98,7 @@ func (m *mirror) sumLocked() {
 		}
 	}
 	m.status.ThroughMs = max(m.status.ThroughMs, throughMs)
+	m.status.CheckedMs = max(m.status.CheckedMs, checkedMs)
 	m.status.CompleteMs = max(m.status.CompleteMs, completeMs)
 }
 

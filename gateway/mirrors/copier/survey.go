@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/gateway/mirrors/redact"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
@@ -15,24 +17,44 @@ import (
 
 // A survey compares the source's description and shards with the mirror's, and repeats the source's changes.
 
-// An early survey waits for surveyPause, because an account at AWS has only 20 descriptions a second.
-const surveyEvery, surveyPause = 5 * time.Second, time.Second
+const (
+	// An early survey waits for surveyPause.
+	surveyEvery, surveyPause = 5 * time.Second, time.Second
+	// An account at AWS has only 20 descriptions a second, whereas each stream has its own quota of listings. So a mirror
+	// rarely describes an unchanged source, and all mirrors of a cluster together do that at most once in describeSpacing.
+	describeEvery, describeSpacing = 30 * time.Second, 500 * time.Millisecond
+)
 
 // surveyed is what the last surveys have found.
 type surveyed struct {
-	describedMs, retentionMs int64
-	confirmedMs              int64          // the source was the mirror's stream after this time
-	listed                   []source.Shard // nil until the source has been the mirror's, and the shards may begin
+	described   source.Summary
+	describedMs int64
+	wantedMs    int64 // a shard waits for a description from this time or later
+	// The source was the mirror's stream after this time, by the cluster's clock and by the gateway's.
+	confirmedMs int64
+	confirmedAt time.Time
+	listed      []source.Shard // nil until the source has been the mirror's, and the shards may begin
+	listedSince time.Time      // when the listing last changed
 	// At matchedMs, the source had no shard that the mirror lacks, and these were open.
 	matchedMs int64
 	open      []uint32
 }
 
+func retentionMs(described source.Summary) int64 {
+	return int64(described.Settings.GetRetentionHours()) * time.Hour.Milliseconds()
+}
+
 func (m *mirror) keepSurveying(ctx context.Context) {
 	a := &attempts{mirror: m}
 	for ctx.Err() == nil {
-		beganMs := m.cfg.NowMs()
-		if err := m.survey(ctx, beganMs); err != nil {
+		began, beganMs := time.Now(), m.cfg.NowMs()
+		err := m.survey(ctx, began, beganMs)
+		if ctx.Err() != nil {
+			return
+		}
+		m.noteReach(err, began)
+		if err != nil {
+			a.patienceMs = m.listingLag().Milliseconds()
 			pause := a.fail(ctx, err, beganMs)
 			_ = wait.For(ctx, pause)
 			continue
@@ -47,25 +69,26 @@ func (m *mirror) keepSurveying(ctx context.Context) {
 	}
 }
 
-func (m *mirror) survey(ctx context.Context, beganMs int64) error {
-	v := m.cfg.Metadata.Load().Stream(m.id) // before the listing, which must not be older
+func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) error {
+	view := m.cfg.Metadata.Load() // before the listing, which must not be older
+	v := view.Stream(m.id)
 	from, err := m.cfg.Source(m.stored)
 	if err != nil || v == nil {
 		return err
 	}
-	described, err := from.Describe(ctx)
-	if err != nil {
-		return err
-	}
-	m.mu.Lock()
-	m.surveyed.describedMs, m.surveyed.retentionMs = beganMs, int64(described.Settings.RetentionHours)*time.Hour.Milliseconds()
-	m.mu.Unlock()
-	if described.CreatedMs/1000 != v.CreatedMs/1000 {
-		return contradiction("the source is a new stream with the same name")
-	}
 	listed, err := from.ShardsWithTrimmed(ctx)
 	if err != nil {
 		return err
+	}
+	// Only this goroutine writes these fields. A new stream of the same name would have another listing.
+	hasChanged := !sameListing(listed, m.surveyed.listed)
+	if hasChanged || m.needsDescription(view, beganMs) {
+		if err := m.describe(ctx, from); err != nil {
+			return err
+		}
+	}
+	if m.surveyed.described.CreatedMs/1000 != v.CreatedMs/1000 {
+		return contradiction("the source is a new stream with the same name")
 	}
 	ended := m.endedShards(listed)
 	open, matches, err := compare(v, listed, ended)
@@ -73,8 +96,11 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 		return err
 	}
 	m.mu.Lock()
-	m.surveyed.confirmedMs = beganMs
+	m.surveyed.confirmedMs, m.surveyed.confirmedAt = beganMs, began
 	m.surveyed.listed = listed
+	if hasChanged {
+		m.surveyed.listedSince = began
+	}
 	if matches {
 		m.surveyed.matchedMs, m.surveyed.open = beganMs, open
 	}
@@ -82,16 +108,50 @@ func (m *mirror) survey(ctx context.Context, beganMs int64) error {
 	if len(ended) > 0 {
 		wait.Wake(m.surveyNow)
 	}
-	if r := nextReshard(v, listed, ended); r != nil {
+	isSettled := began.Sub(m.surveyed.listedSince) >= m.listingLag()
+	if r := nextReshard(v, withoutEarlyChildren(listed, metadata.NextNumber(v.Shards), isSettled), ended); r != nil {
 		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_Reshard{Reshard: r}}); err != nil {
 			return redact.InCluster("cannot repeat the source's reshard", err)
 		}
 	}
-	if s := described.Settings; s.Mode != v.Mode || s.MaxRecordKib != v.MaxRecordKib || s.AutoDistribution != v.AutoDistribution || s.RetentionHours > v.RetentionHours {
-		s.StreamId = m.id
-		if err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: s}}); err != nil {
-			return redact.InCluster("cannot take the source's settings", err)
-		}
+	return m.takeSettings(ctx, v)
+}
+
+// needsDescription reports whether a survey describes the source although its listing is unchanged.
+func (m *mirror) needsDescription(view *metadata.View, nowMs int64) bool {
+	var spaced time.Duration
+	for range view.Mirrors {
+		spaced += describeSpacing
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := &m.surveyed
+	isOtherStream := s.described.CreatedMs/1000 != view.Stream(m.id).CreatedMs/1000
+	return s.described.IsShardstream || isOtherStream || s.describedMs < s.wantedMs || nowMs-s.describedMs >= max(describeEvery, spaced).Milliseconds()
+}
+
+func (m *mirror) describe(ctx context.Context, from Source) error {
+	beganMs := m.cfg.NowMs()
+	described, err := from.Describe(ctx)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.surveyed.described, m.surveyed.describedMs = described, beganMs
+	m.status.SourceIsMirror = described.IsMirror
+	return nil
+}
+
+// takeSettings gives the mirror the settings of the last description.
+func (m *mirror) takeSettings(ctx context.Context, v *metadata.Stream) error {
+	s := proto.CloneOf(m.described().Settings)
+	if s.Mode == v.Mode && s.MaxRecordKib == v.MaxRecordKib && s.AutoDistribution == v.AutoDistribution && s.RetentionHours <= v.RetentionHours {
+		return nil
+	}
+	s.StreamId = m.id
+	if err := m.propose(ctx, &pb.Command{Op: &pb.Command_FollowSource{FollowSource: s}}); err != nil {
+		return redact.InCluster("cannot take the source's settings", err)
 	}
 	return nil
 }
@@ -133,7 +193,7 @@ func compare(v *metadata.Stream, listed []source.Shard, ended map[uint32]string)
 			return nil, false, contradiction("a parent of " + stream.ShardName(sh.Number) + " has expired at the source before its copy")
 		}
 	}
-	return open, matches, nil
+	return open, matches, checkPassedOver(v, listed)
 }
 
 // nextReshard returns the next children whose parents' ends are copied, or nil (M4). A stream's shards are created

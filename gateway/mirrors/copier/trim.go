@@ -14,7 +14,12 @@ import (
 // isLastTrimmed reports whether a trim explains why a first page lacks the last copied record. A shard that ends before
 // that record was restored or recovered, even if it was trimmed afterwards.
 func (s *shard) isLastTrimmed(t source.Trim) bool {
-	return s.last.ArrivalMs < t.BeforeMs && (t.Mirrored || t.Offset >= s.last.Counter)
+	return s.last.ArrivalMs < t.BeforeMs && (!s.knowsLastOffset(t) || t.Offset >= s.last.Counter)
+}
+
+// knowsLastOffset reports whether the counter of the last copied record is its offset at the source plus one.
+func (s *shard) knowsLastOffset(t source.Trim) bool {
+	return !t.Mirrored || s.last.Created == t.PromotedS
 }
 
 // lacksTrimmed reports whether the source may have trimmed records between the log's end and a page.
@@ -24,7 +29,7 @@ func (s *shard) lacksTrimmed(page source.Page, isFirstPage bool) bool {
 		return t.Skipped
 	case t.Offset <= s.passed: // also without a trim
 		return false
-	case s.last != nil && !t.Mirrored:
+	case s.last != nil && s.knowsLastOffset(t):
 		return t.Offset > s.last.Counter
 	case s.last != nil:
 		return len(page.Records) == 0 || s.last.precedes(page.Records[0].Number)

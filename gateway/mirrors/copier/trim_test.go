@@ -21,6 +21,12 @@ func (r *remote) reportTrim(it iterator) source.Trim {
 	if t.Offset > 0 && !it.from.Behind {
 		t.Offset--
 	}
+	if sh := it.shard; sh.promotedS != 0 {
+		t.Mirrored, t.PromotedS, t.Offset = true, sh.promotedS, 0
+		for t.Offset < uint64(len(sh.records)) && sh.records[t.Offset].Number.Compare(it.from) < 0 {
+			t.Offset++
+		}
+	}
 	for records := it.shard.records; t.Offset < uint64(len(records)) && r.hasExpired(records[t.Offset]); t.Offset++ {
 		t.Skipped = true
 	}

@@ -28,9 +28,10 @@ const mirrorID = "m"
 // Its methods need its lock, unless they let time pass.
 type world struct {
 	*simworld.World[*record]
-	source   *remote
-	leases   *leasestore.Store
-	gateways [3]*process // the first one lacks the role
+	source      *remote
+	leases      *leasestore.Store
+	gateways    [3]*process // the first one lacks the role
+	latenciesMs []int       // each gateway gets one of these
 
 	mirror    *pb.Mirror              // as it was created
 	first     []*pb.SourceShard       // with which it began
@@ -56,12 +57,18 @@ type place struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{World: simworld.NewEmpty[*record](t, seed), leases: leasestore.NewStore(leasestore.DefaultLimits), gaps: map[place]*pb.MirrorGap{}}
+	w.latenciesMs = []int{5, 5, 150}
 	w.source = &remote{
 		w: w, dense: w.Chance(50), spread: pick[uint64](w, 4, 1000), endLate: w.Chance(50), hangs: w.Chance(50), quirks: pick(w, 0, 10, 25), retentionHours: pick[uint32](w, 24, 24, 168),
 		skewMs: pick[int64](w, 0, 0, 240_000, -240_000), lazyMs: pick[int64](w, 0, 0, 300_000),
 		written: map[stream.SequenceNumber]*record{},
 	}
 	w.source.renews = !w.source.dense && w.Chance(70)
+	w.source.pageCap = 40
+	if !w.source.dense {
+		w.source.stride = pick(w, 0, 2*time.Hour, 2*time.Hour)
+	}
+	w.source.transferTime = pick(w, 0, 0, 0, 100*time.Millisecond)
 	w.source.create()
 	return w
 }
@@ -139,13 +146,14 @@ type process struct {
 	*simworld.Process[*record]
 	w          *world
 	lacksRole  bool
+	lacksRoute bool  // to the source
 	cutUntilMs int64 // it can't reach the lease store, so it copies on beside its successor
 	cancel     func()
 	running    sync.WaitGroup
 }
 
 func (w *world) start(lacksRole bool) *process {
-	p := &process{w: w, Process: w.NewProcess(40, pick(w, 5, 5, 150)), lacksRole: lacksRole}
+	p := &process{w: w, Process: w.NewProcess(40, pick(w, w.latenciesMs...)), lacksRole: lacksRole}
 	cfg := Config{
 		Name: fmt.Sprint(w.Rand.Uint64()), Log: slog.New(slog.DiscardHandler), NowMs: func() int64 { return nowMs() + w.aheadMs.Load() }, Metadata: p,
 		Propose: p.propose, Store: p.lease, Last: p.last, Append: p.append,
@@ -248,7 +256,7 @@ func (p *process) append(ctx context.Context, b stream.Batch) error {
 	return p.write(ctx, func() error {
 		w, shard := p.w, b.Shard().Number
 		sh, l := w.State.Shard(w.ID, shard), w.Logs[shard]
-		if sh.GetState() != pb.ShardState_SHARD_STATE_OPEN || !sh.Mirrored || int(b.Base()) != len(l.Records) {
+		if sh.GetState() != pb.ShardState_SHARD_STATE_OPEN || !metadata.TakesCopies(sh) || int(b.Base()) != len(l.Records) {
 			return errors.New("the leader refuses the batch")
 		}
 		b.Stamp(stream.Epoch(sh.Epoch), b.Base(), nowMs())

@@ -35,6 +35,12 @@ const (
 // trimsHeader asks a Shardstream source to report trims. See kinesis.TrimsHeader. Other sources ignore it.
 const trimsHeader, trimsCached, trimsLatest = "X-Shardstream-Trims", "cached", "latest"
 
+// mirrorHeader tells a Shardstream source which mirror calls. See kinesis.MirrorHeader. Other sources ignore it.
+const mirrorHeader, codeOwnMirror = "X-Shardstream-Mirror", "OwnMirrorException"
+
+// ErrUnreachable is wrapped by the error of a call that got no complete response.
+var ErrUnreachable = errors.New("cannot reach the source")
+
 // Config describes a server. A URL can be aws.
 type Config struct {
 	URL, LeasesURL string
@@ -47,13 +53,14 @@ type Config struct {
 type Server struct {
 	Config
 	connections *http.Transport
+	budget      *budget
 }
 
 // NewServer makes no call. Its idle connections close by themselves.
 func NewServer(c Config) *Server {
 	t := outcall.NewTransport((&net.Dialer{Timeout: headerTimeout}).DialContext, true)
 	t.ResponseHeaderTimeout, t.TLSClientConfig = headerTimeout, &tls.Config{RootCAs: c.Authorities}
-	return &Server{c, t}
+	return &Server{c, t, newBudget()}
 }
 
 // Error is a source's refusal. Its text has only the product's own words, so it may be stored (I31).
@@ -96,6 +103,7 @@ type request struct {
 	in        map[string]any
 	reserve   Reserve // may be nil
 	trims     string  // the value of trimsHeader, or empty
+	mirror    string  // the value of mirrorHeader, or empty
 }
 
 func (s *Server) call(ctx context.Context, r request, out any) error {
@@ -109,13 +117,20 @@ func (s *Server) call(ctx context.Context, r request, out any) error {
 
 // callWith lends the body of a successful answer to parse.
 func (s *Server) callWith(ctx context.Context, r request, parse func(body []byte) error) error {
+	if r.isControl() {
+		return s.budget.run(ctx, r, func() error { return s.callOnce(ctx, r, parse) })
+	}
+	return s.callOnce(ctx, r, parse)
+}
+
+func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	response, body, err := s.exchange(ctx, r)
 	defer transport.PutBuffer(body)
 	switch {
 	case err != nil:
-		return fmt.Errorf("cannot reach the source: %w", outcall.Explain(err))
+		return fmt.Errorf("%w: %w", ErrUnreachable, outcall.Explain(err))
 	case response.StatusCode != http.StatusOK:
 		return s.refusal(r, response, body)
 	}
@@ -139,6 +154,9 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 	sent.Header = http.Header{"Content-Type": {r.contentType}, "X-Amz-Target": {r.target + r.op}}
 	if r.trims != "" {
 		sent.Header.Set(trimsHeader, r.trims) // signed, so that no proxy can drop it unnoticed
+	}
+	if r.mirror != "" {
+		sent.Header.Set(mirrorHeader, r.mirror)
 	}
 	if err := outcall.Sign(sent, in, s.Keys, r.service, s.Region); err != nil {
 		return nil, nil, err
@@ -174,6 +192,8 @@ func (s *Server) refusal(r request, response *http.Response, body []byte) error 
 	switch {
 	case e.Throttled:
 		e.Text = "the source throttles " + r.op + " for the " + r.about + ": other consumers may use up its limits"
+	case code == codeOwnMirror:
+		e.Text = "the role's endpoint leads to this mirror itself: give the role an address that only the source has"
 	case code == "ResourceNotFoundException" && r.in["ShardId"] != nil: // AWS has one answer for both causes
 		e.Text = fmt.Sprintf("the source has no %s any more, or that stream lacks %s", r.about, r.in["ShardId"])
 	case code == "ResourceNotFoundException":

@@ -35,6 +35,8 @@ type Trim struct {
 	Offset   uint64 // at the source: of the first record, or of the next iterator if there is none
 	Skipped  bool   // the iterator has moved past deleted records
 	Mirrored bool   // the shard is a copy itself. Otherwise a record's counter is its offset plus one
+	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
+	PromotedS int64
 }
 
 // Records calls GetRecords. It calls reserve before it reads a large answer.

@@ -20,6 +20,8 @@ type Stream struct {
 	*Server
 	Name string
 	arn  string // empty if the mirror gives only the name
+	// MirrorID is the id of the mirror that calls, if it exists already. The mirror's own stream refuses its calls.
+	MirrorID string
 }
 
 var streamAddress = lazy.Regexp(`^(?:arn:aws[-a-z]*:kinesis:([a-z0-9-]+):\d{12}:stream/)?([a-zA-Z0-9_.-]{1,128})$`)
@@ -30,11 +32,11 @@ func (s *Server) Open(address string) (*Stream, error) {
 	case m == nil:
 		return nil, errors.New("the source must be a stream's name, or an ARN such as arn:aws:kinesis:eu-west-1:111122223333:stream/orders")
 	case m[1] == "":
-		return &Stream{s, address, ""}, nil
+		return &Stream{Server: s, Name: address}, nil
 	case m[1] != s.Region:
 		return nil, fmt.Errorf("the source's ARN has the region %s, but the role has the region %s", m[1], s.Region)
 	default:
-		return &Stream{s, m[2], address}, nil
+		return &Stream{Server: s, Name: m[2], arn: address}, nil
 	}
 }
 
@@ -46,13 +48,23 @@ func (s *Stream) request(op string, in map[string]any) request {
 	case op != "GetRecords":
 		in["StreamName"] = s.Name
 	}
-	return request{api: kinesisAPI, op: op, about: "stream " + s.Name, in: in}
+	return request{api: kinesisAPI, op: op, about: "stream " + s.Name, in: in, mirror: cmp.Or(s.MirrorID, "new")}
 }
 
 // Summary has the identity and the settings of a stream.
 type Summary struct {
 	CreatedMs int64
 	Settings  *pb.FollowSource // without a stream's id
+
+	// IsShardstream means that the source is a Shardstream cluster after release 1.1.0. Only such a source reports IsMirror.
+	IsShardstream, IsMirror bool
+	// HasShardLimits means that the source is known to limit the reads of a shard.
+	HasShardLimits bool
+}
+
+// isAWS reports whether the server's address is one of AWS, such as that of a VPC endpoint.
+func (s *Server) isAWS() bool {
+	return s.URL == "aws" || strings.Contains(s.URL, ".amazonaws.com") || strings.Contains(s.URL, ".api.aws")
 }
 
 func millis(seconds float64) int64 { return int64(math.Round(seconds * 1000)) }
@@ -66,6 +78,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 			RetentionPeriodHours, MaxRecordSizeInKiB uint32
 			StreamModeDetails                        struct{ StreamMode string }
 		}
+		ShardstreamSource *struct{ IsMirror, HasShardLimits bool }
 	}
 	r := s.request("DescribeStreamSummary", map[string]any{})
 	err := s.call(ctx, r, &out)
@@ -85,7 +98,12 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
 		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	return Summary{millis(d.StreamCreationTimestamp), settings}, nil
+	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.isAWS()}
+	if facts := out.ShardstreamSource; facts != nil {
+		summary.IsShardstream, summary.IsMirror, summary.HasShardLimits = true, facts.IsMirror, facts.HasShardLimits
+	}
+	s.budget.isShardstream.Store(summary.IsShardstream)
+	return summary, nil
 }
 
 // Shard is a shard in a listing.

@@ -36,7 +36,7 @@ type Offer struct {
 	// Capabilities say which mappings or mirrors the gateway accepts from others. Those of mappings are the names of
 	// functions, which explains the name in JSON.
 	Capabilities []string `json:"functions,omitempty"`
-	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier.
+	// MissedMs has the last time at which the gateway could not reach a function, by name and qualifier, or the source of a role.
 	MissedMs map[string]int64 `json:"missedMs,omitempty"`
 	// Refusals has the store's reason for each mapping or mirror whose assignment or checkpoint it refuses.
 	Refusals map[string]string `json:"refusals,omitempty"`

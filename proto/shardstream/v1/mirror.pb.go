@@ -10,12 +10,11 @@
 package shardstreamv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -187,8 +186,10 @@ type MirrorStatus struct {
 	SourceIsMirror bool                    `protobuf:"varint,12,opt,name=source_is_mirror,json=sourceIsMirror,proto3" json:"source_is_mirror,omitempty"` // the source is a mirror itself, so its own lag adds to this one
 	Inventory      *MirrorInventory        `protobuf:"bytes,13,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	Coverage       *MirrorCoverage         `protobuf:"bytes,14,opt,name=coverage,proto3" json:"coverage,omitempty"` // only one mirror of a role with covers_role has it
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Like through_ms, but by the gateway's own clock, which the source checks in each signature. A copier may skip to it.
+	CheckedMs     int64 `protobuf:"varint,20,opt,name=checked_ms,json=checkedMs,proto3" json:"checked_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorStatus) Reset() {
@@ -317,6 +318,13 @@ func (x *MirrorStatus) GetCoverage() *MirrorCoverage {
 		return x.Coverage
 	}
 	return nil
+}
+
+func (x *MirrorStatus) GetCheckedMs() int64 {
+	if x != nil {
+		return x.CheckedMs
+	}
+	return 0
 }
 
 // MirrorError has only the product's own words (I31).
@@ -754,7 +762,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"shard_rate\x18\v \x01(\x03R\tshardRate\x12\x1f\n" +
 	"\vcovers_role\x18\f \x01(\bR\n" +
 	"coversRole\x12\x1c\n" +
-	"\tresumable\x18\r \x01(\bR\tresumable\"\xa7\x05\n" +
+	"\tresumable\x18\r \x01(\bR\tresumable\"\xc6\x05\n" +
 	"\fMirrorStatus\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -772,7 +780,9 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06tables\x18\v \x03(\v2(.shardstream.v1.MirrorStatus.TablesEntryR\x06tables\x12(\n" +
 	"\x10source_is_mirror\x18\f \x01(\bR\x0esourceIsMirror\x12=\n" +
 	"\tinventory\x18\r \x01(\v2\x1f.shardstream.v1.MirrorInventoryR\tinventory\x12:\n" +
-	"\bcoverage\x18\x0e \x01(\v2\x1e.shardstream.v1.MirrorCoverageR\bcoverage\x1aV\n" +
+	"\bcoverage\x18\x0e \x01(\v2\x1e.shardstream.v1.MirrorCoverageR\bcoverage\x12\x1d\n" +
+	"\n" +
+	"checked_ms\x18\x14 \x01(\x03R\tcheckedMs\x1aV\n" +
 	"\vTablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorTableR\x05value:\x028\x01\"]\n" +

@@ -1,0 +1,22 @@
+package kinesis
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A mirror sends its id in MirrorHeader (gateway/mirrors/DESIGN.md). The stream of that mirror refuses the call with
+// CodeOwnMirror, and other streams add SourceFacts to DescribeStreamSummary.
+const MirrorHeader, CodeOwnMirror = "X-Shardstream-Mirror", "OwnMirrorException"
+
+// SourceFacts is an extra field of a JSON response to DescribeStreamSummary. Only a mirror gets it.
+type SourceFacts struct {
+	IsMirror       bool
+	HasShardLimits bool // a broker enforces AWS's limits
+}
+
+// InsertInto adds the field to a JSON object that is not empty.
+func (f SourceFacts) InsertInto(object []byte) []byte {
+	field := fmt.Appendf(nil, `"ShardstreamSource":{"IsMirror":%t,"HasShardLimits":%t},`, f.IsMirror, f.HasShardLimits)
+	return slices.Insert(object, 1, field...)
+}

@@ -63,14 +63,14 @@ func (s *shard) rate() int64 {
 	return 0
 }
 
-// hasLimits reports whether the source's shard may have limits. Release 1.1.0 does not report that, but its counters show
-// that it is not AWS.
+// hasLimits reports whether the source's shard may have limits. Release 1.1.0 does not report them, so its counters
+// and its throttles decide.
 func (s *shard) hasLimits() bool {
 	described := s.mirror.described()
-	if described.HasShardLimits || time.Since(s.pace.throttledAt) < throttleMemory {
-		return true
+	if described.IsShardstream || described.HasShardLimits {
+		return described.HasShardLimits
 	}
-	return !described.IsShardstream && !s.pace.isDense
+	return time.Since(s.pace.throttledAt) < throttleMemory || !s.pace.isDense
 }
 
 // pageLimit returns the limit of the next call. A page has what the rate allows in a second, because AWS

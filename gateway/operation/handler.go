@@ -1,6 +1,9 @@
 package operation
 
 import (
+	"encoding/json"
+	"fmt"
+
 	"shardstream/gateway/kinesis"
 )
 
@@ -47,6 +50,18 @@ func Typed[In, Out any](f func(*Call, *In) (*Out, *kinesis.Error)) Handler {
 		}
 		return nil
 	}
+}
+
+// WithExtraField writes a JSON response that has a field which AWS's model lacks, and returns nil for the handler to return.
+// For a request in CBOR, it returns the output as it is.
+func WithExtraField[Out any](c *Call, out *Out, field string, value any) *Out {
+	if c.Format != kinesis.JSON {
+		return out
+	}
+	encoded, _ := json.Marshal(value) // can't fail for the callers' types
+	object := kinesis.AppendOutput(c.Out[:0], kinesis.JSON, out)
+	c.Out = fmt.Appendf(object[:len(object)-1], `,%q:%s}`, field, encoded)
+	return nil
 }
 
 // Empty is the output type of operations whose answer has no body.

@@ -1,8 +1,6 @@
 package operation
 
 import (
-	"fmt"
-
 	"shardstream/gateway/kinesis"
 	"shardstream/metadata"
 )
@@ -34,13 +32,10 @@ func (c *Call) WarnOfDoubleProcessing(v *metadata.Stream, kind, name string) {
 	}
 }
 
-// WithStandbyField returns a handler's output. For a request in JSON with kinesis.StandbyHeader, it instead writes the
-// response with one more field, and returns nil.
+// WithStandbyField is like WithExtraField, but adds the field only if the request has kinesis.StandbyHeader.
 func WithStandbyField[Out any](c *Call, out *Out, field string, value bool) *Out {
-	if !c.WantsStandby() || c.Format != kinesis.JSON {
+	if !c.WantsStandby() {
 		return out
 	}
-	object := kinesis.AppendOutput(c.Out[:0], kinesis.JSON, out)
-	c.Out = fmt.Appendf(object[:len(object)-1], `,%q:%t}`, field, value)
-	return nil
+	return WithExtraField(c, out, field, value)
 }

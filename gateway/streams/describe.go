@@ -60,6 +60,9 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 	if failure != nil {
 		return nil, failure
 	}
+	if failure := c.RefuseOwnMirror(v); failure != nil {
+		return nil, failure
+	}
 	out := &kinesis.DescribeStreamSummaryOutput{StreamDescriptionSummary: &kinesis.StreamDescriptionSummary{
 		StreamName: v.Name, StreamARN: v.ARN(c.Region(), m.Cluster.AccountId), StreamStatus: operation.StatusName(v.Status),
 		StreamModeDetails: operation.ModeDetails(v.Mode), RetentionPeriodHours: int32(v.RetentionHours),
@@ -69,6 +72,11 @@ func describeStreamSummary(c *operation.Call, in *kinesis.DescribeStreamSummaryI
 		MaxRecordSizeInKiB: new(int32(v.MaxRecordKib)),
 		WarmThroughput:     warmThroughput(m, v, c.Clock.NowMs()), RecordDistributionStrategy: distribution(v),
 	}}
+	if c.Header.Get(kinesis.MirrorHeader) != "" {
+		hasShardLimits := slices.ContainsFunc(m.Brokers, (*pb.Broker).GetShardLimits)
+		facts := kinesis.SourceFacts{IsMirror: v.Mirror != nil, IsFenced: v.FencedMs != 0, HasShardLimits: hasShardLimits}
+		return operation.WithExtraField(c, out, "ShardstreamSource", facts), nil
+	}
 	return operation.WithStandbyField(c, out, "ShardstreamMirror", v.Mirror != nil), nil
 }
 
@@ -223,6 +231,9 @@ type shardFilter struct {
 func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListShardsOutput, *kinesis.Error) {
 	m, v, t, failure := shardsPage(c, in)
 	if failure != nil {
+		return nil, failure
+	}
+	if failure := c.RefuseOwnMirror(v); failure != nil {
 		return nil, failure
 	}
 	limit := maxListedShards

@@ -34,6 +34,9 @@ type measurement struct {
 
 // Backlog returns the unfinished records of one or more queues. The caller must not change the answer.
 func (s *Service) Backlog(ctx context.Context, req *pb.BacklogRequest) (*pb.BacklogResponse, error) {
+	if req.Positions {
+		return s.positions(req.Ledger), nil
+	}
 	began := time.Now()
 	response := s.backlog(ctx, req.Ledger)
 	shards := len(response.Backlog.GetShards())

@@ -535,14 +535,15 @@ func (x *MirrorTable) GetUnmirrored() []string {
 
 // MirrorInventory compares the consumers and the policy of a mirror with those of its source.
 type MirrorInventory struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
-	Error         *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
-	Lacks         []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
-	Unknown       []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
-	FollowedMs    map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	AtMs               int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
+	Error              *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
+	Lacks              []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	Unknown            []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
+	FollowedMs         map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
+	WithoutCounterpart []string               `protobuf:"bytes,6,rep,name=without_counterpart,json=withoutCounterpart,proto3" json:"without_counterpart,omitempty"`                                                    // the ids of the standby consumers whose counterpart the source lacks
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MirrorInventory) Reset() {
@@ -606,6 +607,13 @@ func (x *MirrorInventory) GetUnknown() []string {
 func (x *MirrorInventory) GetFollowedMs() map[string]int64 {
 	if x != nil {
 		return x.FollowedMs
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetWithoutCounterpart() []string {
+	if x != nil {
+		return x.WithoutCounterpart
 	}
 	return nil
 }
@@ -795,14 +803,15 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\tactive_ms\x18\x04 \x01(\x03R\bactiveMs\x12\x1e\n" +
 	"\n" +
 	"unmirrored\x18\x05 \x03(\tR\n" +
-	"unmirrored\"\xb6\x02\n" +
+	"unmirrored\"\xe7\x02\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
 	"\x05lacks\x18\x03 \x03(\v2\x1a.shardstream.v1.MirrorLackR\x05lacks\x12\x18\n" +
 	"\aunknown\x18\x04 \x03(\tR\aunknown\x12P\n" +
 	"\vfollowed_ms\x18\x05 \x03(\v2/.shardstream.v1.MirrorInventory.FollowedMsEntryR\n" +
-	"followedMs\x1a=\n" +
+	"followedMs\x12/\n" +
+	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x1a=\n" +
 	"\x0fFollowedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +
@@ -829,19 +838,22 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
-var file_shardstream_v1_mirror_proto_goTypes = []any{
-	(*Mirror)(nil),          // 0: shardstream.v1.Mirror
-	(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
-	(*MirrorError)(nil),     // 2: shardstream.v1.MirrorError
-	(*MirrorGap)(nil),       // 3: shardstream.v1.MirrorGap
-	(*MirrorTable)(nil),     // 4: shardstream.v1.MirrorTable
-	(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
-	(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
-	(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
-	nil,                     // 8: shardstream.v1.MirrorStatus.TablesEntry
-	nil,                     // 9: shardstream.v1.MirrorInventory.FollowedMsEntry
-}
+var (
+	file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+	file_shardstream_v1_mirror_proto_goTypes  = []any{
+		(*Mirror)(nil),          // 0: shardstream.v1.Mirror
+		(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
+		(*MirrorError)(nil),     // 2: shardstream.v1.MirrorError
+		(*MirrorGap)(nil),       // 3: shardstream.v1.MirrorGap
+		(*MirrorTable)(nil),     // 4: shardstream.v1.MirrorTable
+		(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
+		(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
+		(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
+		nil,                     // 8: shardstream.v1.MirrorStatus.TablesEntry
+		nil,                     // 9: shardstream.v1.MirrorInventory.FollowedMsEntry
+	}
+)
+
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
 	2,  // 0: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
 	3,  // 1: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap

@@ -9,11 +9,12 @@
 package shardstreamv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -651,7 +652,8 @@ func (x *SettleResponse) GetOutcomes() []SettleResponse_Outcome {
 type BacklogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ledger        uint64                 `protobuf:"varint,1,opt,name=ledger,proto3" json:"ledger,omitempty"`
-	More          []uint64               `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"` // further ledgers
+	More          []uint64               `protobuf:"varint,2,rep,packed,name=more,proto3" json:"more,omitempty"`    // further ledgers
+	Positions     bool                   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"` // the response has only the positions of the first ledger. Older brokers ignore this field.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -700,6 +702,13 @@ func (x *BacklogRequest) GetMore() []uint64 {
 	return nil
 }
 
+func (x *BacklogRequest) GetPositions() bool {
+	if x != nil {
+		return x.Positions
+	}
+	return false
+}
+
 type BacklogResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Error   ErrorKind              `protobuf:"varint,1,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
@@ -707,7 +716,9 @@ type BacklogResponse struct {
 	Backlog *Backlog               `protobuf:"bytes,3,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// The answers for the first of the further ledgers, in order. The caller must ask again for the rest.
 	// Older brokers answer for none.
-	More          []*BacklogResponse `protobuf:"bytes,4,rep,name=more,proto3" json:"more,omitempty"`
+	More []*BacklogResponse `protobuf:"bytes,4,rep,name=more,proto3" json:"more,omitempty"`
+	// By shard: the offset below which the queue has finished all records. A dead letter is unfinished.
+	Positions     map[uint32]uint64 `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,6 +777,13 @@ func (x *BacklogResponse) GetBacklog() *Backlog {
 func (x *BacklogResponse) GetMore() []*BacklogResponse {
 	if x != nil {
 		return x.More
+	}
+	return nil
+}
+
+func (x *BacklogResponse) GetPositions() map[uint32]uint64 {
+	if x != nil {
+		return x.Positions
 	}
 	return nil
 }
@@ -1545,15 +1563,20 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\aOutcome\x12\x10\n" +
 	"\fOUTCOME_DONE\x10\x00\x12\x19\n" +
 	"\x15OUTCOME_NOT_IN_FLIGHT\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_TOO_LONG\x10\x02\"<\n" +
+	"\x10OUTCOME_TOO_LONG\x10\x02\"Z\n" +
 	"\x0eBacklogRequest\x12\x16\n" +
 	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\x12\x12\n" +
-	"\x04more\x18\x02 \x03(\x04R\x04more\"\xc2\x01\n" +
+	"\x04more\x18\x02 \x03(\x04R\x04more\x12\x1c\n" +
+	"\tpositions\x18\x03 \x01(\bR\tpositions\"\xce\x02\n" +
 	"\x0fBacklogResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
 	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\x123\n" +
-	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\"\x82\x02\n" +
+	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\x12L\n" +
+	"\tpositions\x18\x05 \x03(\v2..shardstream.v1.BacklogResponse.PositionsEntryR\tpositions\x1a<\n" +
+	"\x0ePositionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x82\x02\n" +
 	"\aBacklog\x124\n" +
 	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
 	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
@@ -1635,60 +1658,65 @@ func file_shardstream_v1_queue_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_queue_proto_rawDescData
 }
 
-var file_shardstream_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
-var file_shardstream_v1_queue_proto_goTypes = []any{
-	(Settlement_Action)(0),      // 0: shardstream.v1.Settlement.Action
-	(SettleResponse_Outcome)(0), // 1: shardstream.v1.SettleResponse.Outcome
-	(*ReceiveRequest)(nil),      // 2: shardstream.v1.ReceiveRequest
-	(*Attempt)(nil),             // 3: shardstream.v1.Attempt
-	(*ReceiveResponse)(nil),     // 4: shardstream.v1.ReceiveResponse
-	(*Delivery)(nil),            // 5: shardstream.v1.Delivery
-	(*Receipt)(nil),             // 6: shardstream.v1.Receipt
-	(*SettleRequest)(nil),       // 7: shardstream.v1.SettleRequest
-	(*Settlement)(nil),          // 8: shardstream.v1.Settlement
-	(*SettleResponse)(nil),      // 9: shardstream.v1.SettleResponse
-	(*BacklogRequest)(nil),      // 10: shardstream.v1.BacklogRequest
-	(*BacklogResponse)(nil),     // 11: shardstream.v1.BacklogResponse
-	(*Backlog)(nil),             // 12: shardstream.v1.Backlog
-	(*QueueLosses)(nil),         // 13: shardstream.v1.QueueLosses
-	(*QueueActivity)(nil),       // 14: shardstream.v1.QueueActivity
-	(*ShardBacklog)(nil),        // 15: shardstream.v1.ShardBacklog
-	(*BacklogFigures)(nil),      // 16: shardstream.v1.BacklogFigures
-	(*MarksRequest)(nil),        // 17: shardstream.v1.MarksRequest
-	(*MarksEvent)(nil),          // 18: shardstream.v1.MarksEvent
-	(*Mark)(nil),                // 19: shardstream.v1.Mark
-	(*LedgerEntry)(nil),         // 20: shardstream.v1.LedgerEntry
-	(*LedgerRun)(nil),           // 21: shardstream.v1.LedgerRun
-	(ErrorKind)(0),              // 22: shardstream.v1.ErrorKind
-}
+var (
+	file_shardstream_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+	file_shardstream_v1_queue_proto_msgTypes  = make([]protoimpl.MessageInfo, 21)
+	file_shardstream_v1_queue_proto_goTypes   = []any{
+		Settlement_Action(0),      // 0: shardstream.v1.Settlement.Action
+		SettleResponse_Outcome(0), // 1: shardstream.v1.SettleResponse.Outcome
+		(*ReceiveRequest)(nil),    // 2: shardstream.v1.ReceiveRequest
+		(*Attempt)(nil),           // 3: shardstream.v1.Attempt
+		(*ReceiveResponse)(nil),   // 4: shardstream.v1.ReceiveResponse
+		(*Delivery)(nil),          // 5: shardstream.v1.Delivery
+		(*Receipt)(nil),           // 6: shardstream.v1.Receipt
+		(*SettleRequest)(nil),     // 7: shardstream.v1.SettleRequest
+		(*Settlement)(nil),        // 8: shardstream.v1.Settlement
+		(*SettleResponse)(nil),    // 9: shardstream.v1.SettleResponse
+		(*BacklogRequest)(nil),    // 10: shardstream.v1.BacklogRequest
+		(*BacklogResponse)(nil),   // 11: shardstream.v1.BacklogResponse
+		(*Backlog)(nil),           // 12: shardstream.v1.Backlog
+		(*QueueLosses)(nil),       // 13: shardstream.v1.QueueLosses
+		(*QueueActivity)(nil),     // 14: shardstream.v1.QueueActivity
+		(*ShardBacklog)(nil),      // 15: shardstream.v1.ShardBacklog
+		(*BacklogFigures)(nil),    // 16: shardstream.v1.BacklogFigures
+		(*MarksRequest)(nil),      // 17: shardstream.v1.MarksRequest
+		(*MarksEvent)(nil),        // 18: shardstream.v1.MarksEvent
+		(*Mark)(nil),              // 19: shardstream.v1.Mark
+		(*LedgerEntry)(nil),       // 20: shardstream.v1.LedgerEntry
+		(*LedgerRun)(nil),         // 21: shardstream.v1.LedgerRun
+		nil,                       // 22: shardstream.v1.BacklogResponse.PositionsEntry
+		ErrorKind(0),              // 23: shardstream.v1.ErrorKind
+	}
+)
+
 var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.ReceiveRequest.attempt:type_name -> shardstream.v1.Attempt
-	22, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 1: shardstream.v1.ReceiveResponse.error:type_name -> shardstream.v1.ErrorKind
 	5,  // 2: shardstream.v1.ReceiveResponse.deliveries:type_name -> shardstream.v1.Delivery
 	6,  // 3: shardstream.v1.Delivery.receipt:type_name -> shardstream.v1.Receipt
 	8,  // 4: shardstream.v1.SettleRequest.settlements:type_name -> shardstream.v1.Settlement
 	0,  // 5: shardstream.v1.Settlement.action:type_name -> shardstream.v1.Settlement.Action
 	6,  // 6: shardstream.v1.Settlement.receipt:type_name -> shardstream.v1.Receipt
-	22, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 7: shardstream.v1.SettleResponse.error:type_name -> shardstream.v1.ErrorKind
 	1,  // 8: shardstream.v1.SettleResponse.outcomes:type_name -> shardstream.v1.SettleResponse.Outcome
-	22, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
+	23, // 9: shardstream.v1.BacklogResponse.error:type_name -> shardstream.v1.ErrorKind
 	12, // 10: shardstream.v1.BacklogResponse.backlog:type_name -> shardstream.v1.Backlog
 	11, // 11: shardstream.v1.BacklogResponse.more:type_name -> shardstream.v1.BacklogResponse
-	16, // 12: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
-	15, // 13: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
-	13, // 14: shardstream.v1.Backlog.losses:type_name -> shardstream.v1.QueueLosses
-	14, // 15: shardstream.v1.Backlog.activity:type_name -> shardstream.v1.QueueActivity
-	16, // 16: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
-	19, // 17: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
-	21, // 18: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
-	13, // 19: shardstream.v1.LedgerEntry.losses:type_name -> shardstream.v1.QueueLosses
-	3,  // 20: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	22, // 12: shardstream.v1.BacklogResponse.positions:type_name -> shardstream.v1.BacklogResponse.PositionsEntry
+	16, // 13: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
+	15, // 14: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
+	13, // 15: shardstream.v1.Backlog.losses:type_name -> shardstream.v1.QueueLosses
+	14, // 16: shardstream.v1.Backlog.activity:type_name -> shardstream.v1.QueueActivity
+	16, // 17: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
+	19, // 18: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
+	21, // 19: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
+	13, // 20: shardstream.v1.LedgerEntry.losses:type_name -> shardstream.v1.QueueLosses
+	3,  // 21: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_queue_proto_init() }
@@ -1704,7 +1732,7 @@ func file_shardstream_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_queue_proto_rawDesc), len(file_shardstream_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

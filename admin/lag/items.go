@@ -84,6 +84,9 @@ type application struct {
 	stream   *metadata.Stream
 	inferred bool   // only the checkpoints identify the stream
 	problem  string // why stream is nil
+
+	// candidates has the names of the streams that the checkpoints fit, if there are several.
+	candidates []string
 }
 
 // parse returns the leases in an encoded item. Other items, such as the lock of KCL 3, have none.

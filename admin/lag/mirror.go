@@ -75,18 +75,22 @@ type Mirror struct {
 
 // MirrorStandby is a mapping, a queue or a channel that begins at the promotion.
 type MirrorStandby struct {
-	Kind string `json:"kind"`
-	Name string `json:"name"`
-	ID   string `json:"id"`
+	Kind        string      `json:"kind"`
+	Name        string      `json:"name"` // empty if the caller may not see it
+	ID          string      `json:"id"`
+	Counterpart Counterpart `json:"counterpart"`
 	// FollowedMs is when it last got the position of its counterpart at the source, or 0 if it never did.
 	FollowedMs int64   `json:"followedMs"`
 	AgeSeconds float64 `json:"ageSeconds"` // of that position
+	// Error says why the standby does not follow, if that is known.
+	Error string `json:"error,omitempty"`
 }
 
 // MirrorLack is a consumer, a lease table or a policy that the source has, and the mirror does not.
 type MirrorLack struct {
 	Kind string `json:"kind"`
-	Name string `json:"name,omitempty"`
+	Name string `json:"name,omitempty"` // empty for the policy, and if the caller may not see it
+	Fix  string `json:"fix"`            // the command that adds it
 }
 
 // MirrorCoverage lists the streams of a role that have no mirror.
@@ -95,6 +99,9 @@ type MirrorCoverage struct {
 	Count   uint32   `json:"count"`
 	Streams []string `json:"streams,omitempty"` // the first ones by name
 	Error   string   `json:"error,omitempty"`
+	// Partial means that Count and Streams have only the streams that the caller may see.
+	Partial bool   `json:"partial,omitempty"`
+	Fix     string `json:"fix,omitempty"` // the command that creates the missing mirrors
 }
 
 // MirrorGap is a place at which records may have expired before their copy. A number is empty if no record is on that side.
@@ -127,9 +134,10 @@ func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
 		return nil
 	}
 	saved, err := mirrorstate.Store(c.OwnStore()).Mirrors(ctx)
+	nowMs := max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())
 	var all []*Mirror
 	for _, v := range streams {
-		all = append(all, MirrorOf(v.Stream, saved[v.Mirror.Id], err, max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())))
+		all = append(all, MirrorWithStandbys(v.Stream, c.Meta.Deliveries(v), saved[v.Mirror.Id], err, nowMs))
 	}
 	return all
 }
@@ -196,13 +204,18 @@ func mirrorState(s *pb.Stream) MirrorState {
 	return MirrorCopying
 }
 
+// limitSeconds returns the age from which a mirror, a table or a standby consumer is behind.
+func (m *Mirror) limitSeconds() float64 {
+	return (mirrorSlack + 2*time.Duration(m.PollMs)*time.Millisecond).Seconds()
+}
+
 // findTroubles adds why a mirror does not follow its source, and its recent losses. It omits a lag that an error explains.
 func (m *Mirror) findTroubles(attended bool) {
 	add := func(reason Reason, do, what string, args ...any) {
 		m.Troubles = append(m.Troubles, Trouble{reason, fmt.Sprintf(what, args...), do})
 	}
 	status := "shardstream mirror status " + m.Stream
-	limit := (mirrorSlack + 2*time.Duration(m.PollMs)*time.Millisecond).Seconds()
+	limit := m.limitSeconds()
 	length := func(seconds float64) time.Duration { return time.Duration(seconds) * time.Second }
 	failing := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.Error != "" })
 	old := slices.IndexFunc(m.Tables, func(t MirrorTable) bool { return t.AgeSeconds > limit && t.Error == "" })
@@ -226,7 +239,9 @@ func (m *Mirror) findTroubles(attended bool) {
 			add(Failing, "remove the cause, or keep the last copy with: shardstream mirror release "+m.Stream+" "+m.Tables[failing].Name+" --force",
 				"can't copy the table %s: %s", m.Tables[failing].Name, m.Tables[failing].Error)
 		}
-		if m.LagSeconds > limit {
+		if m.LagSeconds > limit && m.LagIsUnknown {
+			add(Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
+		} else if m.LagSeconds > limit {
 			add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
 		} else if old >= 0 {
 			add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))

@@ -40,7 +40,9 @@ func (m *measurement) addMirror(mirror *Mirror, id string) {
 	if mirror.Problem != "" {
 		return
 	}
-	m.gauge(descMirrorLag, mirror.LagSeconds, mirror.Stream)
+	if !mirror.LagIsUnknown || mirror.LagSeconds > mirror.limitSeconds() { // a large lower bound must still raise the alert
+		m.gauge(descMirrorLag, mirror.LagSeconds, mirror.Stream)
+	}
 	m.add(descMirrorGaps, prometheus.CounterValue, float64(mirror.Gaps), mirror.Stream)
 	for _, t := range mirror.Tables {
 		if !t.Released {

@@ -51,6 +51,7 @@ func (a *application) findStream(m *metadata.View, name string) {
 	case 1:
 		a.stream, a.inferred = m.StreamByName(fitting[0]), true
 	default:
+		a.candidates = fitting
 		a.problem = fmt.Sprintf("its checkpoints fit both %s and %s%s", fitting[0], fitting[1], remedy)
 	}
 }

@@ -18,6 +18,9 @@ const (
 	FiltersAll Reason = "filters-all"
 	Broken     Reason = "broken" // a mirror has stopped for good
 	Behind     Reason = "behind" // a mirror lags by more than its polls explain
+	// Only a mirror that covers its role has these reasons.
+	Incomplete  Reason = "incomplete"  // its source has consumers, lease tables or a policy that it lacks
+	Unprotected Reason = "unprotected" // streams of its role have no mirror, or can't be listed
 )
 
 // LossShown is how long a loss stays a trouble. The totals keep it after that.

@@ -39,6 +39,7 @@ func (s *Console) routes() []route {
 		{pattern: "POST consumers/rewind", name: "RewindConsumer", serve: s.rewindConsumer, needs: toRewind},
 
 		// Mirrors
+		{pattern: "GET streams/{stream}/inventory", name: "GetInventory", serve: s.getInventory, needs: toSeeMirror},
 		{pattern: "GET mirrors", name: "ListMirrors", serve: listMirrors, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}/mirror", name: "GetMirror", serve: getMirror, needs: toSeeMirror},
 		{pattern: "POST streams/{stream}/mirror", name: "CreateMirror", serve: s.createMirror, needs: toCreateMirror},

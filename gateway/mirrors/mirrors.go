@@ -83,7 +83,7 @@ func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirr
 		if status.MirrorStatus != nil && !c.IsUnrestricted() {
 			redact.Status(status.MirrorStatus)
 		}
-		shown = append(shown, lag.MirrorOf(v.Stream, status, err, c.Clock.NowMs()))
+		shown = append(shown, viewer{c, c.Metacache.Load(), v}.describe(status, err))
 	}
 	return shown, saved
 }

@@ -26,7 +26,8 @@ func Run(ctx context.Context, s *operation.Service, roles func() *deliveryroles.
 		Propose: func(ctx context.Context, c *pb.Command) (*pb.CommandResult, error) {
 			return follow(s.OwnCall(ctx, ownAction), c)
 		},
-		Source: func(m *pb.Mirror) (copier.Source, error) { return openSource(roles(), m) },
+		Source:    func(m *pb.Mirror) (copier.Source, error) { return openSource(roles(), m) },
+		Inventory: inventoryConfig(s, roles),
 		Last: func(ctx context.Context, id stream.ShardID) (end stream.Offset, last stream.Batch, err error) {
 			err = onShard(ctx, s, id, func(c *operation.Call, t leaders.Target) (err error) {
 				end, last, err = readLast(c, t)

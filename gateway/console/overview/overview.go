@@ -50,6 +50,8 @@ type Survey struct {
 	sizes     memo.Cache[struct{}, *Sizes]
 	lastSizes *Sizes // only the computation of sizes uses it
 
+	tables memo.Cache[struct{}, lag.LeaseTables]
+
 	scans chan struct{} // a semaphore that enforces scansAtOnce
 }
 
@@ -60,6 +62,7 @@ func New(cfg Config) *Survey {
 	s.smallDetails.MinPause, s.smallDetails.MaxPause, s.smallDetails.MaxKeys = minPause, minPause, 16
 	s.largeDetails.MaxPause, s.largeDetails.MaxKeys = 10*time.Second, 16
 	s.sizes.MinPause, s.sizes.MaxPause, s.sizes.Timeout = pausePerShard, pausePerShard, answerTimeout
+	s.tables.MinPause, s.tables.MaxPause = tablesPause, maxPause
 	return s
 }
 

@@ -48,6 +48,8 @@ type Config struct {
 	Last func(context.Context, stream.ShardID) (stream.Offset, stream.Batch, error)
 	// Append stores a plain batch at its own offset. After an error, the batch may be stored too.
 	Append func(context.Context, stream.Batch) error
+	// Inventory is nil if the copier should copy only records and lease tables.
+	Inventory *InventoryConfig
 }
 
 // copier is what all mirrors of a gateway share.

@@ -82,6 +82,10 @@ func (m *mirror) run(ctx context.Context) {
 	for _, name := range m.stored.Tables {
 		workers.Go(func() { m.keepCopying(ctx, name) })
 	}
+	if m.cfg.Inventory != nil {
+		workers.Go(func() { m.keepComparing(ctx) })
+		workers.Go(func() { m.keepCovering(ctx) })
+	}
 	var seen *metadata.Stream
 	for {
 		view, err := m.cfg.Metadata.Await(ctx, func(view *metadata.View) bool { return view.Stream(m.id) != nil && view.Stream(m.id) != seen })

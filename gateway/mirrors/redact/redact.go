@@ -61,6 +61,8 @@ func PublicText(err error) string {
 func Status(s *pb.MirrorStatus) {
 	s.Gateway = "a gateway"
 	redactError(s.Error)
+	redactError(s.Inventory.GetError())
+	redactError(s.Coverage.GetError())
 	for _, table := range s.Tables {
 		redactError(table.Error)
 	}

@@ -1,0 +1,80 @@
+package lag
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// Positions returns, by shard, the offset of the first record that a mapping, a queue or a channel has not finished.
+// It omits the shards in which it can't read that position.
+func (c Cluster) Positions(ctx context.Context, s *metadata.Stream, d metadata.Delivery) map[uint32]uint64 {
+	var position func(*pb.Shard) uint64
+	switch {
+	case d.Standby:
+		position = func(shard *pb.Shard) uint64 { return d.Starts[shard.Number] }
+	case d.Kind == metadata.KindQueue:
+		return c.queuePositions(ctx, d.ID)
+	case d.Kind == metadata.KindChannel:
+		channel := metadata.ChannelByID(s.Stream, d.ID)
+		position = func(shard *pb.Shard) uint64 { return metadata.ChannelStart(channel, shard) }
+	default:
+		saved, err := c.Checkpoints().Load(ctx, d.ID)
+		if err != nil {
+			return nil
+		}
+		mapping := metadata.MappingByID(s.Stream, d.ID)
+		position = func(shard *pb.Shard) uint64 {
+			return metadata.MappingPosition(mapping, saved[d.ID][shard.Number], shard)
+		}
+	}
+	positions := make(map[uint32]uint64)
+	for _, shard := range listed(s) {
+		positions[shard.Number] = position(shard)
+	}
+	return positions
+}
+
+func (c Cluster) queuePositions(ctx context.Context, id string) map[uint32]uint64 {
+	ledger := c.Meta.StreamByName(metadata.LedgerName(id))
+	request := &pb.BacklogRequest{Ledger: ledger.Id, Positions: true}
+	response, _ := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Backlog, request) // after an error, all are unknown
+	return response.GetPositions()
+}
+
+// LeaseTables has the sorted names of the lease tables of each stream, by the stream's name.
+type LeaseTables struct {
+	Of map[string][]string
+	// Ambiguous has the tables whose checkpoints fit several streams, under each of those streams.
+	Ambiguous map[string][]string
+}
+
+// LeaseTables scans the lease tables. It omits a table that neither names its stream nor has a checkpoint.
+// After an error, some tables may be missing.
+func (c Cluster) LeaseTables(ctx context.Context) (LeaseTables, error) {
+	apps, err := c.applications(ctx, Filter{})
+	tables := LeaseTables{Of: make(map[string][]string), Ambiguous: make(map[string][]string)}
+	for _, a := range apps {
+		table, _, _ := strings.Cut(a.name, "/")
+		if a.stream != nil {
+			tables.Of[a.stream.Name] = insertName(tables.Of[a.stream.Name], table)
+		}
+		for _, name := range a.candidates {
+			tables.Ambiguous[name] = insertName(tables.Ambiguous[name], table)
+		}
+		if len(a.leases) == 0 && err == nil { // readTable has given up on the table
+			err = errTooMany
+		}
+	}
+	return tables, err
+}
+
+func insertName(sorted []string, name string) []string {
+	if i, found := slices.BinarySearch(sorted, name); !found {
+		return slices.Insert(sorted, i, name)
+	}
+	return sorted
+}

@@ -1,0 +1,59 @@
+package copier
+
+import (
+	"slices"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// These limits bound the status, which is one item of the lease store.
+const maxLacks, maxLackName = 100, 400
+
+// findLacks returns what a source has and its mirror does not, and the kinds for which that list may be incomplete.
+func findLacks(view *metadata.View, v *metadata.Stream, inventory source.Inventory) (lacks []*pb.MirrorLack, unknown []string) {
+	incomplete := slices.Concat(inventory.Hidden, inventory.Unreadable)
+	add := func(kind, name string) {
+		if len(lacks) == maxLacks || len(name) > maxLackName {
+			incomplete = append(incomplete, kind)
+			return
+		}
+		lacks = append(lacks, &pb.MirrorLack{Kind: kind, Name: name})
+	}
+	if inventory.HasPolicy && v.Policy == "" {
+		add(lag.LackPolicy, "")
+	}
+	local := view.Deliveries(v)
+	for _, d := range inventory.Deliveries {
+		isPresent := slices.ContainsFunc(local, func(l metadata.Delivery) bool { return l.Kind == d.Kind && l.Name == d.Name })
+		if !isPresent && slices.Contains(lag.LackKinds(), d.Kind) {
+			add(d.Kind, d.Name)
+		}
+	}
+	for _, table := range inventory.LeaseTables {
+		if !hasTable(view, table) {
+			add(lag.LackTable, table)
+		}
+	}
+	if slices.ContainsFunc(inventory.AmbiguousTables, func(table string) bool { return !hasTable(view, table) }) {
+		incomplete = append(incomplete, lag.LackTable)
+	}
+	for _, name := range inventory.FanOutConsumers {
+		if !slices.ContainsFunc(v.Consumers, func(c *pb.Consumer) bool { return c.Name == name }) {
+			add(lag.LackFanOut, name)
+		}
+	}
+	return lacks, slices.DeleteFunc(lag.LackKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
+}
+
+// hasTable reports whether any mirror copies a lease table, or has released it.
+func hasTable(view *metadata.View, name string) bool {
+	for v := range view.Mirrors {
+		if slices.Contains(v.Mirror.Tables, name) || slices.Contains(v.Mirror.Released, name) {
+			return true
+		}
+	}
+	return false
+}

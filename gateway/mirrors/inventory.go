@@ -1,0 +1,119 @@
+package mirrors
+
+import (
+	"context"
+	"slices"
+
+	"shardstream/admin/lag"
+	"shardstream/gateway/kinesis"
+	"shardstream/gateway/leaders"
+	"shardstream/gateway/mirrors/source"
+	"shardstream/gateway/operation"
+	"shardstream/gateway/records"
+	"shardstream/internal/parallel"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// inventoryCalls limits the calls to brokers that one inventory makes at a time.
+const inventoryCalls = 8
+
+// Survey is the part of the console's overview.Survey that an inventory needs.
+type Survey interface {
+	LagCluster(*metadata.View) lag.Cluster
+	LeaseTables(context.Context) (lag.LeaseTables, error)
+}
+
+// Inventory lists the consumers of a stream for its mirrors at other sites. It reads each position during the call, and
+// from linearizable metadata, because a standby consumer must follow a rewind.
+func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory, *kinesis.Error) {
+	t, failure := locate(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	v, w := t.Stream, viewer{c, t.Metadata, t.Stream}
+	inventory := &source.Inventory{
+		CreatedMs:       v.CreatedMs,
+		MirrorID:        v.Mirror.GetId(),
+		RecoveryAgeMs:   recoveryAgeMs(v, c.Clock.NowMs()),
+		FanOutConsumers: []string{},
+		HasPolicy:       v.Policy != "" && w.seesAll(lag.LackPolicy),
+		Hidden:          slices.DeleteFunc(lag.LackKinds(), w.seesAll),
+	}
+	if w.seesAll(lag.LackFanOut) {
+		for _, consumer := range v.Consumers {
+			inventory.FanOutConsumers = append(inventory.FanOutConsumers, consumer.Name)
+		}
+	}
+	deliveries := slices.DeleteFunc(t.Metadata.Deliveries(v), func(d metadata.Delivery) bool { return !w.seesDelivery(d.Kind, d.ID) })
+	inventory.Deliveries = withPositions(c, survey.LagCluster(t.Metadata), t, deliveries)
+
+	tables, err := survey.LeaseTables(c.Context())
+	if err != nil {
+		inventory.Unreadable = []string{lag.LackTable}
+	}
+	visible := func(shared []string) []string {
+		return slices.DeleteFunc(append([]string{}, shared...), func(table string) bool { return !w.seesTable(table) })
+	}
+	inventory.LeaseTables, inventory.AmbiguousTables = visible(tables.Of[name]), visible(tables.Ambiguous[name])
+	return inventory, nil
+}
+
+// recoveryAgeMs returns the time since a recovery or a restore last gave used offsets to new records, or nil.
+func recoveryAgeMs(v *metadata.Stream, nowMs int64) *int64 {
+	var lastMs int64
+	for _, sh := range v.Shards {
+		for _, recovery := range sh.Recoveries {
+			if recovery.BehindEnd {
+				lastMs = max(lastMs, recovery.AtMs)
+			}
+		}
+	}
+	if lastMs == 0 {
+		return nil
+	}
+	return new(max(0, nowMs-lastMs))
+}
+
+// withPositions reads the position of each consumer in each shard.
+func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, deliveries []metadata.Delivery) []source.Delivery {
+	offsets := make([]map[uint32]uint64, len(deliveries))
+	ctx := c.Context()
+	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) { offsets[i] = cluster.Positions(ctx, t.Stream, d) })
+
+	shards := slices.DeleteFunc(slices.Clone(t.Stream.Shards), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
+	all := make([]source.Delivery, len(deliveries))
+	for i, d := range deliveries {
+		all[i] = source.Delivery{Kind: d.Kind, Name: d.Name, Standby: d.Standby, Positions: make([]source.ShardPosition, len(shards))}
+	}
+	parallel.Each(shards, inventoryCalls, func(j int, sh *pb.Shard) {
+		fork, target := c.Fork(), t
+		target.Shard = sh
+		for i := range all {
+			var after string
+			if offset, known := offsets[i][sh.Number]; known {
+				after = numberBefore(fork, target, offset)
+			}
+			all[i].Positions[j] = source.ShardPosition{Shard: sh.Number, After: after, Unknown: after == ""}
+		}
+	})
+	return all
+}
+
+// numberBefore returns a sequence number after which the record at an offset comes, or "" if the shard is unreadable.
+// Only a position inside a mirrored or promoted shard needs a call.
+func numberBefore(c *operation.Call, t leaders.Target, offset uint64) string {
+	sh, created := t.Shard, metadata.CreatedSecond(t.Shard)
+	switch {
+	case !sh.Mirrored || offset == 0:
+		return stream.ContinuationSequence(sh.Number, created, stream.Offset(offset), 0).String()
+	case metadata.EndsAt(sh, offset):
+		return stream.EndSequence(sh.Number, max(created, sh.RenewedS), 0).String()
+	}
+	number, failure := records.NumberBefore(c, t, stream.Offset(offset))
+	if failure != nil {
+		return ""
+	}
+	return number
+}

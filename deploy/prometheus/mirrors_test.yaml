@@ -53,3 +53,18 @@ tests:
           - {labels: '{alertname="ShardstreamMirrorBehind", stream="late"}', value: 1}
           - {labels: '{alertname="ShardstreamMirrorTableOld", stream="slow", table="old"}', value: 1}
           - {labels: '{alertname="ShardstreamMirrorGap", stream="holes"}', value: 1}
+
+  - name: a stalled standby alerts before what a mirror or its role lacks
+    interval: 1m
+    input_series:
+      - {series: 'shardstream_consumer_trouble{job="b", stream="a", consumer="a", kind="mirror", reason="stalled"}', values: 1x40}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="b", consumer="b", kind="mirror", reason="incomplete"}', values: 1x40}
+      - {series: 'shardstream_consumer_trouble{job="b", stream="c", consumer="c", kind="mirror", reason="unprotected"}', values: 1x40}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 1}]}
+      - eval_time: 35m
+        expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="ShardstreamMirrorStandbyStalled", stream="a"}', value: 1}
+          - {labels: '{alertname="ShardstreamMirrorIncomplete", stream="b"}', value: 1}
+          - {labels: '{alertname="ShardstreamMirrorIncomplete", stream="c"}', value: 1}

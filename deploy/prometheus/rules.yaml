@@ -526,6 +526,23 @@ groups:
           summary: "The checkpoints in table {{ $labels.table }} of mirror {{ $labels.stream }} are {{ $value | humanizeDuration }} old."
           runbook_url: docs/alerts.md#shardstreammirrortableold
 
+      - alert: ShardstreamMirrorStandbyStalled
+        expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="stalled"}[2m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A standby consumer of mirror {{ $labels.stream }} does not follow the source."
+          runbook_url: docs/alerts.md#shardstreammirrorstandbystalled
+
+      - alert: ShardstreamMirrorIncomplete
+        # An operator who creates a stream or a consumer needs time to repeat that at the second site.
+        expr: max by (job, stream, reason) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason=~"incomplete|unprotected"}[2m])) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A failover would miss streams, consumers or a policy of the source of mirror {{ $labels.stream }}: {{ $labels.reason }}."
+          runbook_url: docs/alerts.md#shardstreammirrorincomplete
+
       - alert: ShardstreamMirrorGap
         expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="expired"}[5m])) > 0
         labels: {severity: page}

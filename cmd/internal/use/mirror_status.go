@@ -45,7 +45,7 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 	for _, m := range all {
 		rows = append(rows, mirrorRow{m})
 	}
-	return cli.PrintList(e, c.JSON, "mirrors", rows, "NAME\tSTATE\tSOURCE\tLAG\tGAPS\tPROBLEM", func(w io.Writer, r mirrorRow) {
+	err = cli.PrintList(e, c.JSON, "mirrors", rows, "NAME\tSTATE\tSOURCE\tLAG\tGAPS\tPROBLEM", func(w io.Writer, r mirrorRow) {
 		var problems []string
 		for _, t := range r.Troubles {
 			problems = append(problems, "it "+t.What)
@@ -57,6 +57,10 @@ func (c *mirrorListCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
 			r.Stream, r.State, cell(r.Source), r.lagText(), gaps, cell(cmp.Or(strings.Join(problems, "; "), r.Problem, "none")))
 	})
+	if err == nil && !c.JSON {
+		printReadiness(e.Stderr, rows)
+	}
+	return err
 }
 
 type mirrorStatusCmd struct {
@@ -111,6 +115,7 @@ func (r mirrorRow) print(w io.Writer) {
 		line("", "the source is a mirror itself, and the lag below omits its lag")
 	}
 	line("role", r.Role)
+	line("rate", rateText(r.ShardRate))
 	line("lag", r.lagText())
 	if r.Problem != "" {
 		line("", r.Problem)
@@ -132,7 +137,14 @@ func (r mirrorRow) print(w io.Writer) {
 			state = "not copied yet"
 		}
 		line("table", strings.TrimSuffix(t.Name+": "+state+": "+t.Error, ": "))
+		if len(t.Unmirrored) > 0 {
+			line("", "it has checkpoints of streams without a mirror: "+strings.Join(t.Unmirrored, ", "))
+			line("do", lag.CreateMirrorCommand(t.Unmirrored[0], r.Role))
+		}
 	}
+	r.printStandbys(line)
+	r.printLacks(line)
+	r.printCoverage(line)
 }
 
 func (r mirrorRow) printTroubles(line func(name, value string)) {

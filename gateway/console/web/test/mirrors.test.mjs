@@ -94,6 +94,21 @@ test("a mirror shows its gaps and errors as text, and no figures while its statu
   await card.getByText("500 ms").waitFor();
   await screenshot(page, "mirror-gap");
 
+  const readiness = {
+    lagIsUnknown: true,
+    shardRate: -1,
+    standbys: [{ kind: "queue", name: "jobs", followedMs: 0, error: "the source has no queue of this name" }],
+    lacks: [{ kind: "mapping", name: markup, fix: "shardstream mapping create" }],
+    lacksUnknown: "the key may not see channels",
+    coverage: { atMs: 1, count: 2, streams: ["bills"], fix: "shardstream mirror create --all" },
+  };
+  answer = { json: { mirrors: [{ ...mirror, ...readiness }] } };
+  await card.getByRole("row", { name: "queue jobs None the source has no queue" }).waitFor();
+  await card.getByRole("row", { name: `mapping ${markup} shardstream mapping create` }).waitFor();
+  assert.match(await card.innerText(), /State\s+Starting\s+Lag\s+unknown[^]*No limit/);
+  assert.match(await card.innerText(), /may not see channels[^]*2 streams without a mirror: bills and more/);
+  await screenshot(page, "mirror-readiness");
+
   for (const [problem, next] of [
     ["The gateway is busy.", { status: 503, json: { code: "Busy", message: "The gateway is busy." } }],
     ["the lease store is down", { json: { mirrors: [{ ...mirror, problem: "the lease store is down" }] } }],

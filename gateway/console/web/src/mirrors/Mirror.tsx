@@ -1,19 +1,24 @@
-import { capitalize, formatDateTime, formatDuration, formatNumber } from "../lib/format";
+import { capitalize, formatByteRate, formatDateTime, formatDuration, formatNumber } from "../lib/format";
 import { Badge, Card, Notice, Stat, Table, type Column, type Tone } from "../ui";
 import type { CopiedTable, Gap, Mirror } from "./model";
+import { Readiness } from "./Readiness";
 import "./mirrors.css";
 
 const formatSeconds = (seconds: number) => formatDuration(seconds * 1000);
-const toneOf = (reason: string): Tone => (reason === "behind" ? "warn" : "bad");
+const toneOf = (reason: string): Tone =>
+  ["behind", "incomplete", "unprotected"].includes(reason) ? "warn" : "bad";
+const formatLag = (mirror: Mirror) => (mirror.lagIsUnknown ? "unknown" : formatSeconds(mirror.lagSeconds));
+const formatShardRate = (rate = 0) => (rate > 0 ? formatByteRate(rate) : rate < 0 ? "No limit" : "Default");
 
 /** Returns a mirror's state in one word. Only a mirror that follows its source has the tone "good". */
-function labelOf({ state, problem, gateway, troubles }: Mirror): { text: string; tone: Tone } {
+function labelOf({ state, problem, gateway, troubles, lagIsUnknown }: Mirror): { text: string; tone: Tone } {
   if (state === "BROKEN") return { text: "Broken", tone: "bad" };
   if (problem) return { text: "Unknown", tone: "warn" };
   if (state !== "COPYING") return { text: capitalize(state.toLowerCase()), tone: "info" };
   const reason = troubles?.find((t) => t.reason !== "expired")?.reason;
+  if (reason === "stalled") return { text: "Standby stalled", tone: "bad" };
   if (reason) return { text: capitalize(reason), tone: toneOf(reason) };
-  return gateway ? { text: "Copying", tone: "good" } : { text: "Starting", tone: "info" };
+  return gateway && !lagIsUnknown ? { text: "Copying", tone: "good" } : { text: "Starting", tone: "info" };
 }
 
 /** Marks a mirror in the list of streams. */
@@ -23,7 +28,7 @@ export function MirrorBadges({ mirror }: { mirror: Mirror }) {
     <>
       <Badge tone={tone}>
         Mirror: {text.toLowerCase()}
-        {!mirror.problem && `, lag ${formatSeconds(mirror.lagSeconds)}`}
+        {!mirror.problem && `, lag ${formatLag(mirror)}`}
       </Badge>
       {mirror.troubles?.some((t) => t.reason === "expired") && <Badge tone="bad">Gap</Badge>}
     </>
@@ -38,6 +43,12 @@ const tableColumns: Column<CopiedTable>[] = [
       <>
         {t.released ? "Released" : t.scannedMs ? `${formatSeconds(t.ageSeconds)} old` : "Not copied yet"}
         {t.error && <p class="tone-bad breakable">{t.error}</p>}
+        {t.unmirrored && (
+          <p class="tone-warn breakable">
+            It has checkpoints of streams without a mirror: {t.unmirrored.join(", ")}. Create their mirrors
+            with <code>shardstream mirror create</code>.
+          </p>
+        )}
       </>
     ),
   },
@@ -71,8 +82,13 @@ export function MirrorCard({ mirror }: { mirror: Mirror }) {
             tone={tone}
             hint={!problem && errorSinceMs ? `since ${formatDateTime(errorSinceMs)}` : undefined}
           />
-          <Stat label="Lag" value={problem ? "–" : formatSeconds(mirror.lagSeconds)} />
+          <Stat
+            label="Lag"
+            value={problem ? "–" : formatLag(mirror)}
+            hint={mirror.sourceIsMirror ? "plus the lag of the source, which is a mirror" : undefined}
+          />
           <Stat label="Gaps" value={problem ? "–" : formatNumber(mirror.gaps)} />
+          <Stat label="Rate per shard" value={formatShardRate(mirror.shardRate)} />
         </div>
         {problem && !troubles.some((t) => t.what.includes(problem)) && <Notice tone="warn">{problem}</Notice>}
         {troubles.map((t) => (
@@ -89,6 +105,7 @@ export function MirrorCard({ mirror }: { mirror: Mirror }) {
             pageSize={5}
           />
         )}
+        {!problem && <Readiness mirror={mirror} />}
         {!problem && lastGaps.length > 0 && (
           <Table
             label="Last gaps"

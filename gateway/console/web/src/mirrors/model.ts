@@ -11,12 +11,44 @@ export interface Mirror {
   /** Why the status is unknown. The figures mean nothing then. */
   problem?: string;
   gateway?: string;
+  /** Bytes a second for each shard. Absent for the default, and -1 for no limit. */
+  shardRate?: number;
   lagSeconds: number;
+  lagIsUnknown?: boolean;
+  sourceIsMirror?: boolean;
   errorSinceMs?: number;
   gaps: number;
   lastGaps?: Gap[];
   tables: CopiedTable[];
   troubles?: Consumer["troubles"];
+  standbys?: Standby[];
+  lacks?: Lack[];
+  /** Why the list of lacks may be incomplete. */
+  lacksUnknown?: string;
+  coverage?: Coverage;
+}
+
+export interface Standby {
+  kind: string;
+  name: string;
+  followedMs: number;
+  ageSeconds: number;
+  error?: string;
+}
+
+export interface Lack {
+  kind: string;
+  name?: string;
+  fix: string;
+}
+
+export interface Coverage {
+  atMs: number;
+  count: number;
+  streams?: string[];
+  error?: string;
+  partial?: boolean;
+  fix?: string;
 }
 
 export interface Gap {
@@ -32,6 +64,7 @@ export interface CopiedTable {
   ageSeconds: number;
   scannedMs: number;
   items: number;
+  unmirrored?: string[];
   error?: string;
 }
 

@@ -1,0 +1,94 @@
+package use
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"shardstream/admin/lag"
+	"shardstream/internal/text"
+)
+
+// This file prints how ready mirrors are for a failover.
+
+func rateText(shardRate int64) string {
+	switch {
+	case shardRate == 0:
+		return "the default"
+	case shardRate < 0:
+		return "no limit"
+	}
+	return text.Bytes(shardRate) + "/s for each shard"
+}
+
+func (r mirrorRow) printStandbys(line func(name, value string)) {
+	for _, s := range r.Standbys {
+		state := "has not got its position from the source"
+		if s.FollowedMs != 0 {
+			state = fmt.Sprintf("has the source's position of %v ago", ageOf(s.AgeSeconds))
+		}
+		line("standby", strings.TrimSuffix(s.Title()+": "+state+": "+s.Error, ": "))
+	}
+}
+
+func (r mirrorRow) printLacks(line func(name, value string)) {
+	for _, lack := range r.Lacks {
+		line("lacks", lack.Title())
+		line("do", lack.Fix)
+	}
+	if r.LacksUnknown != "" {
+		line("lacks", "unknown: "+r.LacksUnknown)
+	}
+}
+
+func (r mirrorRow) printCoverage(line func(name, value string)) {
+	if r.Coverage != nil {
+		line("coverage", coverageText(r.Coverage))
+		line("do", r.Coverage.Fix)
+	}
+}
+
+func coverageText(c *lag.MirrorCoverage) string {
+	var parts []string
+	if c.Error != "" || c.AtMs == 0 {
+		parts = append(parts, "unknown: "+cmp.Or(c.Error, "the role's streams are not listed yet"))
+	}
+	if c.Count > 0 {
+		names := strings.Join(c.Streams, ", ")
+		if int(c.Count) > len(c.Streams) {
+			names += ", ..."
+		}
+		parts = append(parts, text.Plural(int(c.Count), "stream")+" of the role without a mirror: "+names)
+	}
+	if c.Partial {
+		parts = append(parts, "only an unrestricted key sees all streams without a mirror")
+	}
+	return cmp.Or(strings.Join(parts, "; "), "each stream of the role has a mirror")
+}
+
+// printReadiness adds notes to the list of mirrors, whose columns scripts may read.
+func printReadiness(w io.Writer, rows []mirrorRow) {
+	note := func(format string, args ...any) {
+		fmt.Fprintln(w, "note: "+text.Printable(fmt.Appendf(nil, format, args...)))
+	}
+	var unknown []string
+	for _, r := range rows {
+		if c := r.Coverage; c != nil && (c.Count > 0 || c.Error != "") {
+			note("%s", strings.TrimSuffix("role "+r.Role+": "+coverageText(c)+"; run: "+c.Fix, "; run: "))
+		}
+		for _, lack := range r.Lacks {
+			note("mirror %s lacks the source's %s; run: %s", r.Stream, lack.Title(), lack.Fix)
+		}
+		if slices.ContainsFunc(r.Standbys, func(s lag.MirrorStandby) bool { return s.FollowedMs == 0 }) {
+			note("mirror %s has a standby without a position from the source; see: shardstream mirror status %[1]s", r.Stream)
+		}
+		if r.LacksUnknown != "" {
+			unknown = append(unknown, r.Stream)
+		}
+	}
+	if len(unknown) > 0 {
+		note("%s may lack consumers of the source; see: shardstream mirror status %s", text.Plural(len(unknown), "mirror"), unknown[0])
+	}
+}

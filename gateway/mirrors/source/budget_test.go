@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -85,7 +86,8 @@ func TestDescriptionHasTheFactsOfAShardstreamSource(t *testing.T) {
 		t.Errorf("without the field: got %+v, %v", got, err)
 	}
 	for _, facts := range []kinesis.SourceFacts{{IsMirror: true}, {HasShardLimits: true}} {
-		got, err := always(t, 200, string(facts.InsertInto([]byte(description)))).Describe(t.Context())
+		encoded, _ := json.Marshal(facts)
+		got, err := always(t, 200, `{"ShardstreamSource":`+string(encoded)+","+description[1:]).Describe(t.Context())
 		if err != nil || !got.IsShardstream || got.IsMirror != facts.IsMirror || got.HasShardLimits != facts.HasShardLimits {
 			t.Errorf("%+v: got %+v, %v", facts, got, err)
 		}

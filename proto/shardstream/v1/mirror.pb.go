@@ -194,8 +194,10 @@ type MirrorStatus struct {
 	SourceIsMirror bool                    `protobuf:"varint,12,opt,name=source_is_mirror,json=sourceIsMirror,proto3" json:"source_is_mirror,omitempty"` // the source is a mirror itself, so its own lag adds to this one
 	Inventory      *MirrorInventory        `protobuf:"bytes,13,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	Coverage       *MirrorCoverage         `protobuf:"bytes,14,opt,name=coverage,proto3" json:"coverage,omitempty"` // only one mirror of a role with covers_role has it
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Like through_ms, but by the gateway's own clock, which the source checks in each signature. A copier may skip to it.
+	CheckedMs     int64 `protobuf:"varint,20,opt,name=checked_ms,json=checkedMs,proto3" json:"checked_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorStatus) Reset() {
@@ -324,6 +326,13 @@ func (x *MirrorStatus) GetCoverage() *MirrorCoverage {
 		return x.Coverage
 	}
 	return nil
+}
+
+func (x *MirrorStatus) GetCheckedMs() int64 {
+	if x != nil {
+		return x.CheckedMs
+	}
+	return 0
 }
 
 // MirrorError has only the product's own words (I31).
@@ -558,14 +567,15 @@ func (x *MirrorTable) GetAddedMs() int64 {
 
 // MirrorInventory compares the consumers and the policy of a mirror with those of its source.
 type MirrorInventory struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
-	Error         *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
-	Lacks         []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
-	Unknown       []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
-	FollowedMs    map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	AtMs               int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
+	Error              *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
+	Lacks              []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	Unknown            []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
+	FollowedMs         map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
+	WithoutCounterpart []string               `protobuf:"bytes,6,rep,name=without_counterpart,json=withoutCounterpart,proto3" json:"without_counterpart,omitempty"`                                                    // the ids of the standby consumers whose counterpart the source lacks
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MirrorInventory) Reset() {
@@ -629,6 +639,13 @@ func (x *MirrorInventory) GetUnknown() []string {
 func (x *MirrorInventory) GetFollowedMs() map[string]int64 {
 	if x != nil {
 		return x.FollowedMs
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetWithoutCounterpart() []string {
+	if x != nil {
+		return x.WithoutCounterpart
 	}
 	return nil
 }
@@ -781,7 +798,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\badded_ms\x18\x0e \x03(\v2#.shardstream.v1.Mirror.AddedMsEntryR\aaddedMs\x1a:\n" +
 	"\fAddedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa7\x05\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc6\x05\n" +
 	"\fMirrorStatus\x12\x18\n" +
 	"\agateway\x18\x01 \x01(\tR\agateway\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x1d\n" +
@@ -799,7 +816,9 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06tables\x18\v \x03(\v2(.shardstream.v1.MirrorStatus.TablesEntryR\x06tables\x12(\n" +
 	"\x10source_is_mirror\x18\f \x01(\bR\x0esourceIsMirror\x12=\n" +
 	"\tinventory\x18\r \x01(\v2\x1f.shardstream.v1.MirrorInventoryR\tinventory\x12:\n" +
-	"\bcoverage\x18\x0e \x01(\v2\x1e.shardstream.v1.MirrorCoverageR\bcoverage\x1aV\n" +
+	"\bcoverage\x18\x0e \x01(\v2\x1e.shardstream.v1.MirrorCoverageR\bcoverage\x12\x1d\n" +
+	"\n" +
+	"checked_ms\x18\x14 \x01(\x03R\tcheckedMs\x1aV\n" +
 	"\vTablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
 	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorTableR\x05value:\x028\x01\"]\n" +
@@ -825,14 +844,15 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"unmirrored\x12\x1f\n" +
 	"\vcompared_ms\x18\x06 \x01(\x03R\n" +
 	"comparedMs\x12\x19\n" +
-	"\badded_ms\x18\a \x01(\x03R\aaddedMs\"\xb6\x02\n" +
+	"\badded_ms\x18\a \x01(\x03R\aaddedMs\"\xe7\x02\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
 	"\x05lacks\x18\x03 \x03(\v2\x1a.shardstream.v1.MirrorLackR\x05lacks\x12\x18\n" +
 	"\aunknown\x18\x04 \x03(\tR\aunknown\x12P\n" +
 	"\vfollowed_ms\x18\x05 \x03(\v2/.shardstream.v1.MirrorInventory.FollowedMsEntryR\n" +
-	"followedMs\x1a=\n" +
+	"followedMs\x12/\n" +
+	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x1a=\n" +
 	"\x0fFollowedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +

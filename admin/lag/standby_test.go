@@ -1,8 +1,11 @@
 package lag
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -58,6 +61,20 @@ func TestStandbyQueueNeedsNoWorker(t *testing.T) {
 		}
 		if troubles := QueueTroubles("q", b); (troubles == nil) != standby {
 			t.Errorf("standby %t: %v", standby, troubles)
+		}
+	}
+}
+
+func TestStandbyExportsNoLag(t *testing.T) {
+	w := newWorld(t)
+	m, _ := w.addMapping("m")
+	for _, standby := range []bool{true, false} {
+		m.Standby = standby
+		e := &Exporter{Cluster: func() Cluster { return w.Cluster }}
+		e.measure(t.Context())
+		isLag := func(metric prometheus.Metric) bool { return metric.Desc() == descSeconds }
+		if slices.ContainsFunc(e.last.Load().metrics, isLag) == standby {
+			t.Errorf("standby %t: got %d metrics", standby, len(e.last.Load().metrics))
 		}
 	}
 }

@@ -53,14 +53,14 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Stop and continue", Names: "count follow continue give-up-after"},
 	},
 	"channel create": {
-		{Title: common, Names: "stream bucket create-stream from freshness format compression json"},
+		{Title: common, Names: "stream bucket create-stream from standby freshness format compression json"},
 		{Title: "Objects", Names: "key-template storage-class"},
 		{Title: "Iceberg tables", Names: "table schema partition-column table-bucket"},
 		{Title: "Dead letters and logs", Names: "dead-letter-* logging"},
 		{Title: "Rights and encryption", Names: "role bucket-owner kms-key"},
 	},
 	"mapping create": {
-		{Title: common, Names: "stream create-stream from paused json"},
+		{Title: common, Names: "stream create-stream from paused standby json"},
 		{Title: "Batches", Names: "batch-* parallel tumbling-window"},
 		{Title: "Filters", Names: "filter dry-run last"},
 		{Title: "Failures", Names: "retries max-age bisect partial-failures on-failure"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -8,7 +9,7 @@ import (
 
 const standbySummary = `200{"StreamDescriptionSummary":{"StreamName":"orders","StreamARN":"` + ordersARN + `","StreamStatus":"ACTIVE"}`
 
-var createsConsumer = []string{"mapping create charge orders", "queue create q orders", "channel create c orders --bucket b"}
+var createsConsumer = []string{"mapping create charge orders", "queue create q orders", "channel create c orders --bucket lake"}
 
 func TestStandbyIsRefusedBeforeItsCreation(t *testing.T) {
 	t.Parallel()
@@ -42,9 +43,11 @@ func TestConsumerIsDeletedIfAnOlderGatewayHasMadeItActive(t *testing.T) {
 func TestStandbysBeginAtThePromotion(t *testing.T) {
 	t.Parallel()
 	source := startNode(t, "--stream=orders:1", "--console=off")
-	roles := filepath.Join(t.TempDir(), "roles.yaml")
+	roles, buckets := filepath.Join(t.TempDir(), "roles.yaml"), t.TempDir()
+	must(t, os.Mkdir(filepath.Join(buckets, "lake"), 0o700))
 	writeFile(t, roles, `roles: [{arn: "arn:aws:iam::000000000000:role/far", access-key: a, secret-key: s, region: us-east-1,
-  kinesis: {endpoint: "`+source.endpoint+`", streams: ["*"]}}]`)
+  kinesis: {endpoint: "`+source.endpoint+`", streams: ["*"]}},
+  {arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: "file://`+buckets+`", buckets: [lake]}]`)
 	function := startFunction(t)[:2]
 	n := startNode(t, append(function, "--transition-delay=0s", "--queues-on-provisioned", "--delivery-roles", roles)...)
 	cli := n.at(t)
@@ -54,6 +57,9 @@ func TestStandbysBeginAtThePromotion(t *testing.T) {
 
 	cli("mapping create charge orders --standby --retries 0 --json", exitOK, `"standby": true`, `"state": "Enabled"`, "TRIM_HORIZON")
 	cli("queue create waits orders --standby", exitOK, "^arn:")
+	cli("channel create c orders --bucket lake --format string --freshness 1s --standby", exitOK, "^arn:")
+	cli("channel list", exitOK, `ACTIVE,standby +orders +s3://lake +0 +0 +1 .* none`)
+	cli("channel status c --wait", exitFailure, "is a standby")
 	cli("queue create active orders", exitOK, "warning: .* mirror")
 	cli("mapping list", exitOK, `Enabled,standby +0 +0 +1 .* none`)
 	n.until("queue list", `waits +ACTIVE,standby +orders +1 +0`)
@@ -61,6 +67,7 @@ func TestStandbysBeginAtThePromotion(t *testing.T) {
 
 	cli("mirror promote orders --force --yes", exitOK)
 	n.until("mapping list", `Enabled +0 +1 +0`)
+	cli("channel status c --wait", exitOK, "ACTIVE, created", "delivered +1 record")
 	cli("queue receive waits", exitOK, "first")
 	cli("queue create late orders --standby", exitFailure, "is not a mirror")
 }

@@ -7,14 +7,12 @@ import (
 	"net/http"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-
-	api "shardstream/gateway/kinesis"
 )
 
 // Gateways of several releases can share an endpoint. So Stream.IsMirror does not prove that the gateway which creates a
 // consumer knows standbys. Only its response does.
 
-const standbyHeader = api.StandbyHeader
+const standbyHeader = "Shardstream-Standby"
 
 // standbyFields are the fields that standbyHeader adds to responses.
 type standbyFields struct {

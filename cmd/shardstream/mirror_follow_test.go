@@ -24,6 +24,9 @@ const followKeys = `keys:
 `
 
 func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for up to two comparisons with the source")
+	}
 	useKey(t, "ADMIN")
 	source := startNode(t, append(withKeys(t, followKeys), append(startFunction(t), "--stream=secret:1", "--queues-on-provisioned")...)...)
 	there := source.at(t)

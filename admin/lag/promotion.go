@@ -8,8 +8,8 @@ import (
 	words "shardstream/internal/text"
 )
 
-// freshPosition is the age up to which a copied position is as fresh as the copy can make it, in seconds.
-const freshPosition = 30
+// IsFresh reports whether a lag or the age of a copied position is usual for a healthy mirror.
+func (m *Mirror) IsFresh(seconds float64) bool { return seconds <= 30+2*float64(m.PollMs)/1000 }
 
 // Risk is something that a promotion would lose or repeat.
 type Risk struct {
@@ -35,10 +35,10 @@ func (m *Mirror) Risks() []Risk {
 	}
 	risks := m.recordRisks()
 	for _, t := range m.Tables {
-		risks = append(risks, t.risks()...)
+		risks = append(risks, m.tableRisks(t)...)
 	}
 	for _, s := range m.Standbys {
-		risks = append(risks, s.risk())
+		risks = append(risks, m.standbyRisk(s))
 	}
 	for _, lack := range m.Lacks {
 		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})
@@ -53,7 +53,7 @@ func (m *Mirror) recordRisks() (risks []Risk) {
 	if m.LagIsUnknown {
 		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because a shard has not begun its copy"})
 	} else {
-		isUsual := m.LagSeconds <= freshPosition+2*float64(m.PollMs)/1000 && m.State == MirrorCopying
+		isUsual := m.IsFresh(m.LagSeconds) && m.State == MirrorCopying
 		risks = append(risks, Risk{Effect: RiskLoses, What: "the source's records of the last " + durationText(m.LagSeconds), Routine: isUsual})
 	}
 	if m.SourceIsMirror {
@@ -65,7 +65,7 @@ func (m *Mirror) recordRisks() (risks []Risk) {
 	return risks
 }
 
-func (t MirrorTable) risks() []Risk {
+func (m *Mirror) tableRisks(t MirrorTable) []Risk {
 	switch {
 	case t.Released:
 		return nil
@@ -74,28 +74,27 @@ func (t MirrorTable) risks() []Risk {
 			", which was never copied, so its application begins at its default position and may skip records"}}
 	}
 	what := fmt.Sprintf("the work of application %s in the last %s", t.Name, durationText(t.AgeSeconds))
-	return []Risk{{Effect: RiskRepeats, What: what, Routine: t.AgeSeconds <= freshPosition}}
+	risks := []Risk{{Effect: RiskRepeats, What: what, Routine: m.IsFresh(t.AgeSeconds)}}
+	if len(t.Unmirrored) > 0 {
+		what = fmt.Sprintf("the streams of application %s that have no mirror: %s", t.Name, strings.Join(t.Unmirrored, ", "))
+		risks = append(risks, Risk{Effect: RiskLoses, What: what})
+	}
+	return risks
 }
 
-func (s MirrorStandby) risk() Risk {
+func (m *Mirror) standbyRisk(s MirrorStandby) Risk {
 	if s.FollowedMs == 0 {
 		return Risk{Effect: RiskRepeats, What: fmt.Sprintf("all records from the start of %s %s, which has no position from the source", s.Kind, s.Name)}
 	}
 	what := fmt.Sprintf("the work of %s %s in the last %s", s.Kind, s.Name, durationText(s.AgeSeconds))
-	return Risk{Effect: RiskRepeats, What: what, Routine: s.AgeSeconds <= freshPosition}
+	return Risk{Effect: RiskRepeats, What: what, Routine: m.IsFresh(s.AgeSeconds)}
 }
 
-// PromotionWarnings returns what the operator must know about a promotion with this status. One that is not forced has
-// waited for the copy.
-func (m *Mirror) PromotionWarnings(forced bool) (warnings []string) {
+// PromotionWarnings returns the risks of a promotion with this status that are not routine.
+func (m *Mirror) PromotionWarnings() (warnings []string) {
 	for _, r := range m.Risks() {
 		if !r.Routine {
 			warnings = append(warnings, r.String())
-		}
-	}
-	for _, t := range m.Tables {
-		if !forced && !t.Released && t.ActiveMs != 0 && t.ActiveMs >= t.ScannedMs {
-			warnings = append(warnings, "application "+t.Name+" still runs at the source, so both sites may process its records")
 		}
 	}
 	return warnings

@@ -16,7 +16,7 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 		"2 gaps":                     func(m *Mirror) { m.Gaps = 2 },
 		"never copied":               func(m *Mirror) { m.Tables[0].ScannedMs = 0 },
 		"billing in the last 10m0s":  func(m *Mirror) { m.Tables[0].AgeSeconds = 600 },
-		"still runs at the source":   func(m *Mirror) { m.Tables[0].ActiveMs = m.Tables[0].ScannedMs },
+		"have no mirror: clicks":     func(m *Mirror) { m.Tables[0].Unmirrored = []string{"clicks"} },
 		"no position from":           func(m *Mirror) { m.Standbys[0].FollowedMs = 0 },
 		"queue jobs in the last 10m": func(m *Mirror) { m.Standbys[0].AgeSeconds = 600 },
 		"source's policy":            func(m *Mirror) { m.Lacks = []MirrorLack{{Kind: "policy"}} },
@@ -28,7 +28,7 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 			Standbys: []MirrorStandby{{Kind: "queue", Name: "jobs", FollowedMs: 9, AgeSeconds: 5}},
 		}
 		change(m)
-		got := m.PromotionWarnings(false)
+		got := m.PromotionWarnings()
 		if len(got) != min(1, len(want)) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -104,7 +104,12 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	}
 	c.AuditResources("stream", []string{fmt.Sprint(name, "/promoted/force=", in.Force)})
 	step.Released = append([]string{}, mirror.Tables...)
-	step.Warnings = status.PromotionWarnings(in.Force)
+	step.Warnings = status.PromotionWarnings()
+	for _, table := range status.Tables {
+		if !in.Force && !table.Released && isActive(table) { // a lost site's last scan always shows its workers
+			step.Warnings = append(step.Warnings, activityWarning(status, table))
+		}
+	}
 	if c.May(kinesis.DescribeStreamSummary, name) {
 		step.Before = status
 	}
@@ -152,7 +157,7 @@ func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceM
 // of a time, or "". An old position only repeats work, so it stops waiting after a while, and the promotion warns.
 func awaitStandbys(m *lag.Mirror, sinceMs int64) (waitsFor string) {
 	for _, s := range m.Standbys {
-		if s.FollowedMs != 0 && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
+		if s.Counterpart == lag.CounterpartFound && s.FollowedMs < sinceMs && m.NowMs < sinceMs+3*patienceMs {
 			return "the position of the source's " + s.Kind + " " + s.Name
 		}
 	}

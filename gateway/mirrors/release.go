@@ -16,8 +16,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// freshSeconds is the age up to which the copy of a table counts as current, without the mirror's poll interval.
-const freshSeconds = 30
 
 // Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
 // after the first call, and until the scans show whether the application still runs at the source.
@@ -111,7 +109,7 @@ func tableWarnings(m *lag.Mirror, t lag.MirrorTable) (warnings []string) {
 	case t.ScannedMs == 0:
 		warnings = append(warnings, fmt.Sprintf("the table %s was never copied, so its application begins at its default position, and may skip records", t.Name))
 	}
-	isOld := t.ScannedMs != 0 && t.AgeSeconds > freshSeconds+2*float64(m.PollMs)/1000
+	isOld := t.ScannedMs != 0 && !m.IsFresh(t.AgeSeconds)
 	if isOld {
 		warnings = append(warnings, fmt.Sprintf("the copy of the table %s is %v old, so its application repeats the work since then", t.Name, time.Duration(t.AgeSeconds)*time.Second))
 	}

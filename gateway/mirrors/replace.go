@@ -67,7 +67,7 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 		return nil, conflict(kinesis.CodeResourceInUse, "Nothing was changed, because %s.", obstacle)
 	}
 	c.Within(c.Client, time.Now().Add(compareTimeout))
-	listed, err := listActiveSource(c.Context(), from)
+	listed, err := listActiveSource(c.Context(), from, t.Stream)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
@@ -92,7 +92,7 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 
 // listActiveSource returns the shards of a source that takes puts. Any other source may be the very stream that the
 // mirror would replace, or depend on it.
-func listActiveSource(ctx context.Context, from *source.Stream) ([]source.Shard, error) {
+func listActiveSource(ctx context.Context, from *source.Stream, local *metadata.Stream) ([]source.Shard, error) {
 	described, err := from.Describe(ctx)
 	switch {
 	case err != nil:
@@ -102,7 +102,16 @@ func listActiveSource(ctx context.Context, from *source.Stream) ([]source.Shard,
 	case described.IsFenced:
 		return nil, errors.New("the source is fenced too, so the role may point at this cluster: check its endpoint, or unfence the source")
 	}
-	return from.Shards(ctx)
+	listed, err := from.Shards(ctx)
+	// A gateway of release 1.1.0 reports neither. But a promotion by that release always adds shards.
+	isNew := func(sh source.Shard) bool {
+		here := local.Shard(sh.Number)
+		return here == nil || metadata.CreatedSecond(here) != sh.CreatedS
+	}
+	if err == nil && !described.IsShardstream && !described.HasShardLimits && !slices.ContainsFunc(listed, isNew) {
+		return nil, errors.New("the source may be this very stream, or a mirror of it: upgrade the source's gateways, so that they can tell")
+	}
+	return listed, err
 }
 
 func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard) (lag.ShardDiscards, error) {

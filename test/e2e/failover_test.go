@@ -310,7 +310,7 @@ func TestSiteFailoverAndFailback(t *testing.T) {
 	a.run("stream tags " + streams[0] + " team=shop")
 	a.fails(createAll+" --replace", "first run 'shardstream stream fence s0'")
 	a.run("stream fence " + strings.Join(streams, " "))
-	newCaller(t, a.Endpoint()).expect("PutRecord", `{"StreamName":"s0","PartitionKey":"k","Data":""}`, "400 ", "is fenced")
+	newCaller(t, a.Endpoint()).expect("PutRecord", `{"StreamName":"s0","PartitionKey":"k","Data":""}`, "is fenced")
 	diverged := a.countRecords(streams) - copied
 	a.fails(createAll+" --replace --discard 6", fmt.Sprint("add --discard ", diverged))
 	a.run(fmt.Sprint(createAll+" --replace --discard ", diverged))

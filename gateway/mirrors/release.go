@@ -16,7 +16,6 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-
 // Release stops the copy of a table, and lets clients write to it. Unless it is forced, it waits for a scan that began
 // after the first call, and until the scans show whether the application still runs at the source.
 func Release(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {

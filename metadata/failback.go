@@ -49,6 +49,9 @@ func (d *draft) checkReplacement(c *pb.CreateStream) *pb.CommandResult {
 	if obstacle := ReplaceObstacle(old); obstacle != "" {
 		return refuse(stream.Invalid, "%s", obstacle)
 	}
+	if fencedMs := c.GetNewMirror().GetFencedMs(); fencedMs != 0 && fencedMs != old.GetFencedMs() {
+		return refuse(stream.Invalid, "stream %s was unfenced during the comparison, so it may have more records", c.GetName())
+	}
 	return checkDistribution(c.GetAutoDistribution(), c.GetMode())
 }
 

@@ -63,6 +63,10 @@ func TestMirrorReplacesOnlyAFencedStream(t *testing.T) {
 		w.must(protect("m", false))
 		w.refuses(stream.NotFound, replaceWithMirror(old+1, keepMs))
 
+		underAnotherFence := replaceWithMirror(old, keepMs)
+		underAnotherFence.GetCreateStream().NewMirror.FencedMs = w.s.Stream(old).FencedMs - 1
+		w.refuses(stream.Invalid, underAnotherFence)
+
 		before := w.s
 		id := w.must(replaceWithMirror(old, keepMs)).StreamId
 		w.refuses(stream.NotFound, replaceWithMirror(old, keepMs))

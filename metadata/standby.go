@@ -28,6 +28,7 @@ type Delivery struct {
 	// Name is the same for a consumer and for its counterpart at another site.
 	Name    string
 	Standby bool
+	Paused  bool // only a mapping can be
 	// Starts has the offsets at which a standby consumer will begin. Other shards begin at offset 0.
 	Starts map[uint32]uint64
 }
@@ -36,18 +37,21 @@ type Delivery struct {
 func (m *View) Deliveries(v *Stream) (all []Delivery) {
 	for _, mapping := range v.GetMappings() {
 		if !IsDeletingMapping(mapping) {
-			all = append(all, Delivery{KindMapping, mapping.GetId(), mappingName(mapping.GetSettings()), mapping.GetStandby(), offsetsOf(mapping.GetStarts())})
+			all = append(all, Delivery{
+				Kind: KindMapping, ID: mapping.GetId(), Name: mappingName(mapping.GetSettings()),
+				Standby: mapping.GetStandby(), Paused: !mapping.GetEnabled(), Starts: offsetsOf(mapping.GetStarts()),
+			})
 		}
 	}
 	for _, id := range v.GetLedgers() {
 		if ledger := m.Stream(id); ledger != nil && !IsDeleted(ledger.Stream) {
 			q := ledger.GetQueue()
-			all = append(all, Delivery{KindQueue, QueueID(ledger.Stream), q.GetName(), q.GetStandby(), offsetsOf(q.GetStarts())})
+			all = append(all, Delivery{Kind: KindQueue, ID: QueueID(ledger.Stream), Name: q.GetName(), Standby: q.GetStandby(), Starts: offsetsOf(q.GetStarts())})
 		}
 	}
 	for _, ch := range v.GetChannels() {
 		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_DELETING {
-			all = append(all, Delivery{KindChannel, ch.GetId(), ch.GetName(), ch.GetStandby(), offsetsOf(ch.GetCursors())})
+			all = append(all, Delivery{Kind: KindChannel, ID: ch.GetId(), Name: ch.GetName(), Standby: ch.GetStandby(), Starts: offsetsOf(ch.GetCursors())})
 		}
 	}
 	return all

@@ -72,6 +72,17 @@ func (c Cluster) LeaseTables(ctx context.Context) (LeaseTables, error) {
 	return tables, err
 }
 
+// StreamsOf returns the streams to which the checkpoints of a lease table belong, as far as that is known.
+func (c Cluster) StreamsOf(ctx context.Context, table string) (streams []*metadata.Stream, _ error) {
+	apps, err := c.applications(ctx, Filter{Name: table})
+	for _, a := range apps {
+		if a.stream != nil {
+			streams = append(streams, a.stream)
+		}
+	}
+	return streams, err
+}
+
 func insertName(sorted []string, name string) []string {
 	if i, found := slices.BinarySearch(sorted, name); !found {
 		return slices.Insert(sorted, i, name)

@@ -79,6 +79,7 @@ type MirrorStandby struct {
 	Name        string      `json:"name"` // empty if the caller may not see it
 	ID          string      `json:"id"`
 	Counterpart Counterpart `json:"counterpart"`
+	Paused      bool        `json:"paused,omitempty"` // a promotion does not start it
 	// FollowedMs is when it last got the position of its counterpart at the source, or 0 if it never did.
 	FollowedMs int64   `json:"followedMs"`
 	AgeSeconds float64 `json:"ageSeconds"` // of that position

@@ -67,6 +67,11 @@ func (l shardLease) fits(s *metadata.Stream) bool {
 	return !l.hasSequence() || l.sequence.Shard == l.shard && metadata.MayBeCreatedAt(s.Stream, shard, l.sequence.Created)
 }
 
+// isOfACopy reports whether the checkpoint has a number of a mirror's source, whose counter is no offset in this cluster.
+func (l shardLease) isOfACopy(s *pb.Shard) bool {
+	return l.hasSequence() && s.Mirrored && l.sequence.Created != metadata.PromotedSecond(s)
+}
+
 // isLost reports whether a recovery has given up the checkpoint's record, and new records take its
 // offset. The consumer would skip these records.
 func (l shardLease) isLost(s *pb.Shard) bool {
@@ -91,7 +96,7 @@ func (a *application) rows() []Shard {
 		case a.stream == nil:
 		case !l.fits(a.stream):
 			row.State = Foreign
-		case l.hasSequence() && a.stream.Shard(l.shard).Mirrored:
+		case l.isOfACopy(a.stream.Shard(l.shard)):
 			row.State, row.byNumber = Started, true
 		case l.isLost(a.stream.Shard(l.shard)):
 			row.State, row.next, row.lost = Started, l.sequence.Counter, true

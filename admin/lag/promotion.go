@@ -25,6 +25,7 @@ type RiskEffect string
 const (
 	RiskLoses   RiskEffect = "loses"
 	RiskRepeats RiskEffect = "repeats"
+	RiskStalls  RiskEffect = "stalls"
 	RiskUnknown RiskEffect = "unknown"
 )
 
@@ -39,6 +40,9 @@ func (m *Mirror) Risks() []Risk {
 	}
 	for _, s := range m.Standbys {
 		risks = append(risks, m.standbyRisk(s))
+		if s.Paused {
+			risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it"})
+		}
 	}
 	for _, lack := range m.Lacks {
 		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})

@@ -93,3 +93,13 @@ func TestCheckpointInLostRecords(t *testing.T) {
 		})
 	}
 }
+
+// TestCheckpointInLostRecordsOfAPromotedShard has a checkpoint of the shard's own records, whose counter is an offset.
+func TestCheckpointInLostRecordsOfAPromotedShard(t *testing.T) {
+	w := newWorld(t)
+	shard := w.Meta.StreamByName("orders").Shards[3]
+	shard.Mirrored, shard.Promoted, shard.RenewedS = true, true, 9
+	shard.Recoveries = []*pb.Recovery{{AtMs: 35_000, ReplicaId: 1, Start: 5, BehindEnd: true}}
+	w.put("app", KCL, "orders", kcl(3, stream.RecordSequence(3, 9, 6, 33)))
+	w.expect(Filter{}, "a recovery has given up the record of its checkpoint in shard 3")
+}

@@ -138,7 +138,7 @@ func TestMirrorWaitEndsWhenTheMirrorHasCaughtUpWithTheFirstAnswer(t *testing.T) 
 
 func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 	t.Parallel()
-	const post = `POST streams/orders/mirror/promote {"force":false,"sinceMs":`
+	const post = `POST streams/orders/mirror/promote {"force":false,"keepShards":true,"sinceMs":`
 	const done = `200{"done":true,"shards":[{"shard":"s0","lastSequenceNumber":"49"},{"shard":"s1"}]}`
 	startScript(t, `200{"sinceMs":7,"gaps":1,"released":["a","b"]}`, "cut", done).
 		expect(t, "mirror promote orders -y", exitOK, "is promoted", `s0 +49\ns1 +-\n`, "released tables: a, b\ngaps: 1 place").
@@ -148,7 +148,7 @@ func TestPromotionKeepsItsTimeThroughAnOutage(t *testing.T) {
 	startScript(t, `200{"sinceMs":7,"released":[],"gaps":0}`, done).
 		expect(t, forced, exitOK, `"stream": "orders"`, `"lastSequenceNumber": ""`, `"released": \[\]`, `"gaps": 0`)
 	// The command has not seen the promotion begin, and must not claim that there is no gap.
-	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"sinceMs":0}`)
+	startScript(t, done).expect(t, forced, exitOK, `"gaps": null`).got(t, `POST streams/orders/mirror/promote {"force":true,"keepShards":true,"sinceMs":0}`)
 	startScript(t, done).expect(t, "mirror promote orders -y", exitOK, "an earlier request has promoted it")
 	startScript(t, "cut", `200{"sinceMs":7}`, done).expect(t, forced, exitOK, `"gaps": null`)
 	startScript(t, `409{"code":"Conflict","message":"s0 takes records\u001b"}`).

@@ -113,7 +113,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		}
 	}
 
-	command, tables, err := examine(c.Client, from, mirror)
+	command, tables, err := examine(c.Client, from, mirror, in.CoversRole || replaced != nil)
 	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
@@ -123,7 +123,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	}
 	command.Name = name
 	if replaced != nil {
-		command.NewMirror.Replaces = replaced.Id
+		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
 	}
 	if in.KMSKey != "" {
 		wrapped, err := c.Keys.Generate(c.Context(), in.KMSKey, kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: name, First: !m.HasDataKeys()})
@@ -188,7 +188,8 @@ func cannotMirror(c *operation.Call, status int, err error) *kinesis.Error {
 }
 
 // examine returns the command for a mirror of the source, without a name, and the definitions of its tables.
-func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.CreateStream, []*pb.Table, error) {
+// With allTables, the mirror also gets the tables that the source reports.
+func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTables bool) (*pb.CreateStream, []*pb.Table, error) {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	described, err := from.Describe(ctx)
@@ -207,7 +208,7 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror) (*pb.C
 	if err != nil && !source.IsThrottle(err) {
 		return nil, nil, err
 	}
-	if mirror.CoversRole {
+	if allTables {
 		if err := addSourceTables(ctx, from, mirror); err != nil {
 			return nil, nil, err
 		}

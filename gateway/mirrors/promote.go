@@ -33,8 +33,8 @@ type Wait struct {
 	Force   bool   `json:"force"`   // do not wait for the source
 	// IfIdle makes a release fail while a worker at the source writes to the table.
 	IfIdle bool `json:"ifIdle"`
-	// NewShards makes a promotion replace the open shards in a reshard.
-	NewShards bool `json:"newShards"`
+	// KeepShards makes a promotion keep the open shards. Without it, a reshard replaces them, as callers of release 1.1.0 expect.
+	KeepShards bool `json:"keepShards"`
 }
 
 // step begins again if the cluster's time was turned back.
@@ -94,7 +94,7 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 	}
 
 	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
-	r, failure := propose(c, promotion(t, in.NewShards), subjectOf(t))
+	r, failure := propose(c, promotion(t, in.KeepShards), subjectOf(t))
 	step.WaitsFor = "the shards"
 	if stream.Kind(r.GetError()) == stream.WrongState { // another reshard has just begun
 		return step, nil
@@ -130,8 +130,8 @@ func KeepsShards(m *metadata.View) bool {
 }
 
 // promotion returns the command that promotes a mirror. During a held upgrade it replaces the shards, so that a failover stays possible.
-func promotion(t leaders.Target, newShards bool) *pb.Command {
-	if newShards || !KeepsShards(t.Metadata) {
+func promotion(t leaders.Target, keepShards bool) *pb.Command {
+	if !keepShards || !KeepsShards(t.Metadata) {
 		return &pb.Command{Op: &pb.Command_Reshard{Reshard: &pb.Reshard{StreamId: t.Stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_PROMOTE}}}
 	}
 	return &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: t.Stream.Id, Promote: true}}}

@@ -159,8 +159,9 @@ func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ erro
 	if len(t.Stream.Ledgers) == 0 {
 		return 0, nil
 	}
-	data := func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(t.Metadata, node) }
-	consumers, err := lag.Cluster{Meta: t.Metadata, Data: data, NoTables: true}.Measure(c.Context(), lag.Filter{Stream: t.Stream.Name})
+	cluster := lagCluster(c, t.Metadata)
+	cluster.NoTables = true
+	consumers, err := cluster.Measure(c.Context(), lag.Filter{Stream: t.Stream.Name})
 	for _, n := range consumers {
 		if n.Kind == lag.Queue && n.Problem != "" {
 			return 0, errors.New("cannot count the dead letters of queue " + n.Name + ": " + n.Problem)
@@ -168,4 +169,8 @@ func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ erro
 		count += n.DeadLetters
 	}
 	return count, err
+}
+
+func lagCluster(c *operation.Call, m *metadata.View) lag.Cluster {
+	return lag.Cluster{Meta: m, Data: func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(m, node) }}
 }

@@ -176,12 +176,27 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	if old.Protected {
 		return false, conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
 	}
+	if err := cl.checkNotInUse(ctx); err != nil {
+		return false, err
+	}
 	replaced, err := cl.store.DeleteForCopy(ctx, old)
 	cl.replaced, cl.table.Tags = cmp.Or(replaced, cl.replaced), old.Tags
 	if err != nil && !errors.Is(err, ownstore.ErrNoTable) {
 		return false, err
 	}
 	return cl.create(ctx)
+}
+
+// checkNotInUse refuses to discard the checkpoints of a stream that takes puts. Its application only shares the table's name.
+func (cl *claim) checkNotInUse(ctx context.Context) error {
+	streams, err := lagCluster(cl.c, cl.c.Metacache.Load()).StreamsOf(ctx, cl.table.Name)
+	for _, v := range streams {
+		if v.Mirror == nil && v.FencedMs == 0 {
+			return conflict(kinesis.CodeResourceInUse, "The table %s has the checkpoints of a stream that takes puts in this cluster, so a mirror can't replace it. "+
+				"Fence that stream, or delete the table.", cl.table.Name)
+		}
+	}
+	return err
 }
 
 // share accepts the copy of another mirror. Only a mirror of the same role is known to read the same table.

@@ -124,7 +124,7 @@ func useMirror(c *client) {
 	if c.round%3 == 0 {
 		var step any
 		c.await("the promotion", func() bool {
-			step = c.console("POST", "streams/"+mirror+"/mirror/promote", m{"force": true, "sinceMs": at(step, "sinceMs")})
+			step = c.console("POST", "streams/"+mirror+"/mirror/promote", m{"force": true, "keepShards": true, "sinceMs": at(step, "sinceMs")})
 			return at(step, "done") == true
 		})
 		c.put(mirror, 1)

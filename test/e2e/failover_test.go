@@ -103,7 +103,7 @@ func (s *failoverSite) createConsumers(streams []string, flags string) {
 			s.run("queue create q-" + name + " " + name + " --from trim-horizon" + flags)
 		}
 	}
-	s.run("channel create raw " + streams[0] + " --bucket lake --role lake --from trim-horizon --freshness 1s" + flags)
+	s.run("channel create raw " + streams[0] + " --bucket lake --role lake --from trim-horizon --format string --freshness 1s" + flags)
 }
 
 // work lets the workers of queues and lease tables take one turn.
@@ -364,4 +364,33 @@ func TestPromotedStreamSurvivesARestore_M6(t *testing.T) {
 			t.Fatalf("%s follows %s", *r.SequenceNumber, highest.SequenceNumber)
 		}
 	}
+}
+
+// TestReplacementTakesOnlyTheTablesOfItsStream replaces one stream, while a table of that name serves another stream.
+func TestReplacementTakesOnlyTheTablesOfItsStream(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	tag := func(s *failoverSite, stream string) {
+		const arn = "arn:aws:dynamodb:us-east-1:000000000000:table/app-orders"
+		must(t, lacks(s.dynamo("TagResource", `{"ResourceArn":"`+arn+`","Tags":[{"Key":"shardstream:stream","Value":"`+stream+`"}]}`), "200 "))
+	}
+	for _, s := range []*failoverSite{a, b} {
+		s.run("stream create orders --shards 2")
+		s.createLeaseTables("app-orders")
+		tag(s, "orders")
+		s.put("orders", "r", 4)
+		s.workOnLeases("orders")
+	}
+	a.run("stream create clicks --shards 2")
+	a.run("stream fence orders")
+	const replace = "mirror create orders --replace --discard 4 --role " + proctest.SourceRole
+
+	must(t, lacks(a.dynamo("DeleteTable", `{"TableName":"app-orders"}`), "200 "))
+	a.createLeaseTables("app-orders")
+	tag(a, "clicks")
+	must(t, lacks(a.dynamo("PutItem", `{"TableName":"app-orders","Item":{"leaseKey":{"S":"`+shard0+`"},"checkpoint":{"S":"LATEST"}}}`), "200 "))
+	a.fails(replace, "checkpoints of a stream that takes puts")
+
+	tag(a, "orders")
+	must(t, lacks(a.run(replace), "with 1 lease table"))
 }

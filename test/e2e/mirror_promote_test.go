@@ -205,7 +205,9 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 
 	var ops []string
 	for op := range calls.Range {
-		ops = append(ops, op.(string))
+		if op != "" { // the inventory is a GET of the console's API
+			ops = append(ops, op.(string))
+		}
 	}
 	if slices.Sort(ops); strings.Join(ops, " ") != "DescribeStreamSummary DescribeTable GetRecords GetShardIterator ListShards Scan" {
 		t.Errorf("the mirrors have called %v", ops)

@@ -77,7 +77,7 @@ func TestMirrorKeepsRenewedNumbers_M2(t *testing.T) {
 	}
 
 	last := numbers[len(numbers)-1]
-	must(t, lacks(m.run("mirror promote orders --force --yes"), last))
+	must(t, lacks(m.run("mirror promote orders --force --yes --new-shards"), last))
 	listed, err := m.k.ListShards(t.Context(), &kinesis.ListShardsInput{StreamName: new("orders")})
 	must(t, err)
 	end, next := aws.ToString(listed.Shards[0].SequenceNumberRange.EndingSequenceNumber), *m.put("orders", "new", 1)[0].SequenceNumber

@@ -163,11 +163,7 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 
 // Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source.
 func (m Mirror) Promote(ctx context.Context, force, newShards bool) (Promotion, error) {
-	in := map[string]any{"force": force}
-	if newShards {
-		in["newShards"] = true
-	}
-	return m.steps(ctx, "/promote", in)
+	return m.steps(ctx, "/promote", map[string]any{"force": force, "keepShards": !newShards})
 }
 
 // steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.

@@ -99,7 +99,7 @@ func (m *mirror) isMirroredFromHere(ctx context.Context, name string) bool {
 
 // wasPromoted reports whether a stream was a mirror, and takes writes now.
 func wasPromoted(v *metadata.Stream) bool {
-	return v != nil && v.Mirror == nil && v.FencedMs == 0 && !metadata.IsDeleted(v.Stream) && slices.ContainsFunc(v.Shards, (*pb.Shard).GetMirrored)
+	return isFormerMirror(v) && v.FencedMs == 0 && !metadata.IsDeleted(v.Stream)
 }
 
 // unmirrored returns the names of a role's streams that have neither a mirror nor a promoted one.

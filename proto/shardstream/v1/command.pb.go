@@ -1590,10 +1590,11 @@ type NewMirror struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Mirror          *Mirror                `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	SourceCreatedMs int64                  `protobuf:"varint,2,opt,name=source_created_ms,json=sourceCreatedMs,proto3" json:"source_created_ms,omitempty"`
-	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`                // shard_count shards, by number, which cover each hash key once
-	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`        // absent: the copy is not encrypted
-	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`           // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
-	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // set by the raft leader: how long the cluster keeps the replaced stream
+	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`                      // shard_count shards, by number, which cover each hash key once
+	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`              // absent: the copy is not encrypted
+	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`                 // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
+	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // set by the raft leader: how long the cluster keeps the replaced stream
+	FencedMs        int64                  `protobuf:"varint,7,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"` // if not 0, the replaced stream must still have the fence of this time
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1666,6 +1667,13 @@ func (x *NewMirror) GetReplaces() uint64 {
 func (x *NewMirror) GetKeepMs() int64 {
 	if x != nil {
 		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *NewMirror) GetFencedMs() int64 {
+	if x != nil {
+		return x.FencedMs
 	}
 	return 0
 }
@@ -7322,7 +7330,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"new_mirror\x18\x0e \x01(\v2\x19.shardstream.v1.NewMirrorR\tnewMirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\x02\n" +
 	"\tNewMirror\x12.\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11source_created_ms\x18\x02 \x01(\x03R\x0fsourceCreatedMs\x123\n" +
@@ -7331,7 +7339,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"encryption\x18\x04 \x01(\v2\x1f.shardstream.v1.StartEncryptionR\n" +
 	"encryption\x12\x1a\n" +
 	"\breplaces\x18\x05 \x01(\x04R\breplaces\x12\x17\n" +
-	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\"\x8d\x01\n" +
+	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x1b\n" +
+	"\tfenced_ms\x18\a \x01(\x03R\bfencedMs\"\x8d\x01\n" +
 	"\vSourceShard\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +

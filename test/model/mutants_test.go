@@ -55,7 +55,7 @@ var defects = []struct {
 		{"gateway/queues/receive.go", "found.batch.Origin(found.offset).ArrivalMs", "found.batch.Arrival()"},
 	}}, 200, `with the arrival time`},
 	{mutants.Mutant{Name: "mirror-lag-counts-numbers", Rule: "a lag does not take a mirrored number for an offset", Edits: []mutants.Edit{
-		{"admin/lag/positions.go", "a.stream.Shard(l.shard).Mirrored:", "false:"},
+		{"admin/lag/positions.go", "case l.isOfACopy(a.stream.Shard(l.shard)):", "case false:"},
 	}}, 200, `the lag of app`},
 	{mutants.Mutant{Name: "mirror-stores-plain", Rule: "the copy into an encrypted mirror is encrypted", Edits: []mutants.Edit{
 		{"gateway/mirrors/run.go", "\tif v.DataKey != 0 {", "\tif false {"},

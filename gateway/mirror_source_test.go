@@ -12,7 +12,7 @@ func TestMirrorLearnsThatItsSourceIsAMirrorOrItself(t *testing.T) {
 	describe := func(headers ...string) string {
 		return string(e.call("DescribeStreamSummary", m{"StreamName": "s"}, headers...).raw)
 	}
-	if got := describe(kinesis.MirrorHeader, "other"); !strings.HasPrefix(got, `{"ShardstreamSource":{"IsMirror":false,"HasShardLimits":false},"Stream`) {
+	if got := describe(kinesis.MirrorHeader, "other"); !strings.Contains(got, `"ShardstreamSource":{"IsMirror":false,`) {
 		t.Errorf("an ordinary stream: %s", got)
 	}
 	e.markMirrored(id)

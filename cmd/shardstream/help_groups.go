@@ -59,6 +59,11 @@ var flagGroups = map[string][]cli.Group{
 		{Title: "Dead letters and logs", Names: "dead-letter-* logging"},
 		{Title: "Rights and encryption", Names: "role bucket-owner kms-key"},
 	},
+	"mirror create": {
+		{Title: common, Names: "role all leases dry-run timeout json"},
+		{Title: "The copy", Names: "source from poll rate kms-key"},
+		{Title: "Failback", Names: "replace discard"},
+	},
 	"mapping create": {
 		{Title: common, Names: "stream create-stream from paused standby json"},
 		{Title: "Batches", Names: "batch-* parallel tumbling-window"},

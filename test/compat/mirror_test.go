@@ -3,6 +3,7 @@ package compat
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -18,7 +19,11 @@ func (w *work) startMirrors(t *testing.T, s *site) {
 	w.put(t, s, "source")
 	s.awaitMirror(t, "copy")
 	s.awaitMirror(t, "moved")
-	s.run(t, "mirror", "promote", "moved", "--force", "--yes")
+	promote := []string{"mirror", "promote", "moved", "--force", "--yes"}
+	if strings.Contains(string(s.run(t, "mirror", "promote", "--help")), "--new-shards") { // release 1.1.0 always closes the shards
+		promote = append(promote, "--new-shards")
+	}
+	s.run(t, promote...)
 	w.written["moved"] = slices.Clone(w.written["source"])
 	w.put(t, s, "moved")
 }

@@ -240,7 +240,7 @@ func TestCoverageOfARole(t *testing.T) {
 			t.Error("a mirror that does not cover its role lists the streams")
 		}
 		var second uint64
-		s.step(3*time.Minute, func() {
+		s.step(150*time.Second, func() {
 			s.coverRole()
 			second = s.addMirror("copy", &pb.Mirror{Source: "arn:aws:kinesis:eu-west-1:111122223333:stream/renamed", CoversRole: true})
 			s.addMirror("elsewhere", &pb.Mirror{Source: "elsewhere", RoleArn: "another role"})
@@ -251,7 +251,7 @@ func TestCoverageOfARole(t *testing.T) {
 		expect("", "elsewhere", "local", "new")
 		s.expectTroubles(lag.Unprotected)
 		if n := s.count("streams"); n != 3 {
-			t.Errorf("%d listings in 3 minutes", n)
+			t.Errorf("%d listings in 150 s", n)
 		}
 		if (&mirror{id: second, stored: &pb.Mirror{}}).reportsCoverage(s.gateway.Load()) {
 			t.Error("two mirrors report the coverage of one role")

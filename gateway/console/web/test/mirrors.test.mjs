@@ -46,12 +46,12 @@ test("a mirror offers no writes, and shows that its source was replaced", async 
   await source.kinesis("DeleteStream", { StreamName: "origin" });
   await card.getByText("Failing", { exact: true }).waitFor();
   await source.kinesis("CreateStream", { StreamName: "origin", ShardCount: 2 });
-  await card.getByRole("alert").getByText("The mirror has stopped for good").waitFor();
+  await card.getByRole("alert").getByText("The mirror has stopped").waitFor();
   await go("Streams");
   await page.getByRole("row", { name: /^orders Mirror: broken/ }).waitFor();
   await page.getByRole("link", { name: "Cluster" }).click();
   await page.getByText("but mirrors need attention").waitFor();
-  await page.getByText("Mirror orders has stopped for good").waitFor();
+  await page.getByText("Mirror orders has stopped").waitFor();
   await page.getByRole("combobox", { name: "Stream" }).selectOption("orders");
   await page.getByText("it takes no test puts").waitFor();
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,8 +106,40 @@ func TestPreviousReleaseAndMirrors(t *testing.T) {
 		t.Error("the old gateway has put a record into a mirror")
 	}
 	must(t, lacks(gateway.Output(), "is a mirror"))
-	m.promote("orders", "--force")
+	m.promote("orders", "--force --new-shards")
 	check("promoted")
 	must(t, put())
 	m.awaitRecords("orders", 31)
+}
+
+// TestPreviousReleaseAndKeptShards_M6 checks that a gateway of 1.1.0 gives no client a wrong number of a promoted shard.
+func TestPreviousReleaseAndKeptShards_M6(t *testing.T) {
+	before := os.Getenv("SHARDSTREAM_BEFORE")
+	if before == "" {
+		t.Skip("`make test ONLY=upgrade` runs it with the previous release")
+	}
+	source := startSite(t, "--stream", "orders")
+	m := startMirrorSite(t, source.Endpoint())
+	gateway := m.cluster.Add(cluster.Gateway, "old", "--no-deliver", "--request-timeout", "2s")
+	gateway.Program = before
+	cluster.Serve(t, gateway)
+	old := client(gateway.Endpoint(), once, wholeStreams)
+	source.put("orders", "copied", 10)
+	m.mirror("orders")
+	m.awaitRecords("orders", 10)
+	m.promote("orders", "--force")
+	m.put("orders", "own", 1)
+
+	proctest.Eventually(t, func() error {
+		_, err := old.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), Data: []byte("x")})
+		if err == nil {
+			t.Fatal("the old gateway has numbered a record of a promoted shard")
+		}
+		return lacks(gateway.Output(), "upgrade the gateway")
+	})
+	want := m.awaitRecords("orders", 11)
+	from := &kinesis.GetShardIteratorInput{StreamName: new("orders"), ShardId: new(shard0), ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
+	if got, err := history.ReadShard(t.Context(), old, from); err == nil || !slices.Equal(got, want[:min(len(got), 10)]) {
+		t.Errorf("the old gateway has read %d records, with the error %v", len(got), err)
+	}
 }

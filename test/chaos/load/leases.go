@@ -54,7 +54,7 @@ func (l *Load) callLeases(ctx context.Context, gateway int, name string, in obje
 	}
 	r.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	r.Header.Set("X-Amz-Target", "DynamoDB_20120810."+name)
-	answer, err := l.cfg.HTTP.Do(r)
+	answer, err := l.sendSigned(r, "dynamodb", body)
 	if err != nil {
 		return a, judge.Unknown
 	}
@@ -102,7 +102,7 @@ type leaseClient struct {
 func (l *Load) useLeases(ctx context.Context, id int) {
 	c := &leaseClient{Load: l, id: id}
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, uint64(7000+id)))
-	for wait.For(ctx, time.Duration(rnd.IntN(60))*time.Millisecond) == nil {
+	for wait.For(ctx, l.paced(time.Duration(rnd.IntN(60))*time.Millisecond)) == nil {
 		item, choice := rnd.IntN(leaseItems), rnd.IntN(10)
 		if id >= leaseWriters {
 			choice %= 2

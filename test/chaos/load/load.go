@@ -27,7 +27,6 @@ import (
 
 	"shardstream/internal/wait"
 	"shardstream/test/chaos/judge"
-	"shardstream/test/harness/plainbody"
 )
 
 const (
@@ -40,7 +39,11 @@ type Config struct {
 	Shards    int32
 	Endpoints []string     // of the gateways; clients use them in turn
 	HTTP      *http.Client // can reach the endpoints
-	Writers   int
+	// Key signs all requests. The default suits gateways without authentication.
+	Key     aws.CredentialsProvider
+	Writers int
+	// Slowdown multiplies the pauses between the calls of writers, readers and workers; default 1.
+	Slowdown int
 	// Probe is the time between two puts of a prober; default 500 ms. There is one prober for each
 	// gateway and each initial shard. A prober puts to the shard's first hash key, and so measures how
 	// long that key accepts no writes.
@@ -115,6 +118,10 @@ type Load struct {
 func New(ctx context.Context, cfg Config) (*Load, error) {
 	cfg.Probe = cmp.Or(cfg.Probe, 500*time.Millisecond)
 	cfg.Padding = cmp.Or(cfg.Padding, 200)
+	cfg.Slowdown = cmp.Or(cfg.Slowdown, 1)
+	if cfg.Key == nil {
+		cfg.Key = credentials.NewStaticCredentialsProvider("dev", "dev", "")
+	}
 	if cfg.Limited {
 		cfg.Padding = max(cfg.Padding, 8<<10)
 	}
@@ -122,9 +129,9 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 	endless := *cfg.HTTP
 	endless.Timeout = 0
 	for _, e := range cfg.Endpoints {
-		l.clients = append(l.clients, newClient(e, cfg.HTTP, aws.NopRetryer{}))
-		l.retries = append(l.retries, newClient(e, cfg.HTTP, retry.NewStandard()))
-		l.subscribers = append(l.subscribers, newClient(e, &endless, aws.NopRetryer{}))
+		l.clients = append(l.clients, l.newClient(e, cfg.HTTP, aws.NopRetryer{}))
+		l.retries = append(l.retries, l.newClient(e, cfg.HTTP, retry.NewStandard()))
+		l.subscribers = append(l.subscribers, l.newClient(e, &endless, aws.NopRetryer{}))
 	}
 	in := &kinesis.CreateStreamInput{StreamName: &cfg.Stream, ShardCount: &cfg.Shards}
 	if cfg.Auto {
@@ -161,13 +168,6 @@ func New(ctx context.Context, cfg Config) (*Load, error) {
 		}
 	}
 	return l, l.register(ctx)
-}
-
-func newClient(endpoint string, h plainbody.Doer, r aws.Retryer) *kinesis.Client {
-	return kinesis.New(kinesis.Options{
-		Region: "us-east-1", BaseEndpoint: &endpoint, Retryer: r, HTTPClient: plainbody.Client(h),
-		Credentials: credentials.NewStaticCredentialsProvider("dev", "dev", ""),
-	})
 }
 
 func (l *Load) awaitActive(ctx context.Context) error {
@@ -240,6 +240,9 @@ func (l *Load) Stop() {
 
 // Pause pauses the writers, or resumes them.
 func (l *Load) Pause(on bool) { l.paused.Store(on) }
+
+// paced returns the length of a pause between two calls.
+func (l *Load) paced(d time.Duration) time.Duration { return d * time.Duration(l.cfg.Slowdown) }
 
 // Now returns the time since the start of the history.
 func (l *Load) Now() judge.Time { return time.Since(l.started) }

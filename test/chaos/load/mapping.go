@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -79,7 +80,7 @@ func (l *Load) callLambda(ctx context.Context, method, uuid string, in object) (
 	if err != nil {
 		return nil, err
 	}
-	resp, err := l.cfg.HTTP.Do(req)
+	resp, err := l.sendSigned(req, "lambda", body)
 	if err != nil {
 		return nil, err
 	}
@@ -135,12 +136,29 @@ func (m *Mapping) Rewind(ctx context.Context, command func() error) error {
 	return nil
 }
 
-// Finish waits until totals succeeds, which must mean that the mapping has no lag. It returns the mapping's history.
-func (m *Mapping) Finish(ctx context.Context, totals func() (judge.Totals, error)) (judge.Mapping, error) {
+// totalsAtEnd returns the totals in the output of `consumers describe --json`. It fails while the mapping has lag.
+func (m *Mapping) totalsAtEnd(out string, err error) (judge.Totals, error) {
+	var answer struct {
+		Consumers []struct {
+			Lag           *struct{ Records int }
+			UnknownShards int
+			Mapping       struct{ Progress judge.Totals }
+		}
+	}
+	if json.Unmarshal([]byte(out), &answer) == nil && len(answer.Consumers) == 1 {
+		if c := answer.Consumers[0]; c.Lag != nil && c.Lag.Records+c.UnknownShards == 0 {
+			return c.Mapping.Progress, nil
+		}
+	}
+	return judge.Totals{}, errors.Join(err, fmt.Errorf("the mapping of %s does not finish: %s", m.Name, out))
+}
+
+// Finish waits until the mapping has no lag, and returns its history. describe must run `consumers describe UUID --json`.
+func (m *Mapping) Finish(ctx context.Context, describe func() (string, error)) (judge.Mapping, error) {
 	var reported judge.Totals
 	var discarded []judge.Place
 	err := insist(ctx, func() (err error) {
-		if reported, err = totals(); err == nil && m.seen.Attempts > 0 {
+		if reported, err = m.totalsAtEnd(describe()); err == nil && m.seen.Attempts > 0 {
 			discarded, err = m.l.readFailures(ctx)
 		}
 		return err

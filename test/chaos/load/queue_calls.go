@@ -27,7 +27,7 @@ func (l *Load) balancedClient(retries bool) *kinesis.Client {
 			o.Backoff = retry.BackoffDelayerFunc(func(int, error) (time.Duration, error) { return 50 * time.Millisecond, nil })
 		})
 	}
-	return newClient(l.cfg.Endpoints[0], balancer{l.cfg, retries}, r)
+	return l.newClient(l.cfg.Endpoints[0], balancer{l.cfg, retries}, r)
 }
 
 // balancer sends each attempt to a random gateway. If lossy is set, it loses one answer in 30, so that
@@ -38,7 +38,7 @@ type balancer struct {
 }
 
 func (b balancer) Do(r *http.Request) (*http.Response, error) {
-	r.URL.Host = strings.TrimPrefix(b.cfg.Endpoints[rand.IntN(len(b.cfg.Endpoints))], "http://")
+	_, r.URL.Host, _ = strings.Cut(b.cfg.Endpoints[rand.IntN(len(b.cfg.Endpoints))], "://")
 	resp, err := b.cfg.HTTP.Do(r)
 	if err == nil && b.lossy && rand.IntN(30) == 0 {
 		return nil, errors.Join(errors.New("the balancer lost the answer"), resp.Body.Close())

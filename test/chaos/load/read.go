@@ -60,7 +60,7 @@ func (l *Load) pollShard(ctx context.Context, reader, shard string) []string {
 		if ended {
 			return children
 		}
-		wait.For(ctx, 50*time.Millisecond)
+		wait.For(ctx, l.paced(50*time.Millisecond))
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (l *Load) glance(ctx context.Context) {
 	var shards []types.Shard
 	arrivals := make(map[string]int64) // by shard: arrival time of a record that was read, Unix ms
 	for n := 0; ctx.Err() == nil; n++ {
-		wait.For(ctx, 200*time.Millisecond)
+		wait.For(ctx, l.paced(200*time.Millisecond))
 		if len(shards) == 0 || !l.cfg.Quiet {
 			shards = l.listShards(ctx, n)
 		}
@@ -199,7 +199,7 @@ func (l *Load) glance(ctx context.Context) {
 			if ended, _ := p.step(ctx); ended || ctx.Err() != nil {
 				break
 			}
-			wait.For(ctx, 20*time.Millisecond)
+			wait.For(ctx, l.paced(20*time.Millisecond))
 		}
 		if r.Started != 0 {
 			l.rec.reading(r)

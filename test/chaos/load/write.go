@@ -25,7 +25,7 @@ import (
 func (l *Load) write(ctx context.Context, writer int) {
 	rnd := rand.New(rand.NewPCG(l.cfg.Seed, uint64(writer)+1))
 	retries := writer%2 == 1
-	ticker := time.NewTicker(writePace)
+	ticker := time.NewTicker(l.paced(writePace))
 	defer ticker.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
 		select {

@@ -5,7 +5,6 @@ package run
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -58,30 +57,12 @@ func (w *World) serveFunctions(functions http.Handler) (stop func(), _ error) {
 	return func() { _ = server.Close() }, nil
 }
 
-// totalsAtEnd returns what an operator sees of a mapping. It fails while the mapping has lag.
-func (w *World) totalsAtEnd(ctx context.Context, m *load.Mapping) (judge.Totals, error) {
-	out, err := w.Consumers(ctx, "describe", m.UUID, "--json")
-	var answer struct {
-		Consumers []struct {
-			Lag           *struct{ Records int }
-			UnknownShards int
-			Mapping       struct{ Progress judge.Totals }
-		}
-	}
-	if json.Unmarshal([]byte(out), &answer) == nil && len(answer.Consumers) == 1 {
-		if c := answer.Consumers[0]; c.Lag != nil && c.Lag.Records+c.UnknownShards == 0 {
-			return c.Mapping.Progress, nil
-		}
-	}
-	return judge.Totals{}, errors.Join(err, fmt.Errorf("the mapping of %s does not finish: %s", m.Name, out))
-}
-
 // finishMappings waits until the mappings have no lag, and keeps their histories.
 func (w *World) finishMappings(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := w.pace.WithTimeout(ctx, limit)
 	defer cancel()
 	for _, m := range w.mappings {
-		seen, err := m.Finish(ctx, func() (judge.Totals, error) { return w.totalsAtEnd(ctx, m) })
+		seen, err := m.Finish(ctx, func() (string, error) { return w.Consumers(ctx, "describe", m.UUID, "--json") })
 		if err != nil {
 			return err
 		}

@@ -25,6 +25,11 @@ func (n *Node) LimitDisk(t *testing.T, bytes int64) {
 	n.Dir = filepath.Join(mount, "data") // Wipe can't remove a mount point
 }
 
+// ResizeDisk changes the size of the file system of LimitDisk. The node may be running.
+func (n *Node) ResizeDisk(bytes int64) error {
+	return unix.Mount("", filepath.Dir(n.Dir), "", unix.MS_REMOUNT, fmt.Sprint("size=", bytes))
+}
+
 // DiskUsage returns the used share of the node's file system, as df shows it.
 func (n *Node) DiskUsage(t *testing.T) float64 {
 	t.Helper()

@@ -14,15 +14,25 @@ import (
 // MinIO is an S3 server whose keys can have policies. AccessKey has all rights.
 type MinIO struct{ *Server }
 
+// MinIOReady is the path that returns 200 once MinIO serves.
+const MinIOReady = "/minio/health/cluster"
+
+// MinIOCommand returns MinIO's command line and environment variables.
+func MinIOCommand(t *testing.T, address, dir string) (args, env []string) {
+	t.Helper()
+	args = []string{tool(t, "minio/bin/minio"), "server", "--quiet", "--address", address, dir}
+	env = []string{"HOME=" + t.TempDir(), "MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off"}
+	return args, env
+}
+
 // StartMinIO starts MinIO with the given buckets. Unlike versitygw, it does not keep objects as plain files.
 func StartMinIO(t *testing.T, buckets ...string) MinIO {
 	t.Helper()
-	program, address, home := tool(t, "minio/bin/minio"), proctest.Addresses(t, 1)[0], t.TempDir()
+	address := proctest.Addresses(t, 1)[0]
 	m := MinIO{&Server{
-		URL: "http://" + address, Dir: t.TempDir(), name: "MinIO", ready: "/minio/health/cluster", log: filepath.Join(home, "log"),
-		env: []string{"HOME=" + home, "MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off"},
+		URL: "http://" + address, Dir: t.TempDir(), name: "MinIO", ready: MinIOReady, log: filepath.Join(t.TempDir(), "log"),
 	}}
-	m.args = []string{program, "server", "--quiet", "--address", address, m.Dir}
+	m.args, m.env = MinIOCommand(t, address, m.Dir)
 	m.Start(t)
 	for _, name := range buckets {
 		m.client(t, "mb", "minio/"+name)

@@ -229,3 +229,15 @@ func ParseUsage(stat []byte) (cpu time.Duration, memory int) {
 	const tick = 10 * time.Millisecond // on all platforms of Go on Linux
 	return time.Duration(field(14)+field(15)) * tick, field(24) * os.Getpagesize()
 }
+
+// PeakMemory returns the highest resident memory of a running process, in bytes. It needs Linux.
+func PeakMemory(pid int) (int, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	_, peak, _ := strings.Cut(string(status), "VmHWM:")
+	var kiB int
+	_, err = fmt.Sscan(peak, &kiB)
+	return kiB << 10, err
+}

@@ -29,6 +29,7 @@ type leaseCall struct {
 	holder       string // the new holder
 	uses         bool   // whether the call is a renewal or a checkpoint
 	reads        bool
+	blind        bool   // whether the call is a write without a condition
 	checkpoint   string // what the call wrote or read
 }
 
@@ -130,6 +131,7 @@ func (h *leaseHistory) record(c leaseCall, operation string, request, answer []b
 		// vmware checkpoints without a condition, and renews on the condition that it is the holder.
 		c.uses = in.Item.holder() != "" && (in.ConditionExpression == "" || in.ExpressionAttributeValues.text(":assigned_to") == c.worker)
 		c.grants = !c.uses
+		c.blind = in.ConditionExpression == ""
 		add(in.Item.shard(), in.Item)
 	}
 	return nil
@@ -144,6 +146,7 @@ func (h *leaseHistory) record(c leaseCall, operation string, request, answer []b
 // Checkpoints survive: a read returns at least each checkpoint that succeeded before the read began.
 // The lease of a shard that has ended may be deleted.
 func checkLease(calls []leaseCall) error {
+	calls = beforeOverwrite(calls)
 	grants := slices.DeleteFunc(slices.Clone(calls), func(c leaseCall) bool { return !c.grants })
 	finished := slices.ContainsFunc(calls, func(c leaseCall) bool { return c.checkpoint == shardEnd })
 	for _, c := range calls {
@@ -164,6 +167,26 @@ func checkLease(calls []leaseCall) error {
 		}
 	}
 	return nil
+}
+
+// beforeOverwrite returns the calls that ended before a former holder overwrote the lease without a condition.
+// DynamoDB accepts such a write too, and it can break both rules.
+func beforeOverwrite(calls []leaseCall) []leaseCall {
+	for _, c := range calls {
+		ownSince := int64(0)
+		for _, g := range calls {
+			if g.grants && g.holder == c.worker && g.ended < c.began {
+				ownSince = max(ownSince, g.began)
+			}
+		}
+		takesOver := func(g leaseCall) bool {
+			return g.grants && g.holder != c.worker && ownSince < g.began && g.began < c.ended
+		}
+		if c.blind && c.uses && c.ended != never && slices.ContainsFunc(calls, takesOver) {
+			return slices.DeleteFunc(slices.Clone(calls), func(other leaseCall) bool { return other.ended > c.began && !other.grants })
+		}
+	}
+	return calls
 }
 
 const shardEnd = "SHARD_END"
@@ -218,14 +241,15 @@ func TestCheckLeaseFindsSecondHoldersAndLostCheckpoints(t *testing.T) {
 		{began: 6, ended: 8, grants: true, holder: "w2"},
 	}
 	for call, legal := range map[leaseCall]bool{
-		{began: 9, ended: 10, uses: true, worker: "w2"}:      true,
-		{began: 7, ended: 10, uses: true, worker: "w1"}:      true,
-		{began: 9, ended: never, uses: true, worker: "w1"}:   true,
-		{began: 9, ended: 10, uses: true, worker: "w1"}:      false,
-		{began: 3, ended: 4, uses: true, worker: "w2"}:       false,
-		{began: 4, ended: 10, reads: true, checkpoint: "10"}: true,
-		{began: 9, ended: 10, reads: true, checkpoint: "10"}: false,
-		{began: 9, ended: 10, reads: true}:                   false,
+		{began: 9, ended: 10, uses: true, worker: "w2"}:              true,
+		{began: 7, ended: 10, uses: true, worker: "w1"}:              true,
+		{began: 9, ended: never, uses: true, worker: "w1"}:           true,
+		{began: 9, ended: 10, uses: true, worker: "w1"}:              false,
+		{began: 9, ended: 10, uses: true, worker: "w1", blind: true}: true,
+		{began: 3, ended: 4, uses: true, worker: "w2"}:               false,
+		{began: 4, ended: 10, reads: true, checkpoint: "10"}:         true,
+		{began: 9, ended: 10, reads: true, checkpoint: "10"}:         false,
+		{began: 9, ended: 10, reads: true}:                           false,
 	} {
 		if err := checkLease(append(before, call)); (err == nil) != legal {
 			t.Errorf("%+v: got %v, want legal: %v", call, err, legal)

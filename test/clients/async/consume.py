@@ -1,8 +1,8 @@
 """Reads the stream STREAM from the server at ENDPOINT with async-kinesis.
 
 The library hands an application only the data of a record, so each record is a line "value DATA" on standard output.
-The program exits when its standard input is closed. If DEFAULTS is set, the library keeps its default settings. If DYNAMODB
-is set, the checkpoints are in the table APPLICATION there.
+The program exits when its standard input is closed. If DEFAULTS is set, the library keeps its default settings, and
+stores its checkpoints in the table APPLICATION at DYNAMODB.
 """
 
 import asyncio
@@ -13,13 +13,12 @@ from kinesis import Consumer, StringProcessor
 
 
 def settings() -> dict[str, object]:
-    chosen: dict[str, object] = {} if "DEFAULTS" in os.environ else {"use_list_shards": True, "sleep_time_no_records": 0.2}
-    if "DYNAMODB" in os.environ:
-        from kinesis.dynamodb import DynamoDBCheckPointer  # only async-dynamodb has its requirements
+    if "DEFAULTS" not in os.environ:
+        return {"use_list_shards": True, "sleep_time_no_records": 0.2}
+    from kinesis.dynamodb import DynamoDBCheckPointer  # only async-dynamodb has its requirements
 
-        name = os.environ["APPLICATION"]
-        chosen["checkpointer"] = DynamoDBCheckPointer(name, table_name=name, endpoint_url=os.environ["DYNAMODB"])
-    return chosen
+    name = os.environ["APPLICATION"]
+    return {"checkpointer": DynamoDBCheckPointer(name, table_name=name, endpoint_url=os.environ["DYNAMODB"])}
 
 
 async def consume():

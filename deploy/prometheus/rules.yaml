@@ -221,6 +221,14 @@ groups:
           summary: "{{ $labels.instance }} can't use the archive. Its disk can fill up, and readers of old records can wait."
           runbook_url: docs/alerts.md#shardstreamarchivefails
 
+      - alert: ShardstreamArchiveReadsFail
+        expr: shardstream_archive_reads_failing > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "Consumers are blocked, because {{ $labels.instance }} can't read their records from the archive."
+          runbook_url: docs/alerts.md#shardstreamarchivereadsfail
+
       - alert: ShardstreamArchiveReadsSlow
         expr: shardstream_archive_reader_wait_seconds > 15 or rate(shardstream_archive_repeated_downloads_total[5m]) > 0.1
         for: 5m

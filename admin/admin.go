@@ -92,7 +92,7 @@ func ReasonOf(err error) string {
 	case has("remote error: tls"):
 		return "it refuses the certificate of --certs; its log has the reason"
 	case has("preface: EOF", "connection reset", "broken pipe"):
-		return "it closed the connection: if the cluster uses TLS, name an operator's certificate with --certs; otherwise this is not a broker's gRPC port (by default 7070)"
+		return "it closed the connection: if the cluster uses TLS, name an operator's certificate with --certs; otherwise its network link is bad, or this is not a broker's gRPC port (by default 7070)"
 	case has("server preface", "malformed HTTP", "unexpected HTTP status"):
 		return "another service responds there, not a broker's gRPC port (--grpc-listen, by default 7070)"
 	}

@@ -25,7 +25,11 @@ func (x *examiner) zones() {
 		}
 	})
 	if t := crowded[""]; t != nil {
-		x.find(Note, "shardstream cluster rebalance --wait", "%s %s several replicas in one zone, and none in another: %s",
+		advice := "shardstream cluster rebalance --wait"
+		if x.v.Meta.Cluster.GetRebalancingSinceMs() != 0 {
+			advice = "wait for the rebalance that is in progress"
+		}
+		x.find(Note, advice, "%s %s several replicas in one zone, and none in another: %s",
 			text.Plural(t.count, "shard"), choose(t.count, "has", "have"), t)
 	}
 

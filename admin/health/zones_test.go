@@ -27,3 +27,15 @@ func TestZones(t *testing.T) {
 		}
 	}
 }
+
+func TestZonesAdviseNoSecondRebalance(t *testing.T) {
+	v := healthtest.ThreeNodes(2)
+	v.Meta.Brokers = append(v.Meta.Brokers, &pb.Broker{NodeId: "node-4", Zone: "b", State: pb.BrokerState_BROKER_STATE_LIVE})
+	v.Nodes["node-4"] = v.Nodes["node-3"]
+	for since, advised := range map[int64]bool{0: true, 1: false} {
+		v.Meta.Cluster.RebalancingSinceMs = since
+		if findings := health.Examine(v).Findings; strings.Contains(fmt.Sprint(findings), "cluster rebalance --wait") != advised {
+			t.Errorf("rebalancing since %d: got %v", since, findings)
+		}
+	}
+}

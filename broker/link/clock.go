@@ -141,8 +141,15 @@ func (c *Clock) ArrivalMs() int64 {
 	return max(cluster-clockSlack.Milliseconds(), min(wall, cluster+clockSlack.Milliseconds()))
 }
 
-// Skew returns how far this node's clock is ahead of the cluster's.
+// Skew returns how far this node's clock is ahead of the cluster's. It is 0 until the Raft leader has reported the
+// time, because the difference would only be the age of this node's metadata.
 func (c *Clock) Skew() time.Duration {
+	c.mu.Lock()
+	known := c.known || c.Lone
+	c.mu.Unlock()
+	if !known {
+		return 0
+	}
 	return time.Duration(c.Wall()-c.ClusterMs()) * time.Millisecond
 }
 

@@ -191,3 +191,15 @@ func TestAgreedTimeIsReadInTheMiddleOfTheRoundTrip(t *testing.T) {
 		t.Fatal(got)
 	}
 }
+
+func TestOldMetadataIsNoClockSkew(t *testing.T) {
+	f := newFakeClock()
+	f.noted = f.ms - testHour
+	if skew := f.Skew(); skew != 0 {
+		t.Errorf("before the Raft leader has reported the time: %v", skew)
+	}
+	f.observe(f.noted, 0)
+	if skew := f.Skew(); skew != time.Hour {
+		t.Errorf("afterwards: %v", skew)
+	}
+}

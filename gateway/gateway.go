@@ -72,6 +72,7 @@ func New(cfg Config, destinations func() *deliveryroles.Set) (*Gateway, error) {
 	if g.metrics, err = metrics.New(cfg.Registerer, g.memory.InUse); err != nil {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "gateway.New", Err: err}
 	}
+	g.metrics.Rejections = cfg.Rejections
 	g.draining, g.drain = context.WithCancel(context.Background())
 	g.core = g.startCore()
 	calls := gated{g}

@@ -34,8 +34,8 @@ func (d Detour) String() string {
 	return "can't reach broker " + d.Node + " directly, and relays through " + d.Relay
 }
 
-// Gateways returns the newest report of each gateway, sorted by name.
-func (v *View) Gateways() []Gateway {
+// gatewayReports returns the newest report of each gateway, by its ID.
+func (v *View) gatewayReports() map[string]*pb.GatewayReport {
 	newest := make(map[string]*pb.GatewayReport)
 	for _, n := range v.Nodes {
 		for _, r := range n.Status.GetGateways() {
@@ -44,6 +44,12 @@ func (v *View) Gateways() []Gateway {
 			}
 		}
 	}
+	return newest
+}
+
+// Gateways returns the newest report of each gateway, sorted by name.
+func (v *View) Gateways() []Gateway {
+	newest := v.gatewayReports()
 	all := []Gateway{}
 	for _, id := range sortedKeys(newest) {
 		r := newest[id]
@@ -91,6 +97,7 @@ func (x *examiner) olderGateways() {
 
 func (x *examiner) gateways() {
 	x.olderGateways()
+	x.rejections()
 	const check = "check the network and the firewall between the two"
 	for _, g := range x.v.Gateways() {
 		for _, d := range g.Detours {

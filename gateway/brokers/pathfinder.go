@@ -92,7 +92,9 @@ func (f *pathfinder) report(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	report := &pb.GatewayReport{Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours()}
+	report := &pb.GatewayReport{
+		Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours(), Rejections: p.rejections.Lasting(),
+	}
 	began := time.Now()
 	if _, err := pb.NewRelayClient(conn.calls).Report(ctx, report); netpath.UnlessOlder(err) != nil {
 		return false

@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/gateway/rejections"
 	"shardstream/internal/mtls"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
@@ -35,6 +36,8 @@ type Config struct {
 
 	// Name and Version identify the gateway in the cluster's status. Without a name, the pool sends no reports and uses no relay.
 	Name, Version string
+	// Rejections is part of the reports. It may be nil.
+	Rejections *rejections.Tracker
 	// Zone is the gateway's zone, for the count of cross-zone bytes. It may be empty.
 	Zone string
 
@@ -53,6 +56,7 @@ type Pool struct {
 	log     *slog.Logger
 
 	id, name, version string // for reports
+	rejections        *rejections.Tracker
 	reports           atomic.Uint64
 
 	zone      string
@@ -140,7 +144,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	p := &Pool{
 		seeds: cfg.Seeds, tls: cfg.TLS, lookup: cfg.Lookup, log: cfg.Logger, zone: cfg.Zone,
-		id: rand.Text(), name: cfg.Name, version: cfg.Version, routes: make(map[string]*route),
+		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, routes: make(map[string]*route),
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)

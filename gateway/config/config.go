@@ -15,6 +15,7 @@ import (
 	"shardstream/gateway/access/credentials"
 	"shardstream/gateway/faults"
 	"shardstream/gateway/kms"
+	"shardstream/gateway/rejections"
 	"shardstream/internal/membudget"
 	"shardstream/internal/openfiles"
 	"shardstream/internal/tracing"
@@ -35,6 +36,8 @@ type Config struct {
 	Node func(nodeID, address string) (pb.ClusterClient, error)
 	// ReadZone is the zone from whose replicas the gateway prefers to read records. If it is empty, leaders send all records.
 	ReadZone string
+	// Rejections counts failed requests for the cluster's status. It may be nil.
+	Rejections *rejections.Tracker
 
 	// KeyProvider wraps the data keys of encrypted streams. Without it, the
 	// gateway can neither encrypt nor decrypt records.

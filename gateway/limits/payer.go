@@ -61,7 +61,7 @@ func (p Payer) charge(k quota.Kind, n int) *kinesis.Error {
 	if p.take(k, n) == 0 {
 		return nil
 	}
-	p.meter().Refused[k].Add(1)
+	p.quotas.countRefusal(p.tenant.Name, k)
 	return kinesis.TenantRateExceeded(p.op, p.tenant.Name, k.String(), p.tenant.Limits[k])
 }
 

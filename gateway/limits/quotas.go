@@ -11,6 +11,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/metacache"
+	"shardstream/gateway/rejections"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -19,6 +20,7 @@ type QuotasConfig struct {
 	Credentials func() *credentials.Set // nil if authentication is off
 	Metacache   *metacache.Cache
 	Leaders     *leaders.Client
+	Rejections  *rejections.Tracker
 	Log         *slog.Logger
 	Now         func() time.Time // the local clock
 	Interval    time.Duration    // the shortest pause between two measurements of what tenants use
@@ -47,9 +49,14 @@ func (q *Quotas) tenants() *quota.Tenants {
 	return &q.cfg.Credentials().Tenants
 }
 
+func (q *Quotas) countRefusal(tenant string, k quota.Kind) {
+	q.meters.Of(tenant).Refused[k].Add(1)
+	q.cfg.Rejections.OverQuota(tenant, k.String())
+}
+
 // refuse counts a refusal, and returns its error.
 func (q *Quotas) refuse(op kinesis.Op, tenant string, k quota.Kind, limit, needed int64) *kinesis.Error {
-	q.meters.Of(tenant).Refused[k].Add(1)
+	q.countRefusal(tenant, k)
 	return kinesis.TenantQuotaExceeded(op, tenant, k.String(), limit, needed)
 }
 

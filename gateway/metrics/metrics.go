@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/gateway/rejections"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -71,6 +72,8 @@ type Metrics struct {
 
 	KeyLastUsed  *prometheus.GaugeVec
 	AuditDropped *prometheus.CounterVec
+
+	Rejections *rejections.Tracker // may be nil; set before the first request
 
 	byStream streamVectors
 
@@ -264,6 +267,7 @@ func (m *Metrics) Observe(operation, code string, started time.Time) {
 		ok.seconds.Observe(time.Since(started).Seconds())
 		return
 	}
+	m.Rejections.Failed(operation, code)
 	m.requests.WithLabelValues(operation, code).Inc()
 	m.seconds.WithLabelValues(operation).Observe(time.Since(started).Seconds())
 	if code == kinesis.CodeProvisionedThroughputExceeded {

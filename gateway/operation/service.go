@@ -102,6 +102,7 @@ func (s *Service) setUpAccess() {
 
 	s.Quotas = limits.NewQuotas(limits.QuotasConfig{
 		Credentials: cfg.Credentials, Leaders: s.Leaders, Metacache: s.Metacache, Log: s.Log, Now: cfg.Now, Interval: cfg.QuotaInterval,
+		Rejections: cfg.Rejections,
 	})
 	s.Metrics.ExportTenants(s.Quotas.EachTenant)
 	if cfg.AccountLimits {

@@ -27,8 +27,10 @@ func (p *put) count(c *operation.Call, v *metadata.Stream) {
 // countFailures adds the failed records to the metrics, and returns how many
 // were throttled.
 func (p *put) countFailures(c *operation.Call) (throttled int) {
+	var lastCode string
 	for i := range p.results {
 		if code := p.results[i].ErrorCode; code != "" {
+			lastCode = code
 			c.Metrics.Failed.WithLabelValues(code).Inc()
 			if code == kinesis.CodeProvisionedThroughputExceeded {
 				throttled++
@@ -37,6 +39,9 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 	}
 	if throttled > 0 && c.Op == kinesis.PutRecords { // Metrics.Observe counts a throttled PutRecord
 		c.Metrics.Throttled.WithLabelValues(string(c.Op)).Add(float64(throttled))
+	}
+	if c.Op == kinesis.PutRecords { // its response has the status 200
+		c.Metrics.Rejections.Failed(string(c.Op), lastCode)
 	}
 	return throttled
 }

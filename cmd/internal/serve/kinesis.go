@@ -24,6 +24,7 @@ import (
 	"shardstream/gateway/console"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/faults"
+	"shardstream/gateway/rejections"
 	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -166,8 +167,9 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	host, _ := os.Hostname()
 	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
 	name := host + ":" + port
+	rejected := new(rejections.Tracker)
 	p.pool, err = brokers.New(brokers.Config{
-		Seeds: p.brokers, TLS: p.identity, Logger: e.Log, Name: name, Version: e.Build.Short(), Zone: p.zone.Zone,
+		Seeds: p.brokers, TLS: p.identity, Logger: e.Log, Name: name, Version: e.Build.Short(), Zone: p.zone.Zone, Rejections: rejected,
 	})
 	if err != nil {
 		_ = p.listener.Close()
@@ -175,8 +177,8 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	}
 	p.config = gateway.Config{
 		Cluster: p.pool, Data: p.pool.Data, KeyProvider: keys, AccountLimits: f.AccountLimits == "aws",
-		QueuesOnProvisioned: f.QueuesOnProvisioned,
-		TransitionDelay:     f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
+		QueuesOnProvisioned: f.QueuesOnProvisioned, Rejections: rejected,
+		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
 		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log, MemoryLimit: f.memoryLimit,
 	}

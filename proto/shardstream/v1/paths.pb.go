@@ -351,6 +351,7 @@ type GatewayReport struct {
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	Detours       []*Detour              `protobuf:"bytes,5,rep,name=detours,proto3" json:"detours,omitempty"`
+	Rejections    []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -420,6 +421,99 @@ func (x *GatewayReport) GetDetours() []*Detour {
 	return nil
 }
 
+func (x *GatewayReport) GetRejections() []*Rejections {
+	if x != nil {
+		return x.Rejections
+	}
+	return nil
+}
+
+// Rejections counts the requests that a gateway keeps rejecting for one cause: either an
+// operation and an error code, or a tenant and a quota.
+type Rejections struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operation     string                 `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"` // "none" if the gateway has not read the requests
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Tenant        string                 `protobuf:"bytes,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Quota         string                 `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	Requests      uint64                 `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	Seconds       uint32                 `protobuf:"varint,6,opt,name=seconds,proto3" json:"seconds,omitempty"` // since the first of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rejections) Reset() {
+	*x = Rejections{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rejections) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rejections) ProtoMessage() {}
+
+func (x *Rejections) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rejections.ProtoReflect.Descriptor instead.
+func (*Rejections) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Rejections) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *Rejections) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Rejections) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Rejections) GetQuota() string {
+	if x != nil {
+		return x.Quota
+	}
+	return ""
+}
+
+func (x *Rejections) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *Rejections) GetSeconds() uint32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
 // Detour describes a running broker that a gateway does not call directly.
 type Detour struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -432,7 +526,7 @@ type Detour struct {
 
 func (x *Detour) Reset() {
 	*x = Detour{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +538,7 @@ func (x *Detour) String() string {
 func (*Detour) ProtoMessage() {}
 
 func (x *Detour) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +551,7 @@ func (x *Detour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detour.ProtoReflect.Descriptor instead.
 func (*Detour) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Detour) GetNodeId() string {
@@ -489,7 +583,7 @@ type GatewayReportAnswer struct {
 
 func (x *GatewayReportAnswer) Reset() {
 	*x = GatewayReportAnswer{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +595,7 @@ func (x *GatewayReportAnswer) String() string {
 func (*GatewayReportAnswer) ProtoMessage() {}
 
 func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +608,7 @@ func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReportAnswer.ProtoReflect.Descriptor instead.
 func (*GatewayReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{9}
 }
 
 var File_shardstream_v1_paths_proto protoreflect.FileDescriptor
@@ -544,13 +638,24 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05peers\x18\x02 \x03(\tR\x05peers\x12\x17\n" +
 	"\atook_ns\x18\x03 \x01(\x03R\x06tookNs\x12\"\n" +
-	"\rpeers_took_ns\x18\x04 \x01(\x03R\vpeersTookNs\"\x97\x01\n" +
+	"\rpeers_took_ns\x18\x04 \x01(\x03R\vpeersTookNs\"\xd3\x01\n" +
 	"\rGatewayReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x120\n" +
-	"\adetours\x18\x05 \x03(\v2\x16.shardstream.v1.DetourR\adetours\"G\n" +
+	"\adetours\x18\x05 \x03(\v2\x16.shardstream.v1.DetourR\adetours\x12:\n" +
+	"\n" +
+	"rejections\x18\x06 \x03(\v2\x1a.shardstream.v1.RejectionsR\n" +
+	"rejections\"\xa2\x01\n" +
+	"\n" +
+	"Rejections\x12\x1c\n" +
+	"\toperation\x18\x01 \x01(\tR\toperation\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
+	"\x06tenant\x18\x03 \x01(\tR\x06tenant\x12\x14\n" +
+	"\x05quota\x18\x04 \x01(\tR\x05quota\x12\x1a\n" +
+	"\brequests\x18\x05 \x01(\x04R\brequests\x12\x18\n" +
+	"\aseconds\x18\x06 \x01(\rR\aseconds\"G\n" +
 	"\x06Detour\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x10\n" +
 	"\x03via\x18\x02 \x01(\tR\x03via\x12\x12\n" +
@@ -578,7 +683,7 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_paths_proto_rawDescData
 }
 
-var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_shardstream_v1_paths_proto_goTypes = []any{
 	(*Payload)(nil),             // 0: shardstream.v1.Payload
 	(*MeasureRequest)(nil),      // 1: shardstream.v1.MeasureRequest
@@ -587,26 +692,28 @@ var file_shardstream_v1_paths_proto_goTypes = []any{
 	(*SuspectResponse)(nil),     // 4: shardstream.v1.SuspectResponse
 	(*SlowBroker)(nil),          // 5: shardstream.v1.SlowBroker
 	(*GatewayReport)(nil),       // 6: shardstream.v1.GatewayReport
-	(*Detour)(nil),              // 7: shardstream.v1.Detour
-	(*GatewayReportAnswer)(nil), // 8: shardstream.v1.GatewayReportAnswer
+	(*Rejections)(nil),          // 7: shardstream.v1.Rejections
+	(*Detour)(nil),              // 8: shardstream.v1.Detour
+	(*GatewayReportAnswer)(nil), // 9: shardstream.v1.GatewayReportAnswer
 }
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
-	7, // 0: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
-	0, // 1: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
-	1, // 2: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
-	3, // 3: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
-	6, // 4: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
-	0, // 5: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
-	0, // 6: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
-	2, // 7: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
-	4, // 8: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
-	8, // 9: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
-	0, // 10: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
-	6, // [6:11] is the sub-list for method output_type
-	1, // [1:6] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	8, // 0: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
+	7, // 1: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
+	0, // 2: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
+	1, // 3: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
+	3, // 4: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
+	6, // 5: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
+	0, // 6: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
+	0, // 7: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
+	2, // 8: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
+	4, // 9: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
+	9, // 10: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
+	0, // 11: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
+	7, // [7:12] is the sub-list for method output_type
+	2, // [2:7] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_paths_proto_init() }
@@ -620,7 +727,7 @@ func file_shardstream_v1_paths_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_paths_proto_rawDesc), len(file_shardstream_v1_paths_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

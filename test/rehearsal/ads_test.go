@@ -1,0 +1,150 @@
+//go:build linux
+
+package rehearsal
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/internal/wait"
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/testkit"
+)
+
+const (
+	logShards = 32
+	logRecord = 16 << 10
+	backlog   = 96 << 20
+)
+
+// ads is the careless tenant's wide stream of large records. It takes most of the disks.
+type ads struct {
+	*site
+	*producer
+	log        *logbook
+	api, batch *kinesis.Client
+
+	mu      sync.Mutex
+	replays [][]history.Read // each has the oldest records of one shard
+}
+
+// openAds loads the backlog with a key that has no quota.
+func openAds(s *site, log *logbook) *ads {
+	a := &ads{site: s, log: log}
+	a.api = s.client(s.endpoint(), s.links.Clients, keyOf("ADS"))
+	a.batch = s.client(s.endpoint(), s.batchHost, keyOf("ADS"))
+	a.producer = newProducer(s.t, a.api, "ads-logs", logShards)
+	admin := s.client(s.endpoint(), s.links.Clients, keyOf("ADMIN"))
+	const perRequest = 128
+	for range backlog / logRecord / perRequest {
+		testkit.Must(s.t, a.put(s.t.Context(), admin, incompressible(perRequest)...))
+	}
+	return a
+}
+
+func incompressible(count int) (records [][]byte) {
+	for range count {
+		data := make([]byte, logRecord)
+		rand.Read(data)
+		records = append(records, data)
+	}
+	return records
+}
+
+func (a *ads) send(ctx context.Context, k *kinesis.Client, count int) {
+	began := time.Now()
+	err := a.put(ctx, k, incompressible(count)...)
+	throttled := err != nil && strings.Contains(err.Error(), "tenant ads")
+	a.log.observe(throttledLogs, began, throttled)
+	a.log.observe(failingLogs, began, err != nil && !throttled)
+}
+
+// shipLogs is the usual traffic.
+func (a *ads) shipLogs(ctx context.Context) {
+	every(ctx, 250*time.Millisecond, func(int) { a.send(ctx, a.api, 2) })
+}
+
+// runAway sends as much as its link carries, and never backs off.
+func (a *ads) runAway(ctx context.Context) error {
+	reckless := kinesis.New(a.batch.Options(), func(o *kinesis.Options) { o.RetryMaxAttempts = 1 })
+	var writers sync.WaitGroup
+	for range 16 {
+		writers.Go(func() {
+			every(ctx, 100*time.Millisecond, func(int) { a.send(ctx, reckless, 16) })
+		})
+	}
+	writers.Wait()
+	return nil
+}
+
+// replay starts three applications that read all shards from their oldest records, faster than their link allows.
+func (a *ads) replay(ctx context.Context) error {
+	var readers sync.WaitGroup
+	for _, shard := range slices.Repeat(a.shards, 3) {
+		readers.Go(func() {
+			reads := a.replayShard(ctx, shard)
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.replays = append(a.replays, reads)
+		})
+	}
+	readers.Wait()
+	return nil
+}
+
+func (a *ads) replayShard(ctx context.Context, shard types.Shard) (reads []history.Read) {
+	var iterator *string
+	for wait.For(ctx, time.Second) == nil {
+		if iterator == nil {
+			if out, err := a.batch.GetShardIterator(ctx, a.oldest(shard)); err == nil {
+				iterator = out.ShardIterator
+			}
+			continue
+		}
+		out, err := a.batch.GetRecords(ctx, &kinesis.GetRecordsInput{ShardIterator: iterator})
+		if ctx.Err() == nil {
+			a.log.observe(failingReplay, time.Now(), err != nil)
+		}
+		if err != nil {
+			continue
+		}
+		for _, r := range out.Records {
+			place := history.Place{ShardID: *shard.ShardId, SequenceNumber: *r.SequenceNumber}
+			reads = append(reads, history.Read{Place: place, Key: *r.PartitionKey, Value: digest(r.Data)})
+		}
+		if *out.MillisBehindLatest == 0 {
+			break
+		}
+		iterator = out.NextShardIterator
+	}
+	return reads
+}
+
+// checkRecords checks the stream, and that no replay has skipped or changed a record.
+func (a *ads) checkRecords() {
+	stored := make(map[string][]history.Read)
+	for _, r := range a.verify(a.t, a.api) {
+		stored[r.ShardID] = append(stored[r.ShardID], r)
+	}
+	replayed := 0
+	for _, got := range a.replays {
+		if len(got) == 0 {
+			continue
+		}
+		replayed += len(got)
+		if want := stored[got[0].ShardID]; !slices.Equal(got, want[:min(len(got), len(want))]) {
+			a.t.Errorf("a replay of %s differs from the shard", got[0].ShardID)
+		}
+	}
+	a.t.Logf("%s: %d records replayed", a.stream, replayed)
+	if len(a.replays) > 0 && replayed == 0 {
+		a.t.Error("the replay has read nothing")
+	}
+}

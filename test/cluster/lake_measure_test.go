@@ -27,6 +27,7 @@ import (
 	"golang.org/x/time/rate"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/lake"
 	"shardstream/test/harness/proctest"
 )
@@ -36,9 +37,10 @@ import (
 const (
 	recordSize     = 1024
 	recordsPerCall = 500
-	lakeRounds     = 7
-	lakePeriod     = 6 * time.Second
 )
+
+// lakePeriod returns the length of one measurement.
+func lakePeriod() time.Duration { return form.Size(time.Second/2, 6*time.Second) }
 
 // lakeNode is `shardstream dev` with two streams: the test's stream, and "other" for the measured puts.
 type lakeNode struct {
@@ -83,7 +85,7 @@ func (n lakeNode) bench(t *testing.T, args ...string) (perSecond, p99 float64) {
 		RecordsPerSecond float64
 		Latency          struct{ P99 float64 }
 	}
-	if err := json.Unmarshal([]byte(n.run(t, append([]string{"bench", args[0], "--stream", "other", "-d", lakePeriod.String(), "--json"}, args[1:]...)...)), &r); err != nil {
+	if err := json.Unmarshal([]byte(n.run(t, append([]string{"bench", args[0], "--stream", "other", "-d", lakePeriod().String(), "--json"}, args[1:]...)...)), &r); err != nil {
 		t.Fatal(err)
 	}
 	return r.RecordsPerSecond, r.Latency.P99
@@ -221,7 +223,7 @@ func TestMeasureLakeDelivery(t *testing.T) {
 	names := []string{"MB/s put at 50 MB/s", "% of a core, node", "% of a core, versitygw", "MB/s put with other clients"}
 	figures := make(map[[2]string][]float64)
 	var total atomic.Int64
-	for round := range len(stores) * lakeRounds {
+	for round := range len(stores) * form.Size(1, 7) {
 		to := stores[round%len(stores)]
 		channel := func(args ...string) {
 			if to != "none" {
@@ -231,14 +233,14 @@ func TestMeasureLakeDelivery(t *testing.T) {
 		channel("create", "c", "--stream", stream, "--bucket", "lake", "--role", to, "--freshness", "1s")
 		node, server := processorTime(t, n.Process), processorTime(t, store.Process)
 		stop := flow(t, 50, n.putter(&total), n.putter(&total))
-		time.Sleep(lakePeriod) // the measured period
+		time.Sleep(lakePeriod()) // the measured period
 		alone := stop()
 		channel("status", "c", "--wait")
 		node, server = processorTime(t, n.Process)-node, processorTime(t, store.Process)-server
 
 		stop = flow(t, 50, n.putter(&total), n.putter(&total), n.putter(&total), n.putter(&total))
 		others, _ := n.bench(t, "put-batch", "--batch", "500")
-		for i, value := range []float64{alone, 100 * float64(node) / float64(lakePeriod), 100 * float64(server) / float64(lakePeriod), stop() + others*recordSize/1e6} {
+		for i, value := range []float64{alone, 100 * float64(node) / float64(lakePeriod()), 100 * float64(server) / float64(lakePeriod()), stop() + others*recordSize/1e6} {
 			figures[[2]string{names[i], to}] = append(figures[[2]string{names[i], to}], value)
 		}
 		channel("status", "c", "--wait")
@@ -295,7 +297,7 @@ func TestMeasureLakeHistory(t *testing.T) {
 	s3 := startMeasuredS3(t)
 	disk := int64(proctest.Count(t, "SHARDSTREAM_DISK_MIB", 256)) << 20
 	n := startLakeNode(t, filepath.Join(smallDisk(t, disk), "data"), 1, archiveFlags(s3, "--journal-budget", fmt.Sprint(16<<20), "--disk-reserve", fmt.Sprint(32<<20))...)
-	stored := n.fill(t, 100*disk)
+	stored := n.fill(t, form.Size[int64](2, 100)*disk)
 	t.Logf("the stream has %d MB, and the disk holds %d MB", stored*recordSize/1e6, disk/1e6)
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("1"), 0); err != nil {
 		t.Log("versitygw may serve from the page cache:", err)
@@ -322,8 +324,9 @@ func TestMeasureLakeHistory(t *testing.T) {
 func TestMeasureLakeLatency(t *testing.T) {
 	s3, dir := startMeasuredS3(t), t.TempDir()
 	archived, local := startLakeNode(t, dir, 1, archiveFlags(s3)...), startLakeNode(t, t.TempDir(), 1)
-	archived.fill(t, 1<<30)
-	local.fill(t, 1<<30)
+	size := form.Size[int64](128<<20, 1<<30)
+	archived.fill(t, size)
+	local.fill(t, size)
 	proctest.Eventually(t, func() error {
 		if segments, _ := filepath.Glob(filepath.Join(dir, "shards", "*", "*", "*.seg")); len(segments) > 2 {
 			return fmt.Errorf("the disk still has %d segments", len(segments))
@@ -340,7 +343,7 @@ func TestMeasureLakeLatency(t *testing.T) {
 		{name: "this node's archive", puts: &archived, reads: &archived},
 		{name: "this node's disk", puts: &local, reads: &local},
 	}
-	for range 17 { // one round's p99 varies by a factor of ten
+	for range form.Size(1, 17) { // one round's p99 varies by a factor of ten
 		for i := range cases {
 			c := &cases[i]
 			var readers []func() int
@@ -349,7 +352,7 @@ func TestMeasureLakeLatency(t *testing.T) {
 			}
 			syscall.Sync()
 			stop := flow(t, 105, readers...)
-			_, p99 := c.puts.bench(t, "put", "--rate", "1000", "-d", "3s")
+			_, p99 := c.puts.bench(t, "put", "--rate", "1000", "-d", form.Size("500ms", "3s"))
 			c.p99s, c.reached = append(c.p99s, p99), append(c.reached, stop())
 		}
 	}

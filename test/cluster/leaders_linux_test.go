@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"testing"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -48,7 +49,7 @@ func TestMeasureBurstOnLimitedBrokers(t *testing.T) {
 			for _, n := range c.Brokers {
 				limitProcessor(t, n, 0.2)
 			}
-			for _, duration := range []string{"3s", "3s", "4s"} {
+			for _, duration := range form.Size([]string{"1s"}, []string{"3s", "3s", "4s"}) {
 				out, errs, _ := proctest.Command(program, nil, "bench", "put-batch", "--endpoint", c.endpoint, "--stream", stream, "--yes", "--json", "-c", "8", "-d", duration)
 				var result struct{ RecordsPerSecond float64 }
 				if err := json.Unmarshal([]byte(out), &result); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/idp"
 	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
@@ -194,7 +195,7 @@ func TestMeasureBusy(t *testing.T) {
 
 // TestMeasureIdle prints the processor time that the brokers of an idle cluster with 100 shards use.
 func TestMeasureIdle(t *testing.T) {
-	const period = 30 * time.Second
+	period := form.Size(time.Second, 30*time.Second)
 	c := startMeasured(t)
 	c.createWithLoad(t, 100, 0).writable(t, "first")
 	leader := c.awaitHealthy(t).Raft.Leader
@@ -250,7 +251,8 @@ type putter struct {
 
 // comparePuts prints the costs of puts of 1 KiB. The two take turns, so that a change of the machine's speed hits both.
 func comparePuts(t *testing.T, both [2]putter) {
-	const rounds, writers, puts = 400, 16, 20
+	const writers, puts = 16, 20
+	rounds := form.Size(4, 400)
 	var wall, processor [2]time.Duration
 	for turn := range 2 * rounds {
 		i := (turn + 1) / 2 % 2
@@ -272,7 +274,7 @@ func comparePuts(t *testing.T, both [2]putter) {
 		wall[i], processor[i] = wall[i]+time.Since(began), processor[i]+processorTime(t, p.gateway.Process)-before
 	}
 	for name, d := range map[string][2]time.Duration{"the gateway's processor time": processor, "wall time": wall} {
-		const n = rounds * writers * puts
+		n := time.Duration(rounds * writers * puts)
 		t.Logf("%s for a put: %s with %s, %s with %s: %.3f ×", name, d[0]/n, both[0].name, d[1]/n, both[1].name, float64(d[1])/float64(d[0]))
 	}
 }

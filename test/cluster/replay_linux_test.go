@@ -29,6 +29,7 @@ import (
 	"shardstream/internal/bucket"
 	"shardstream/internal/wait"
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -304,7 +305,7 @@ func TestDiskCacheGivesWayToRecords(t *testing.T) {
 
 // TestMeasureLakeReplay prints the rate of a replay with and without 50 ms before each request to the S3 server.
 func TestMeasureLakeReplay(t *testing.T) {
-	const chunks, rounds = 128, 5
+	chunks, rounds := form.Size(16, 128), form.Size(1, 5)
 	for _, shards := range []int32{1, 16} {
 		t.Run(fmt.Sprint(shards), func(t *testing.T) {
 			target, err := url.Parse(startMeasuredS3(t).URL)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/test/bench/servers"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -41,7 +42,8 @@ func TestMeasureExport(t *testing.T) {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")
 	}
 	peaks := map[string][]int{}
-	for _, count := range []int{100_000, 1_000_000} {
+	counts := form.Size([]int{10_000, 20_000}, []int{100_000, 1_000_000})
+	for _, count := range counts {
 		n := startIn(t, t.TempDir(), "--stream", "orders:4,copy:4")
 		putOrders(t, n.endpoint, count)
 		measure := func(stdout io.Writer, command string, args ...string) {
@@ -60,8 +62,8 @@ func TestMeasureExport(t *testing.T) {
 		measure(nil, "tail", "orders", "--from", "trim-horizon", "--no-follow")
 	}
 	for command, peak := range peaks {
-		t.Logf("%s: %d MiB for 100 MB, %d MiB for 1 GB", command, peak[0], peak[1])
-		if peak[0] == 0 || peak[1] > 2*peak[0] {
+		t.Logf("%s: %d MiB for %d MB, %d MiB for %d MB", command, peak[0], counts[0]/1000, peak[1], counts[1]/1000)
+		if peak[0] == 0 || !testing.Short() && peak[1] > 2*peak[0] { // a small export does not fill the buffers
 			t.Errorf("the memory of %s is not flat", command)
 		}
 	}

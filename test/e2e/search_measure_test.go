@@ -14,6 +14,7 @@ import (
 
 	"shardstream/gateway/console/search"
 	"shardstream/internal/bench"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
 
@@ -73,7 +74,8 @@ func TestMeasureSearch(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")
 	}
-	count, rounds := proctest.Count(t, "SHARDSTREAM_RECORDS", 5_000_000), proctest.Count(t, "SHARDSTREAM_ROUNDS", 3)
+	count := proctest.Count(t, "SHARDSTREAM_RECORDS", form.Size(50_000, 5_000_000))
+	rounds := proctest.Count(t, "SHARDSTREAM_ROUNDS", form.Size(1, 3))
 	n := startIn(t, t.TempDir(), "--stream", "orders:4")
 	c := newCaller(t, n.endpoint)
 	succeeds(t, "stream", "compression", "orders", "off", "--endpoint", n.endpoint)
@@ -127,7 +129,9 @@ func TestMeasureSearch(t *testing.T) {
 		}
 		note("first results, 1 match in 100,000: seconds", time.Since(began).Seconds())
 
-		puts := func() float64 { return measure("put", "--rate", "1000", "--duration", "5s").Latency.P99 }
+		puts := func() float64 {
+			return measure("put", "--rate", "1000", "--duration", form.Size("500ms", "5s")).Latency.P99
+		}
 		alone := puts()
 		note("1,000 puts a second alone: p99 in ms", alone)
 		for _, q := range queries[:2] {

@@ -39,9 +39,8 @@ func TestEphemeralNodeWritesLittle(t *testing.T) {
 	}
 }
 
-// TestMeasureStart prints the figures of docs/performance.md. SHARDSTREAM_PROGRAM names another binary:
-//
-//	SHARDSTREAM_MEASURE=1 go test ./test/e2e -run MeasureStart -v -count 1
+// TestMeasureStart prints the figures of docs/performance.md. SHARDSTREAM_PROGRAM names another binary.
+// `make bench ONLY=start` runs it.
 func TestMeasureStart(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {
 		t.Skip("set SHARDSTREAM_MEASURE=1 to measure")

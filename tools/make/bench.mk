@@ -5,7 +5,19 @@
 bench:
 	@$(MAKE) -j1 $(call parts,node)
 
-BENCHTIME ?= 10s
+# QUICK=1 only checks that a part works, in about a minute. Its figures mean nothing.
+QUICK_COMPARE     := -rounds 1 -duration 300ms -journal-budget 16777216
+QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream -shards 1 -stall-period 1s
+QUICK.compression := $(QUICK_COMPARE) -only all,jetstream -loads 500 -memory-gb 0.4
+QUICK.deployed    := -rounds 2 -duration 200ms -journal-budget 16777216 -jetstream-streams 1 -shard-counts 4,64
+QUICK.growth      := -quick
+QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
+QUICK.leases      := -duration 1s
+quick              = $(if $(QUICK),$(QUICK$(suffix $@)))
+
+MEASURE = SHARDSTREAM_MEASURE=1 $(GO) test -v -count=1 -vet=off $(if $(QUICK),-short)
+
+BENCHTIME ?= $(if $(QUICK),500ms,10s)
 ## Measure put, get and end-to-end on this machine, with a temporary data directory.
 bench.node: build
 	@./test/bench/bench.sh $(BIN) $(BENCHTIME)
@@ -42,9 +54,9 @@ GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
 # them. The program names the peers that could not be installed, and leaves them out.
 ## Measure puts, a stalling disk and a burst in both modes beside NATS JetStream and ferrokinesis, and check the aims (12 minutes).
 bench.compare: build $(GROWTH_RELEASE) $(KAFKA_JARS)
-	-@$(MAKE) -k -s --no-print-directory $(NATS) $(KINESALITE) $(FERROKINESIS)
+	-@$(MAKE) -k -s --no-print-directory $(NATS) $(if $(QUICK),,$(KINESALITE) $(FERROKINESIS))
 	@$(GO) run ./test/bench/compare -shardstream $(BIN) -before '$(GROWTH_RELEASE)' \
-	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) -kafka '$(dir $(KAFKA_JARS))' $(COMPARE)
+	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(COMPARE)
 
 # Release 1.0.0 is the last one that does not compress.
 PLAIN_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-254df38)
@@ -52,49 +64,57 @@ PLAIN_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-254df38)
 ## Measure real JSON, random records, reads and memory beside release 1.0.0 and NATS JetStream, and check the aims (20 minutes, 11 GB).
 bench.compression: build $(PLAIN_RELEASE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
 	@$(GO) run ./test/bench/compare -shardstream $(BIN) -release '$(PLAIN_RELEASE)' -tables json,random,shards,reads,memory \
-	  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(COMPARE)
+	  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(COMPARE)
 
 # DEPLOYED passes flags, such as DEPLOYED='-tables batches -only all,before -before /tmp/old'. DEPLOYED=-help lists them.
 ## Measure three zones with TLS, authentication and 64 shards beside NATS JetStream (root, iptables, six minutes, twice that with KAFKA=1).
 bench.deployed: build $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
 	$(GO) build -o bin/deployed ./test/bench/deployed
-	@exec bin/deployed -shardstream $(BIN) -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(DEPLOYED)
+	@exec bin/deployed -shardstream $(BIN) -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(DEPLOYED)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).
 bench.growth: build $(GROWTH_RELEASE)
 	$(GO) build -o bin/growth ./test/bench/growth
-	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(GROWTH)
+	@exec bin/growth -shardstream $(BIN) -release '$(GROWTH_RELEASE)' $(quick) $(GROWTH)
 
 ## Measure queues with busy and idle workers on one node, three nodes and NATS JetStream (five minutes).
 bench.queues: build $(NATS)
-	$(GO) run ./test/bench/queues -shardstream $(BIN) -nats-server $(NATS)
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -nats-server $(NATS) $(quick)
 
 ## Measure the lease store with 50,000 leases on one node and on three, and puts and failovers beside it (four minutes).
 bench.leases: build
-	$(GO) run ./test/bench/queues -shardstream $(BIN) -leases -duration 15s
+	$(GO) run ./test/bench/queues -shardstream $(BIN) -leases -duration 15s $(quick)
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects Failover, Busy or Idle, or a part
 # such as Failover/two/silent.
-FAILOVERS ?= 100
-BUSY_SECONDS ?= 600
+FAILOVERS ?= $(if $(QUICK),1,100)
+BUSY_SECONDS ?= $(if $(QUICK),2,600)
 ## Measure failovers in both modes, a cluster on starved cores, and an idle cluster (30 minutes).
-bench.failover:
-	SHARDSTREAM_MEASURE=1 SHARDSTREAM_PROGRAM=$(PROGRAM) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
-	  $(GO) test -v -count=1 -timeout 0 -run '^TestMeasure$(RUN)' ./test/cluster
+bench.failover: build
+	SHARDSTREAM_PROGRAM=$(or $(PROGRAM),$(if $(QUICK),$(abspath $(BIN)))) SHARDSTREAM_ROUNDS=$(FAILOVERS) SHARDSTREAM_SECONDS=$(BUSY_SECONDS) \
+	  $(MEASURE) -timeout 0 -run '^TestMeasure$(RUN)' -skip '^TestMeasureLake' ./test/cluster
 
 ## Compare a search of 5 million records with a drain, and time puts beside it (6 GB, four minutes).
 bench.search:
-	SHARDSTREAM_MEASURE=1 $(GO) test -v -count=1 -timeout 30m -run '^TestMeasureSearch$$' ./test/e2e
+	$(MEASURE) -timeout 30m -run '^TestMeasureSearch$$' ./test/e2e
 
 ## Measure the peak memory of an export and an import, at 100 MB and at 1 GB (4 GB of disk).
 bench.export:
-	SHARDSTREAM_MEASURE=1 $(GO) test -v -count=1 -timeout 30m -run '^TestMeasureExport$$' ./test/e2e
+	$(MEASURE) -timeout 30m -run '^TestMeasureExport$$' ./test/e2e
+
+## Measure the start and the reset of `shardstream dev`.
+bench.start:
+	$(MEASURE) -run '^TestMeasureStart$$' ./test/e2e
+
+## Run the Benchmark functions of all Go packages. RUN selects some.
+bench.go:
+	$(GO) test -vet=off -run '^$$' -bench '$(RUN)' $(if $(QUICK),-benchtime 1x) $(call packages-with,^func Benchmark)
 
 ## Measure what each view of the console costs with 2,000 shards and 100 consumers (six minutes).
 bench.console: build $(WEB)/node_modules/installed
-	SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
+	$(if $(QUICK),SHARDSTREAM_SECONDS=1) SHARDSTREAM_BROWSER='$(SHARDSTREAM_BROWSER)' node --test-reporter=spec $(WEB)/test/cost.mjs
 
 ## Measure what a channel costs puts, and reads of an archive that is 100 times the disk (root, 30 GB, 20 minutes).
 bench.lake: $(LAKE)/versitygw
-	SHARDSTREAM_MEASURE=1 SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(GO) test -v -count=1 -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) $(MEASURE) -timeout 60m -run '^TestMeasureLake$(RUN)' ./test/cluster

@@ -30,6 +30,9 @@ GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout 20m
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
   | grep -vE '/test/(model|sweep|compat|recipes|conformance|e2e|cluster|flood|chaos|chaos/powerfs)$$'
 
+# $(call packages-with,PATTERN) returns the packages in whose tests a line matches.
+packages-with = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '$1' -- '*_test.go'))))
+
 # SIMULATIONS matches the tests that run whole clusters in virtual time, build mutants, or try thousands of cases.
 SIMULATIONS := Bubble|Mutants|Sweep|Slips|Schedules|EachRecordOnce|PutsAreStoredOnce|ExplainAgreesWithCalls|ShardListsCoverOnce
 

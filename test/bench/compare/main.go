@@ -46,13 +46,14 @@ var (
 	only         = flag.String("only", "", "the systems to measure instead of each table's usual ones: "+
 		"all, two, all-spread, two-spread, built-in, small, off, before, release, jetstream, kafka, kafka-synced, "+
 		"node, node-small, node-off, node-before, node-release, ferrokinesis, kinesalite")
-	rounds    = flag.Int("rounds", 3, "measurements of each figure, of which the tables show the median; the burst has half as many, and the stall one")
-	duration  = flag.Duration("duration", 3*time.Second, "time for each load, except in the tables stall, burst and memory")
-	journal   = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
-	stallRate = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
-	shards    = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
-	memoryGB  = flag.Float64("memory-gb", 10, "gigabytes of zeros, and of random bytes, in the table memory")
-	profiles  = flag.String("profiles", "", "a directory for CPU profiles of Shardstream's servers in the last round, named TABLE-SYSTEM-LOAD-SERVER.pprof")
+	rounds      = flag.Int("rounds", 3, "measurements of each figure, of which the tables show the median; the burst has half as many, and the stall one")
+	duration    = flag.Duration("duration", 3*time.Second, "time for each load, except in the tables stall, burst and memory")
+	journal     = flag.Int("journal-budget", 256<<20, "bytes of each journal, and of the batches that warm a system up")
+	stallRate   = flag.Int("stall-rate", 500, "puts a second beside the stalling disk")
+	stallPeriod = flag.Duration("stall-period", 10*time.Second, "time for each turn of the table stall")
+	shards      = flag.Int("shards", 4, "shards of the stream, and streams of JetStream")
+	memoryGB    = flag.Float64("memory-gb", 10, "gigabytes of zeros, and of random bytes, in the table memory")
+	profiles    = flag.String("profiles", "", "a directory for CPU profiles of Shardstream's servers in the last round, named TABLE-SYSTEM-LOAD-SERVER.pprof")
 )
 
 // A comparison is the plan for one table.
@@ -95,7 +96,7 @@ func comparisons() (speed, compression []comparison) {
 			name: "stall", rounds: 1, measure: stall, unavailable: powerfs.Available(),
 			usual: append([]system{all, two, earlier}, jetStreams...), others: []system{allSpread, twoSpread},
 			caption: fmt.Sprintf("%s puts a second, while one disk stalls for %s in %s. Each of the three servers has a turn. "+
-				"The disks are FUSE file systems. A latency begins when its put is due.", text.Count(*stallRate), stallLength, stallPeriod),
+				"The disks are FUSE file systems. A latency begins when its put is due.", text.Count(*stallRate), stallLength, *stallPeriod),
 		},
 		{
 			name: "burst", rounds: burstRounds, measure: burst,
@@ -134,6 +135,9 @@ func checkFlags(all []comparison) error {
 	}
 	if min(*rounds, *shards, *stallRate) < 1 {
 		return errors.New("-rounds, -shards and -stall-rate must be at least 1")
+	}
+	if *stallPeriod < 2*stallLength {
+		return fmt.Errorf("-stall-period must be at least %s, so that each stall ends within its turn", 2*stallLength)
 	}
 	if *memoryGB < 0.4 {
 		return errors.New("-memory-gb must be at least 0.4, which is one batch for each reader")

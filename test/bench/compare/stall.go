@@ -17,7 +17,6 @@ import (
 
 const (
 	stallLength = 300 * time.Millisecond
-	stallPeriod = 10 * time.Second
 
 	rowWorstP99, rowWorstP999 = "worst turn: p99 ms", "worst turn: p99.9 ms"
 )
@@ -38,12 +37,12 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 	if _, err := singles.put(ctx, s, l); err != nil {
 		return nil, err
 	}
-	l.Duration = stallPeriod / 4
+	l.Duration = *stallPeriod / 4
 	calm, err := singles.put(ctx, s, l) // shows what the machine and FUSE cost
 	if err != nil {
 		return nil, err
 	}
-	l.Duration = stallPeriod
+	l.Duration = *stallPeriod
 	var played turns
 	worst := make(map[string]bench.Latency) // by the roles of the stalled server; "turn" has all turns
 	for {
@@ -55,7 +54,7 @@ func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) 
 		if server == 0 {
 			break
 		}
-		timer := time.AfterFunc(stallPeriod/2, func() {
+		timer := time.AfterFunc(*stallPeriod/2, func() {
 			disks[server].Hang()
 			time.Sleep(stallLength)
 			disks[server].Heal()

@@ -65,7 +65,7 @@ type putCosts struct {
 // cost of the puts. So seconds with and without puts take turns, and their difference counts.
 func (s *system) steadyPuts(ctx context.Context, name string) (putCosts, error) {
 	const batch = 500
-	l := bench.Load{Connections: 4, Rate: 2500, Duration: 3 * time.Second}
+	l := bench.Load{Connections: 4, Rate: 2500, Duration: fixed(3 * time.Second)}
 	if _, _, err := s.put(ctx, "", l, batch); err != nil { // opens the connections between the brokers
 		return putCosts{}, err
 	}

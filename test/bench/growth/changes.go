@@ -68,7 +68,7 @@ var channelsDimension = dimension{
 	},
 	measure: func(ctx context.Context, s *system, _ int) error {
 		// Gateways look at idle channels every five seconds, so -short must not shorten this time.
-		if err := s.idle(ctx, 5*time.Second); err != nil {
+		if err := s.idle(ctx, fixed(5*time.Second)); err != nil {
 			return err
 		}
 		c := s.dial()

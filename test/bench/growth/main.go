@@ -29,6 +29,7 @@ var (
 	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,stored,age,brokers,start (default: all)")
 	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
+	quick    = flag.Bool("quick", false, "only check that each dimension works: one round of the smallest size, with brief loads")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
 	most     = flag.Int("brokers", 24, "the number of brokers to compare with three, at least 4")
 	profiles = flag.String("profiles", "", "a directory for the servers' CPU profiles, from an extra round at the largest size")
@@ -66,7 +67,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if *short {
+	if *short || *quick {
 		*rounds = 1
 	}
 	// With SIGPIPE, the data is also removed if Ctrl-C ends the reader of a pipe first.
@@ -111,6 +112,9 @@ func (d dimension) run(ctx context.Context) (*table, error) {
 	if *small {
 		d.sizes = d.sizes[:2]
 	}
+	if *quick && d.labels == nil { // labelled sizes run different code
+		d.sizes = d.sizes[:1]
+	}
 	t := &table{name: d.name}
 	systems := make([]*system, len(d.sizes))
 	for i, size := range d.sizes {
@@ -153,9 +157,20 @@ func (d dimension) run(ctx context.Context) (*table, error) {
 	return t, step(last, "profiles", d.measure)
 }
 
+// fixed returns a time that a valid figure depends on, so only -quick shortens it.
+func fixed(d time.Duration) time.Duration {
+	if *quick {
+		return time.Second / 4
+	}
+	return d
+}
+
 // seconds returns the time of a load.
 func seconds(n float64) time.Duration {
-	if *short {
+	switch {
+	case *quick:
+		n /= 9
+	case *short:
 		n /= 3
 	}
 	return time.Duration(n * float64(time.Second))

@@ -54,10 +54,10 @@ var mappingsDimension = dimension{
 			return err
 		}
 		err := s.inParallel(ctx, n, func(_ caller, i int) error { return s.createMapping(ctx, streamARN(i/perStream), i, 100) })
-		return cmp.Or(err, wait.For(ctx, 5*time.Second))
+		return cmp.Or(err, wait.For(ctx, fixed(5*time.Second)))
 	},
 	measure: func(ctx context.Context, s *system, _ int) error {
-		return s.idle(ctx, time.Minute) // each idle shard is read once in that time
+		return s.idle(ctx, fixed(time.Minute)) // each idle shard is read once in that time
 	},
 }
 

@@ -174,7 +174,8 @@ func (s *system) putBesideMirror(ctx context.Context, copied float64) error {
 	}
 	for i := range turns {
 		// Each turn follows the same pause, in which the broker finishes its writes.
-		err := cmp.Or(wait.For(ctx, 3*time.Second), turn(&with), s.command(ctx, "stream", "delete", mirrorName, "--yes"), wait.For(ctx, 3*time.Second), turn(&without))
+		rest := fixed(3 * time.Second)
+		err := cmp.Or(wait.For(ctx, rest), turn(&with), s.command(ctx, "stream", "delete", mirrorName, "--yes"), wait.For(ctx, rest), turn(&without))
 		if err == nil && i < turns-1 {
 			err = cmp.Or(s.createMirror(ctx, "latest"), s.awaitMirror(ctx))
 		}

@@ -28,14 +28,15 @@ var (
 	natsServer = flag.String("nats-server", "nats-server", "the program to compare with")
 	duration   = flag.Duration("duration", 3*time.Second, "time for each row of busy workers; 0 skips the table")
 	idlers     = flag.Int("idle", 10_000, "number of idle workers; 0 skips the table")
+	longPoll   = flag.Duration("long-poll", 20*time.Second, "time for each poll of the idle workers, in whole seconds up to 20s")
 	leases     = flag.Bool("leases", false, "measure the lease store instead, for -duration a row")
 	only       = flag.String("only", "", "measure only the systems whose names contain this text")
 )
 
 const (
-	shards     = 4
-	recordSize = 1024
-	longPoll   = 20 * time.Second
+	shards       = 4
+	recordSize   = 1024
+	probeTimeout = 10 * time.Second
 )
 
 type system struct {
@@ -81,7 +82,7 @@ func main() {
 		table(busy, "workers", "records a call", "receives/s = acknowledgements/s", "records/s", "receive p50 / p99 ms", "acknowledge p50 / p99 ms")
 	}
 	if !*leases && *idlers > 0 {
-		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and processor time are sums over all servers.\n", longPoll)
+		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and processor time are sums over all servers.\n", *longPoll)
 		table(idle, "workers", "empty answers", "memory before", "memory with workers", "per worker", "share of one core", "put to worker p50 / max ms")
 	}
 	stop()
@@ -145,7 +146,7 @@ func idle(ctx context.Context, name string, s *deployment, q bench.Queue) error 
 	if err != nil {
 		return err
 	}
-	if wait.For(ctx, longPoll) != nil {
+	if wait.For(ctx, *longPoll) != nil {
 		return context.Cause(ctx)
 	}
 	memory, ended, err := s.Usage()
@@ -172,7 +173,7 @@ type pollers struct {
 func (p *pollers) poll(ctx context.Context, w bench.Worker) error {
 	defer w.Close()
 	for ctx.Err() == nil {
-		got, err := w.Receive(ctx, 1, longPoll)
+		got, err := w.Receive(ctx, 1, *longPoll)
 		at := time.Now()
 		if err != nil {
 			return err
@@ -203,8 +204,8 @@ func (p *pollers) probe(ctx context.Context, q bench.Queue) (ms []float64, err e
 		select {
 		case at := <-p.arrived:
 			ms = append(ms, at.Sub(began).Seconds()*1000)
-		case <-time.After(longPoll / 2):
-			return nil, fmt.Errorf("a record reached no worker in %s", longPoll/2)
+		case <-time.After(*longPoll / 2):
+			return nil, fmt.Errorf("a record reached no worker in %s", probeTimeout)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}

@@ -36,6 +36,10 @@ type result struct {
 	Duration     time.Duration
 	Log          string
 	Steps        []string `json:",omitempty"` // what the listing found
+
+	// A fingerprint is a hash of a step's code and tests. A listing has the fingerprints of its steps, by name.
+	Fingerprint  string            `json:",omitempty"`
+	Fingerprints map[string]string `json:",omitempty"`
 }
 
 // journal has the results of each step on the nearest commit on which the step ran, the oldest first.
@@ -74,6 +78,12 @@ func (j journal) last(step string) result {
 		return j[step][n-1]
 	}
 	return result{}
+}
+
+// unchanged reports whether a step has the same fingerprint on the commit as when it last ran.
+func (j journal) unchanged(step, commit string) bool {
+	list, fingerprint := j.last(listing), j.last(step).Fingerprint
+	return list.Commit == commit && fingerprint != "" && fingerprint == list.Fingerprints[step]
 }
 
 // appendTo begins with the line break, so that a cut line does not spoil the next one.

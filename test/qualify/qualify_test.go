@@ -29,11 +29,12 @@ func TestMain(m *testing.M) {
 }
 
 // fakeSuites have the steps x, and a, b and c. Each notes that it ran, and runs the script in its variable, such as $DO_x.
+// $SUM_a and $SUM_b are the fingerprints of a and b.
 func fakeSuites() []suite {
 	const step = `printf $1 >>.cache/ran; eval "eval \"\$DO_$1\""; echo tested`
 	return []suite{
 		{name: "short", command: "set x; " + step, proof: "tested"},
-		{name: "long", command: step, proof: "tested", list: `eval "$DO_list"; printf '%s\n' a b c`, steps: matches(`^(\w)$`)},
+		{name: "long", command: step, proof: "tested", list: `eval "$DO_list"; printf '%s\n' a$SUM_a b$SUM_b c`, steps: matches(`^(\w)(\d*)$`)},
 	}
 }
 
@@ -106,6 +107,28 @@ func TestEarlierCommits(t *testing.T) {
 	expect(t, "", "xac", true, third+" is qualified")
 	shell(t, "git checkout -q "+second)
 	expect(t, "table", "", false, "short +pass +"+first, "long +FAIL")
+}
+
+func TestUnchangedStepKeepsItsPass(t *testing.T) {
+	first := enterRepository(t)
+	t.Setenv("SUM_a", "1")
+	t.Setenv("SUM_b", "1")
+	expect(t, "", "xabc", true)
+	second := shell(t, commit)
+	t.Setenv("SUM_b", "2")
+	expect(t, "", "xbc", true, `pass \(3/3\) +`+first+","+second, "long: 1 of 3 steps passed on earlier", "qualified: .* or on an earlier commit")
+	third := shell(t, commit)
+	expect(t, "table", "", false, `\n\nAll suites passed, but only 0 of 2`) // this commit's fingerprints are not known yet
+	expect(t, "", "xc", true, first+","+second+","+third, "long: 2 of 3 steps")
+}
+
+func TestUnchangedStepRerunsAfterAFailure(t *testing.T) {
+	enterRepository(t)
+	t.Setenv("SUM_a", "1")
+	t.Setenv("DO_a", "exit 1")
+	expect(t, "long", "abc", false)
+	shell(t, commit)
+	expect(t, "long", "abc", false)
 }
 
 func TestSuiteWithoutStepsIsNoPass(t *testing.T) {

@@ -31,21 +31,22 @@ func (q qualifier) runSuite(ctx context.Context, s suite) error {
 	if s.list != "" {
 		r := j.last(listing)
 		if r.Outcome != passed || r.Commit != q.tree.head() {
-			if r, err = q.runStep(ctx, s, listing, s.name+" "+listing, file); err != nil {
+			if r, err = q.runStep(ctx, s, listing, "", s.name+" "+listing, file); err != nil {
 				return err
 			}
+			j[listing] = []result{r}
 		}
 		steps = r.Steps
 	}
 	for i, step := range steps {
-		if r := j.last(step); r.Outcome == passed && (q.keep || r.Commit == q.tree.head()) {
+		if r := j.last(step); r.Outcome == passed && (q.keep || r.Commit == q.tree.head() || j.unchanged(step, q.tree.head())) {
 			continue
 		}
 		title := s.name
 		if step != "" {
 			title = fmt.Sprintf("%s %d/%d %s", s.name, i+1, len(steps), step)
 		}
-		if _, err := q.runStep(ctx, s, step, title, file); err != nil {
+		if _, err := q.runStep(ctx, s, step, j.last(listing).Fingerprints[step], title, file); err != nil {
 			return err
 		}
 	}
@@ -70,7 +71,7 @@ func (q qualifier) lock(ctx context.Context, s suite, journalFile *os.File) erro
 }
 
 // runStep runs one step, and adds its result to the journal. An interrupted step has no result.
-func (q qualifier) runStep(ctx context.Context, s suite, step, title string, journalFile *os.File) (result, error) {
+func (q qualifier) runStep(ctx context.Context, s suite, step, fingerprint, title string, journalFile *os.File) (result, error) {
 	log, err := os.CreateTemp(s.dir(), fmt.Sprintf("%.8s-*.log", q.tree.head()))
 	if err != nil {
 		return result{}, err
@@ -83,7 +84,7 @@ func (q qualifier) runStep(ctx context.Context, s suite, step, title string, jou
 	}
 	began := time.Now()
 	failure := q.execute(ctx, command, strings.Fields(step), log, journalFile)
-	r := result{Commit: q.tree.head(), Step: step, Outcome: passed, Duration: time.Since(began), Log: log.Name()}
+	r := result{Commit: q.tree.head(), Step: step, Fingerprint: fingerprint, Outcome: passed, Duration: time.Since(began), Log: log.Name()}
 	changed := q.tree.unchanged(ctx)
 	output, err := os.ReadFile(log.Name())
 	if err := errors.Join(err, ctx.Err()); err != nil {
@@ -97,7 +98,8 @@ func (q qualifier) runStep(ctx context.Context, s suite, step, title string, jou
 	case failure != nil:
 		r.Outcome, r.Why = failed, failure.Error()
 	case step == listing:
-		if r.Steps = s.steps(string(output)); len(r.Steps) == 0 {
+		r.Steps, r.Fingerprints = s.steps(string(output))
+		if len(r.Steps) == 0 {
 			r.Outcome, r.Why = skipped, "it has no steps"
 		}
 	default:

@@ -1,11 +1,5 @@
 package main
 
-import (
-	"regexp"
-	"slices"
-	"strings"
-)
-
 // suite is one row of the table.
 type suite struct {
 	name string
@@ -15,7 +9,7 @@ type suite struct {
 
 	// list is a shell command, in whose output steps finds the names of the steps. Without it, the suite is one step.
 	list  string
-	steps func(output string) []string
+	steps parser
 
 	// proof is a regular expression that a step's output matches only if the step tested something.
 	proof string
@@ -77,7 +71,7 @@ func suites() []suite {
 		chaos("all"),
 		chaos("two"),
 		{
-			name: "saboteurs", list: chaosProgram + " --saboteurs list", steps: matches(`^([a-z0-9-]+) `),
+			name: "saboteurs", list: chaosProgram + " --saboteurs list", steps: matches(`^([a-z0-9-]+) +([0-9a-f]+) `),
 			command: `make test-long ONLY=saboteurs CHAOS="--saboteurs $1"`, proof: `^\| .*, seed \d+`,
 		},
 		{
@@ -85,32 +79,4 @@ func suites() []suite {
 			command: `make test-long.mutants MUTATED=$1 MUTANTS="^$2\z${3:+/^$3\z}"`, proof: goTestPassed,
 		},
 	}
-}
-
-// matches returns a function that finds the pattern's group in each line.
-func matches(pattern string) func(string) []string {
-	return func(output string) (found []string) {
-		for _, m := range regexp.MustCompile("(?m)"+pattern).FindAllStringSubmatch(output, -1) {
-			found = append(found, m[1])
-		}
-		return found
-	}
-}
-
-// leafTests returns "PACKAGE TEST SUBTEST" for each subtest in the output of `go test -v`, and "PACKAGE TEST" for a test without one.
-func leafTests(output string) (steps []string) {
-	var tests []string // of the package whose last line is still to come
-	for line := range strings.Lines(output) {
-		if name, ok := strings.CutPrefix(line, "=== RUN "); ok {
-			test, subtest, _ := strings.Cut(strings.TrimSpace(name), "/")
-			tests = slices.DeleteFunc(tests, func(other string) bool { return other == test })
-			tests = append(tests, strings.TrimSpace(test+" "+subtest))
-		} else if strings.HasPrefix(line, "ok  \t") {
-			for _, test := range tests {
-				steps = append(steps, strings.Fields(line)[1]+" "+test)
-			}
-			tests = nil
-		}
-	}
-	return steps
 }

@@ -44,8 +44,12 @@ func TestOmissions(t *testing.T) {
 }
 
 func TestLeafTests(t *testing.T) {
-	got := leafTests("=== RUN   TestA\n=== RUN   TestA/x\n=== RUN   TestA/y\n=== RUN   TestB\nok  \tp\t1s\n=== RUN   TestA\nok  \tq\t1s\n")
+	got, fingerprints := leafTests("=== RUN   TestA\n=== RUN   TestA/x\n=== ATTR  TestA/x fingerprint 12\n" +
+		"=== RUN   TestA/y\n=== RUN   TestB\nok  \tp\t1s\n=== RUN   TestA\nok  \tq\t1s\n")
 	if want := []string{"p TestA x", "p TestA y", "p TestB", "q TestA"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+	if fingerprints["p TestA x"] != "12" || fingerprints["p TestA y"] != "" {
+		t.Errorf("got the fingerprints %q, want one for x", fingerprints)
 	}
 }

@@ -16,7 +16,8 @@ type row struct {
 	outcome       outcome
 	passes, steps int
 	commits       []string
-	earlier       bool // a result is from an earlier commit
+	earlier       bool // a result is from an earlier commit, and its step may have changed since
+	reused        int  // passes from earlier commits, of steps that have not changed since
 	duration      time.Duration
 	notes         []string
 }
@@ -35,7 +36,13 @@ func summarize(s suite, j journal, head string) row {
 			continue
 		}
 		r.duration += last.Duration
-		r.earlier = r.earlier || last.Commit != head
+		switch {
+		case last.Commit == head:
+		case last.Outcome == passed && j.unchanged(step, head):
+			r.reused++
+		default:
+			r.earlier = true
+		}
 		if !slices.Contains(r.commits, last.Commit[:8]) {
 			r.commits = append(r.commits, last.Commit[:8])
 		}
@@ -70,7 +77,7 @@ func printTable(out io.Writer, rows []row, t tree) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "\nsuite\tresult\tcommit\tduration")
 	var notes []string
-	var open, earlier int
+	var open, earlier, reusing int
 	for _, r := range rows {
 		text, duration := string(r.outcome), "-"
 		if r.steps > 1 {
@@ -81,10 +88,16 @@ func printTable(out io.Writer, rows []row, t tree) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.name, text, cmp.Or(strings.Join(r.commits, ","), "-"), duration)
 		notes = append(notes, r.notes...)
-		if r.outcome != passed {
+		if r.reused > 0 {
+			notes = append(notes, fmt.Sprintf("%s: %d of %d steps passed on earlier commits, with the same code and tests", r.name, r.reused, r.steps))
+		}
+		switch {
+		case r.outcome != passed:
 			open++
-		} else if r.earlier {
+		case r.earlier:
 			earlier++
+		case r.reused > 0:
+			reusing++
 		}
 	}
 	fmt.Fprintln(w)
@@ -96,7 +109,9 @@ func printTable(out io.Writer, rows []row, t tree) {
 	case open > 0:
 		fmt.Fprintf(out, "%.8s is not qualified. Suites without a pass: %d of %d.\n", t.head(), open, len(rows))
 	case earlier > 0:
-		fmt.Fprintf(out, "All suites passed, but only %d of %d wholly on %.8s.\n", len(rows)-earlier, len(rows), t.head())
+		fmt.Fprintf(out, "All suites passed, but only %d of %d wholly on %.8s.\n", len(rows)-earlier-reusing, len(rows), t.head())
+	case reusing > 0:
+		fmt.Fprintf(out, "%.8s is qualified: each step passed on it, or on an earlier commit with the same code and tests.\n", t.head())
 	default:
 		fmt.Fprintf(out, "%.8s is qualified: all suites passed on it.\n", t.head())
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"shardstream/test/harness/mutants"
-	"shardstream/test/harness/proctest"
 )
 
 const unreadable = "broker/recordlog/unreadable.go"
@@ -35,8 +34,8 @@ var defects = []struct {
 func TestMutants(t *testing.T) {
 	for _, d := range defects {
 		t.Run(d.Name, func(t *testing.T) {
-			_, err := d.Overlay(proctest.Repository(), t.TempDir())
-			if must(t, err); !long {
+			d.Apply(t)
+			if !long {
 				return
 			}
 			t.Parallel()

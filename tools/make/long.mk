@@ -52,14 +52,14 @@ test-long.saboteurs:
 
 # MUTANTS selects tests, and MUTATED their packages.
 MUTANTS := Mutant
-MUTATED  = $(addprefix ./,$(sort $(dir $(shell git grep --no-index --exclude-standard -l '^func Test.*Mutant' -- '*_test.go'))))
+MUTATED  = $(call packages-with,^func Test.*Mutant)
 ## Check that the tests catch each build that lacks one rule (hours).
 test-long.mutants:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -vet=off -p 1 -timeout 180m -run '$(MUTANTS)' $(MUTATED)
 
-# With -short, the tests only check that each mutant fits the code.
+# With -short, the tests only check that each mutant fits the code, and print its fingerprint.
 mutant-names:
-	@$(GO) test -v -short -vet=off -run '$(MUTANTS)' $(MUTATED)
+	@SHARDSTREAM_FINGERPRINTS=1 $(GO) test -v -short -count=1 -vet=off -run '$(MUTANTS)' $(MUTATED)
 
 AGE ?= 1h
 ## Run one cluster with all features for AGE (an hour), and check that nothing grows without a reason.

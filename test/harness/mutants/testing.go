@@ -1,6 +1,7 @@
 package mutants
 
 import (
+	"go/build"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,8 +16,17 @@ var repository = sync.OnceValues(func() (string, error) {
 	return filepath.Dir(string(mod)), err
 })
 
-// Apply is Overlay for a test. The test fails if the mutant does not fit the code.
-func (m Mutant) Apply(t *testing.T) (overlay string) {
+var repositorySources = sync.OnceValues(func() (Sources, error) {
+	root, err := repository()
+	if err != nil {
+		return Sources{}, err
+	}
+	return ListSources(root)
+})
+
+// Apply is Overlay for a test. The test fails if the mutant does not fit the code. With SHARDSTREAM_FINGERPRINTS set,
+// Apply also reports a fingerprint that covers the test's package, and the packages among these arguments of `go test`.
+func (m Mutant) Apply(t *testing.T, args ...string) (overlay string) {
 	t.Helper()
 	root, err := repository()
 	if err == nil {
@@ -25,14 +35,49 @@ func (m Mutant) Apply(t *testing.T) (overlay string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if os.Getenv("SHARDSTREAM_FINGERPRINTS") != "" {
+		fingerprint, err := m.fingerprintInTest(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Attr("fingerprint", fingerprint)
+	}
 	return overlay
+}
+
+func (m Mutant) fingerprintInTest(args []string) (string, error) {
+	sources, err := repositorySources()
+	if err != nil {
+		return "", err
+	}
+	working, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	dir, err := filepath.Rel(sources.root, working)
+	if err != nil {
+		return "", err
+	}
+	return sources.Fingerprint(m, append(packagesIn(dir, args), dir)...)
+}
+
+// packagesIn returns the directories of the packages among the arguments of a `go test` that runs in dir.
+func packagesIn(dir string, args []string) (dirs []string) {
+	for _, arg := range args {
+		if other, ok := strings.CutPrefix(arg, modulePrefix); ok {
+			dirs = append(dirs, other)
+		} else if build.IsLocalImport(arg) {
+			dirs = append(dirs, filepath.Join(dir, arg))
+		}
+	}
+	return dirs
 }
 
 // Catch checks in a subtest that the mutant fits the code. If always or SHARDSTREAM_LONG is set, `go test` with
 // these arguments must also fail, and its output must match the regular expression want. -short overrules always.
 func (m Mutant) Catch(t *testing.T, always bool, want string, args ...string) {
 	t.Run(m.Name, func(t *testing.T) {
-		overlay := m.Apply(t)
+		overlay := m.Apply(t, args...)
 		if (!always || testing.Short()) && os.Getenv("SHARDSTREAM_LONG") == "" {
 			return
 		}

@@ -97,8 +97,7 @@ func command(args []string) int {
 
 func (o options) run(ctx context.Context) (failed bool, err error) {
 	if o.saboteurs == "list" {
-		listSaboteurs()
-		return false, nil
+		return false, listSaboteurs(ctx)
 	}
 	chosen, err := o.choose()
 	if err != nil || chosen == nil {

@@ -15,15 +15,30 @@ import (
 
 	"shardstream/test/chaos/run"
 	"shardstream/test/chaos/saboteur"
+	"shardstream/test/harness/mutants"
 )
 
 // maxUndetected is how long a saboteur may stay undetected.
 const maxUndetected = 15 * time.Minute
 
-func listSaboteurs() {
-	for _, s := range saboteur.All() {
-		fmt.Printf("%-28s %s\n", s.Name, s.Rule)
+// listSaboteurs prints the name, the fingerprint and the missing rule of each saboteur.
+func listSaboteurs(ctx context.Context) error {
+	root, err := repositoryRoot(ctx)
+	if err != nil {
+		return err
 	}
+	sources, err := mutants.ListSources(root)
+	if err != nil {
+		return err
+	}
+	for _, s := range saboteur.All() {
+		fingerprint, err := sources.Fingerprint(s.Mutant, "test/chaos/cmd/shardstream-chaos", "test/chaos/powerfs/cmd/powerfs")
+		if err != nil {
+			return err
+		}
+		fmt.Printf("%-28s %s %s\n", s.Name, fingerprint, s.Rule)
+	}
+	return nil
 }
 
 // sabotage runs the nemeses of each saboteur until an episode fails. failed is true if a saboteur

@@ -160,7 +160,10 @@ func (s *system) followTip(ctx context.Context, source *system, shards int) erro
 
 // putBesideMirror puts into another stream in paired turns, with and without a mirror that has caught up.
 func (s *system) putBesideMirror(ctx context.Context, copied float64) error {
-	const turns = 6
+	turns := 6
+	if *quick {
+		turns = 2
+	}
 	var with, without float64 // sums of logarithms
 	turn := func(sum *float64) error {
 		r, _, err := s.put(ctx, "", bench.Load{Connections: 4, Duration: seconds(1.5)}, 500)
@@ -183,8 +186,8 @@ func (s *system) putBesideMirror(ctx context.Context, copied float64) error {
 			return err
 		}
 	}
-	s.note("PutRecords of 500 into 4 shards, records/s", math.Exp(without/turns))
-	s.note(rowCopyShare, copied/math.Exp(without/turns))
-	s.note(rowBesideMirror, math.Exp((with-without)/turns))
+	s.note("PutRecords of 500 into 4 shards, records/s", math.Exp(without/float64(turns)))
+	s.note(rowCopyShare, copied/math.Exp(without/float64(turns)))
+	s.note(rowBesideMirror, math.Exp((with-without)/float64(turns)))
 	return nil
 }

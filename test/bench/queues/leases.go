@@ -17,15 +17,28 @@ import (
 	"shardstream/test/harness/cluster"
 )
 
-// renewalRates are per second. The last is the default pace of KCL 3.
-var renewalRates = []int{0, 3000, 15_000}
+// renewalRates returns rates per second. The last is the default pace of KCL 3.
+func renewalRates() []int {
+	if *fewLeases {
+		return []int{300}
+	}
+	return []int{0, 3000, 15_000}
+}
+
+// leasesPerApp returns a multiple of an application's renewers, so that each lease has one renewer.
+func leasesPerApp() int {
+	if *fewLeases {
+		return 20
+	}
+	return 1000
+}
 
 func leaseRows(ctx context.Context, name string, s *deployment, _ bench.Queue) error {
-	f := &fleet{kinesis: s.target, dynamo: s.target.DynamoDB()}
+	f := &fleet{kinesis: s.target, dynamo: s.target.DynamoDB(), counters: make([]int, applications*leasesPerApp())}
 	if err := f.create(ctx); err != nil {
 		return err
 	}
-	for _, rate := range renewalRates {
+	for _, rate := range renewalRates() {
 		_, before, err := s.Usage()
 		if err != nil {
 			return err
@@ -53,7 +66,7 @@ func leaseRows(ctx context.Context, name string, s *deployment, _ bench.Queue) e
 // failover kills the leader of the store or of a shard under load. It returns the milliseconds until
 // a write succeeded there, once the cluster is healthy again.
 func (f *fleet) failover(ctx context.Context, s *deployment, rate int, ofStore bool) (ms string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 45*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	f.load(ctx, float64(rate), func() {
 		_ = wait.For(ctx, 2*time.Second)

@@ -16,8 +16,6 @@ import (
 
 const (
 	applications = 50
-	leasesPerApp = 1000
-	allLeases    = applications * leasesPerApp
 	renewers     = 20 * applications // connections
 	// renewalsPerScan is how often KCL 3 renews each lease between two scans of its table.
 	renewalsPerScan = 6
@@ -41,7 +39,7 @@ const (
 // fleet plays all applications. Lease i belongs to application i%applications and renewer i%renewers.
 type fleet struct {
 	kinesis, dynamo *client.Target
-	counters        [allLeases]int
+	counters        []int // one for each lease
 }
 
 func call(ctx context.Context, c *client.Conn, t *client.Target, op, format string, args ...any) ([]byte, error) {
@@ -70,7 +68,7 @@ func (f *fleet) create(ctx context.Context) error {
 	defer fail(nil)
 	f.connect(applications, func(c *client.Conn, app int) {
 		_, err := call(ctx, c, f.dynamo, "CreateTable", createTable, app)
-		for i := app; i < allLeases && err == nil && ctx.Err() == nil; i += applications {
+		for i := app; i < len(f.counters) && err == nil && ctx.Err() == nil; i += applications {
 			_, err = call(ctx, c, f.dynamo, "PutItem", putLease, app, i, i%renewers)
 		}
 		if err != nil {
@@ -81,7 +79,7 @@ func (f *fleet) create(ctx context.Context) error {
 }
 
 func (f *fleet) renew(ctx context.Context, c *client.Conn, n int) error {
-	i := n % allLeases
+	i := n % len(f.counters)
 	body, err := call(ctx, c, f.dynamo, "UpdateItem", renewLease, i%applications, i, f.counters[i], f.counters[i]+1)
 	var refusal struct{ Item json.RawMessage }
 	// Nobody else writes, so a failed condition means that a renewal without an answer had an effect.
@@ -105,7 +103,7 @@ func (f *fleet) put(ctx context.Context, c *client.Conn, n int) error {
 
 // touch writes a lease that no renewer has.
 func (f *fleet) touch(ctx context.Context, c *client.Conn, _ int) error {
-	_, err := call(ctx, c, f.dynamo, "PutItem", putLease, 0, allLeases, 0)
+	_, err := call(ctx, c, f.dynamo, "PutItem", putLease, 0, len(f.counters), 0)
 	return err
 }
 
@@ -157,7 +155,7 @@ func (f *fleet) load(ctx context.Context, rate float64, during func()) (renewals
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { renewals = f.offer(ctx, rate, renewers, f.renew) })
-	wg.Go(func() { scans = f.offer(ctx, rate/leasesPerApp/renewalsPerScan, applications, f.scan) })
+	wg.Go(func() { scans = f.offer(ctx, rate/float64(leasesPerApp())/renewalsPerScan, applications, f.scan) })
 	wg.Go(func() { puts = f.offer(ctx, 200, 32, f.put) })
 	during()
 	stop()

@@ -30,6 +30,7 @@ var (
 	idlers     = flag.Int("idle", 10_000, "number of idle workers; 0 skips the table")
 	longPoll   = flag.Duration("long-poll", 20*time.Second, "time for each poll of the idle workers, in whole seconds up to 20s")
 	leases     = flag.Bool("leases", false, "measure the lease store instead, for -duration a row")
+	fewLeases  = flag.Bool("few-leases", false, "with -leases, use 1,000 leases instead of 50,000, and one rate")
 	only       = flag.String("only", "", "measure only the systems whose names contain this text")
 )
 
@@ -72,7 +73,7 @@ func main() {
 	fmt.Printf("Servers and workers share %d cores. Records have %s.\n", runtime.NumCPU(), text.Bytes(recordSize))
 	if *leases {
 		systems = systems[:2] // without NATS
-		fmt.Printf("\n%d applications renew and scan %s leases each, for %s a row. A latency begins when its call is due.\n", applications, text.Count(leasesPerApp), *duration)
+		fmt.Printf("\n%d applications renew and scan %s leases each, for %s a row. A latency begins when its call is due.\n", applications, text.Count(leasesPerApp()), *duration)
 		fmt.Println("Memory and processor time are sums over all servers. A failover is one kill -9; the broker starts again after 1 s.")
 		table(leaseRows, "renewals/s offered", "achieved", "failed calls", "share of one core", "memory",
 			"renewal p50 / p99 ms", "scan p50 / p99 ms", "put p50 / p99 ms", "shard's failover ms", "store's failover ms")

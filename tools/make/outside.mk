@@ -11,14 +11,14 @@ test-outside:
 ## Test with SDKs, the KCL, the KPL and tools such as Flink and Terraform, and print a table of what works.
 test-outside.clients: clients
 	@test/clients/install.sh
-	$(GO) vet ./cmd/shardstream ./test/realclients ./test/e2e # downloads the modules
+	$(GO) list -deps -test ./cmd/shardstream ./test/realclients ./test/e2e >/dev/null # downloads the modules
 	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/realclients
 	$(if $(filter .,$(RUN)),SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 20m -run TestSiteFailoverAndFailback ./test/e2e)
 
 ORACLES := $(CACHE)/oracles
 ## Compare the lease store with dynalite and moto on generated requests, and a mirror with kinesalite (four minutes).
 test-outside.oracles: $(ORACLES)/installed
-	$(GO) vet ./cmd/shardstream ./test/oracles # downloads the modules
+	$(GO) list -deps -test ./cmd/shardstream ./test/oracles >/dev/null # downloads the modules
 	SHARDSTREAM_ORACLES=$(abspath $(ORACLES)) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '$(RUN)' ./test/oracles
 
 $(ORACLES)/installed: test/oracles/package-lock.json test/oracles/requirements.txt
@@ -55,7 +55,7 @@ $(LAKE)/venv/installed: test/harness/lake/requirements.txt
 
 ## Test channels and the archive with real S3 servers, Iceberg catalogs and readers, and RECORDS under faults (Java, Maven, micromamba).
 test-outside.lake: build $(LAKE_TOOLS)
-	$(GO) vet ./gateway/channels/... ./internal/bucket ./test/cluster # downloads the modules
+	$(GO) list -deps -test ./gateway/channels/... ./internal/bucket ./test/cluster >/dev/null # downloads the modules
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -p 1 -timeout 60m -run '$(RUN)' ./gateway/channels/... ./internal/bucket
 	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_RECORDS=$(RECORDS) $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 60m -run '^TestLake$(RUN)' ./test/cluster
 

@@ -11,6 +11,7 @@ var skipLine = regexp.MustCompile(strings.Join([]string{
 	`\b[1-9]\d* skipped.* in [\d.]+s`,                      // pytest
 	`^(NOTE: )?\S+ is skipped: `,                           // make and the chaos program
 	`NOTE: .*(not (be )?installed|not checked|not tested)`, // a suite that goes on without a tool
+	`^NOTE: .* is (left out|skipped)`,                      // a benchmark
 }, "|"))
 
 // omission returns the first thing that a step left out although its exit status was 0, or "".

@@ -21,6 +21,9 @@ type suite struct {
 const (
 	goTestPassed  = `^--- PASS: `
 	gotestsumDone = `^DONE [1-9]\d* tests`
+	nodePassed    = `^ℹ pass [1-9]`
+	pytestPassed  = `\b[1-9]\d* passed`
+	figures       = `^\| .*\d|\d/s\b|ns/op`
 	chaosProgram  = "go run ./test/chaos/cmd/shardstream-chaos"
 	minio         = ".cache/lake/minio/bin"
 
@@ -29,7 +32,10 @@ const (
 		`SHARDSTREAM_(LONG|MEASURE|ROUNDS|S3|AGING)\b|no tests to run`
 )
 
+// suites returns the suites in the order in which they run: first those that find most for their time, and last those
+// that test the tests. The suite ci installs tools that later suites use.
 func suites() []suite {
+	lines := matches(`^([\w-]+)$`)
 	part := func(target, name, excused string) suite {
 		return suite{name: name, command: "make " + target + " ONLY=" + name, proof: goTestPassed, excused: excused}
 	}
@@ -41,35 +47,54 @@ func suites() []suite {
 		}
 	}
 	return []suite{
-		{name: "ci", command: ".ci/run", proof: gotestsumDone, excused: leftToOthers},
-		{name: "repeats", command: "make test-long ONLY=repeats", proof: gotestsumDone, excused: leftToOthers},
-		{name: "portable", command: "make test ONLY=portable", proof: gotestsumDone, excused: leftToOthers},
-		{name: "install", command: "make test ONLY=install", proof: `\b[1-9]\d* passed`},
+		{
+			name: "ci", list: `sed -n 's/^stages=(\(.*\))$/\1/p' .ci/run | tr ' ' '\n'`, steps: lines,
+			command: ".ci/run $1", proof: gotestsumDone + `|^Stage (site|check|lint) passed`, excused: leftToOthers,
+		},
 		{
 			name: "upgrade-held", proof: gotestsumDone, excused: "no tests to run",
 			command: "make test ONLY=upgrade 'PREVIOUS=$(OLDEST_HELD)' 'UPGRADES=TestUpdateAndRollback|TestTwoReleases'",
 		},
-		part("test-outside", "oracles", ""),
-		part("test-outside", "clients", `SKIP: \S+/lifion\S*fanout `), // it always calls AWS
-		part("test-outside", "lake", `SKIP: TestBuckets/s3 `),         // the suite disasters runs it
-		part("test-outside", "kubernetes", ""),
-		part("test-outside", "statefulset", ""),
-		{name: "packages", command: "make test-outside ONLY=dist", proof: goTestPassed},
-		part("test-outside", "hosts", ""),
 		part("test-outside", "proxies", ""),
-		part("test-outside", "arm64", ""),
+		part("test-outside", "statefulset", ""),
 		part("test-long", "floods", ""),
-		part("test-long", "links", ""),
 		part("test-long", "overload", ""),
-		part("test-long", "replays", ""),
 		{name: "disasters", command: "make " + minio + "/minio test-long ONLY=disasters", proof: goTestPassed},
-		part("test-long", "aging", ""),
+		{name: "e2e", command: "make test-long ONLY=e2e FORMAT=testname", proof: gotestsumDone, excused: leftToOthers},
+		{
+			name: "bench", list: "make list-PARTS", steps: matches(`^bench\.(\S+)$`),
+			command: "make bench ONLY=$1 QUICK=1", proof: goTestPassed + "|" + pytestPassed + "|" + figures,
+		},
+		{name: "rehearsal", list: "seq 3", steps: lines, command: "make test-long ONLY=rehearsal SEED=$1", proof: goTestPassed},
+		{
+			name: "repeats", list: "make list-REPEATS | grep -vx race", steps: lines, // the soak includes all of race
+			command: "make test-long ONLY=repeats REPEATS=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
+		},
+		part("test-outside", "oracles", ""),
+		{name: "install", command: "make test ONLY=install", proof: pytestPassed},
+		{name: "portable", command: "make test ONLY=portable", proof: gotestsumDone, excused: leftToOthers},
+		part("test-outside", "arm64", ""),
+		part("test-outside", "hosts", ""),
+		part("test-long", "replays", ""),
+		part("test-outside", "lake", `SKIP: TestBuckets/s3 `), // the suite disasters runs it
+		{name: "packages", command: "make test-outside ONLY=dist", proof: goTestPassed},
+		part("test-outside", "kubernetes", ""),
+		{
+			name: "links", list: "grep -rh '^func TestLinks' test/cluster", steps: matches(`^func TestLinks(\w+)`),
+			command: "make test-long ONLY=links RUN=$1", proof: goTestPassed,
+		},
+		chaos("all"),
+		chaos("two"),
+		part("test-outside", "clients", `SKIP: \S+/lifion\S*fanout `), // it always calls AWS
 		{
 			name: "fuzz", list: "make fuzz-targets", steps: matches(`^(\S+:Fuzz\w*)$`),
 			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,
 		},
-		chaos("all"),
-		chaos("two"),
+		part("test-long", "aging", ""),
+		{
+			name: "soak", list: "make list-SOAK", steps: lines,
+			command: "make test-long ONLY=soak SOAK=$1", proof: gotestsumDone, excused: leftToOthers,
+		},
 		{
 			name: "saboteurs", list: chaosProgram + " --saboteurs list", steps: matches(`^([a-z0-9-]+) +([0-9a-f]+) `),
 			command: `make test-long ONLY=saboteurs CHAOS="--saboteurs $1"`, proof: `^\| .*, seed \d+`,

@@ -5,13 +5,15 @@
 test-long:
 	@$(MAKE) -k -j1 $(call parts,repeats e2e)
 
+REPEATS := unit conformance console cluster chaos model sweep race releases
 ## The suites of `make test` with all their seeds, rounds and sizes, and the race detector (half an hour).
 test-long.repeats:
-	@$(MAKE) --no-print-directory test SHORT= JOBS=1 ONLY=unit,conformance,console,cluster,chaos,model,sweep,race,releases
+	@$(MAKE) --no-print-directory test SHORT= JOBS=1 ONLY='$(REPEATS)'
 
 ## The long form of the end-to-end tests: 100 rounds of kill -9, larger inputs (about ten minutes).
-test-long.e2e: clients
-	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 $(GO) test -v -count=1 -timeout 60m ./test/e2e
+test-long.e2e:
+	SHARDSTREAM_KILL_ROUNDS=100 SHARDSTREAM_LOG_LINES=1000000 \
+	  $(MAKE) --no-print-directory test SHORT= ONLY=e2e FORMAT=$(or $(FORMAT),standard-verbose)
 
 ROUNDS ?= 5
 ## Lose disks, zones and streams under load, recover or restore, and count the records (five minutes).
@@ -57,6 +59,9 @@ MUTATED  = $(call packages-with,^func Test.*Mutant)
 test-long.mutants:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -vet=off -p 1 -timeout 180m -run '$(MUTANTS)' $(MUTATED)
 
+# The mutation tests build their own programs. This keeps the model test and the sweep from also building the intact one.
+test-long.mutants mutant-names: export SHARDSTREAM_PROGRAM := unused
+
 # With -short, the tests only check that each mutant fits the code, and print its fingerprint.
 mutant-names:
 	@SHARDSTREAM_FINGERPRINTS=1 $(GO) test -v -short -count=1 -vet=off -run '$(MUTANTS)' $(MUTATED)
@@ -66,21 +71,11 @@ AGE ?= 1h
 test-long.aging:
 	SHARDSTREAM_AGING=$(AGE) $(GO) test -v -count=1 -timeout 0 ./test/aging
 
-## 20 rounds per fault in both modes, 20,000 schedules, the model test, all mutants (about four hours).
-test-long.soak: build
-	set -e; for mode in all two; do \
-	  SHARDSTREAM_ACKNOWLEDGE=$$mode SHARDSTREAM_LONG=1 SHARDSTREAM_ROUNDS=20 $(GO) test -v -count=1 -timeout 120m ./test/cluster; \
-	  SHARDSTREAM_ACKNOWLEDGE=$$mode $(GO) test -v -count=1 -timeout 20m ./test/chaos; \
-	done
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 180m ./test/sim
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 120m ./test/model
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 20m -run '^TestSweep$$' ./broker/recordlog
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m ./test/sweep
-	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./gateway/channels/rounds ./gateway/mappings/pump ./gateway/mirrors/copier -runs=2000
-	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 120m ./broker ./broker/founding ./gateway ./gateway/channels/iceberg ./test/chaos/powerfs
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run TestWorkSurvives ./test/e2e
-	$(RACE_ENV) $(GO) test $(RACE) -count=1 -timeout 60m ./test/chaos/powerfs $$($(UNITS) | grep -vE '/(metadata|placement.*|test/sim)$$')
-	SHARDSTREAM_LONG=1 $(GO) test -count=1 -timeout 60m ./broker/recordlog ./raftfsm ./test/conformance
+# Needs root, iptables and haproxy. The test makes its own network namespace.
+SEED ?= 1
+## Rehearse a bad week in production, with two faults at a time in the order of SEED (root; about ten minutes).
+test-long.rehearsal: $(LAKE)/minio/bin/minio
+	SHARDSTREAM_LAKE=$(abspath $(LAKE)) SHARDSTREAM_REHEARSAL=$(SEED) PATH="$$PATH:/usr/sbin" $(GO) test -v -count=1 -timeout 30m ./test/rehearsal
 
 FUZZTIME ?= 20s
 FUZZ      = $(shell git grep --no-index --exclude-standard -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|/[^/]*:.*func |:|')

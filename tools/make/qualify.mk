@@ -6,3 +6,7 @@
 qualify:
 	@$(GO) build -o bin/qualify ./test/qualify
 	@exec bin/qualify -only '$(ONLY)' $(if $(KEEP),-keep=$(KEEP))
+
+# `make list-NAME` prints each word of the variable NAME on a line. Suites find their steps that way.
+list-%:
+	@printf '%s\n' $($*)

@@ -23,8 +23,8 @@ test-quick test.unit test.conformance test.e2e test.cluster test.chaos test.mode
 # GOTEST prints a line when a package ends, and GOTEST_EACH when a test ends. Both repeat the failures at the
 # end. FORMAT=standard-verbose shows all that the tests log. `make lint` runs vet.
 gotestsum   = $(GOTESTSUM) --format $(or $(FORMAT),$1) --hide-summary skipped $(if $(REPORTS),--jsonfile $(REPORTS)/$@.$$$$.json)
-GOTEST      = $(call gotestsum,standard-quiet) -- -vet=off -timeout 20m
-GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout 20m
+GOTEST      = $(call gotestsum,standard-quiet) -- -vet=off -timeout $(if $(SHORT),20m,60m)
+GOTEST_EACH = $(call gotestsum,testname) -- -vet=off -timeout $(if $(SHORT),20m,60m)
 
 # UNITS lists the packages that have tests and no part of their own.
 UNITS = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... \
@@ -41,14 +41,17 @@ test-quick: $(GOTESTSUM)
 	@$(GOTEST) -short $(PACKAGES) -skip '$(SIMULATIONS)' \
 	  $$($(UNITS) | grep -vE '/(test|cmd/shardstream)(/|$$)')
 
-# The suites that mostly wait run beside those that mostly compute. Each leaves what it skipped in the folder REPORTS.
+# $(call with-summary,ARGUMENTS) runs make, and then lists what its targets skipped. Each leaves that in the folder REPORTS.
+with-summary = reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
+  $(MAKE) -k REPORTS="$$reports" $1; status=$$?; \
+  test -n "$$(ls "$$reports")" || exit $$status; \
+  awk -v status=$$status -f tools/make/skipped.awk "$$reports"/*; \
+  test $$status = 0
+
+# The suites that mostly wait run beside those that mostly compute.
 ## * Run all tests in their short form, and list what a missing tool left out.
 test:
-	@reports=$$(mktemp -d) && trap 'rm -rf "$$reports"' EXIT || exit; \
-	  $(MAKE) -k -j$(JOBS) REPORTS="$$reports" $(call parts,unit cluster e2e console model sweep conformance compat packages chaos); status=$$?; \
-	  test -n "$$(ls "$$reports")" || exit $$status; \
-	  awk -v status=$$status -f tools/make/skipped.awk "$$reports"/*; \
-	  test $$status = 0
+	+@$(call with-summary,-j$(JOBS) $(call parts,unit cluster e2e console model sweep conformance compat packages chaos))
 
 ## The tests of every package, and the simulations.
 test.unit: build $(GOTESTSUM)
@@ -65,7 +68,7 @@ test.conformance: build $(GOTESTSUM)
 ## Test the binary with real clients: AWS CLI, boto3, Go and JS SDKs. Kill it with kill -9.
 test.e2e: build $(GOTESTSUM)
 	@$(MAKE) --no-print-directory clients
-	@$(GOTEST_EACH) $(SHORT) -count=1 -parallel 4 ./test/e2e
+	@$(GOTEST_EACH) $(SHORT) -count=1 $(if $(SHORT),-parallel 4) ./test/e2e
 
 ## Kill, pause and break clusters of real processes under load.
 test.cluster: build $(GOTESTSUM)

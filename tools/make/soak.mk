@@ -1,0 +1,78 @@
+# The soak: the longest forms of the tests. It leaves out what the other parts of `make test-long` run.
+
+# SOAK selects steps, and `make list-SOAK` lists them.
+SOAK := packages conformance workers broker race-broker race-gateway race-others cluster-two chaos-two \
+  kills-all kills-two scaling-all scaling-two channels mappings mirrors sim-all sim-two sim-others sweep disasters-all disasters-two model
+
+## 20 rounds per fault in both modes, 20,000 schedules, the model test, the race detector (hours). SOAK selects steps.
+test-long.soak: build $(GOTESTSUM)
+	+@$(call with-summary,--no-print-directory -j1 $(addprefix soak-,$(subst $(comma), ,$(SOAK))))
+
+SOAK_FLAGS := -count=1 -timeout 120m -skip Mutant
+SOAK_TEST   = SHARDSTREAM_LONG=1 $(GOTEST_EACH) $(SOAK_FLAGS)
+
+# $(call long-forms,PACKAGES) runs the tests of each file that checks for the long form.
+long-files = $(shell grep -lE 'SHARDSTREAM_LONG|long\(\)|longUnless' $(1:%=%/*_test.go))
+long-forms = $(SOAK_TEST) -run "^($$(grep -ho '^func Test[A-Za-z0-9_]*' $(long-files) | cut -c6- | paste -sd'|' -))$$" $1
+
+soak-packages:
+	$(call long-forms,./broker/founding ./broker/recordlog ./gateway ./raftfsm ./test/chaos/powerfs)
+
+soak-broker:
+	$(call long-forms,./broker)
+
+soak-conformance soak-model soak-sweep: soak-%:
+	$(SOAK_TEST) ./test/$*
+
+soak-workers:
+	$(SOAK_TEST) -run TestWorkSurvives ./test/e2e
+
+soak-channels:
+	$(SOAK_TEST) -run '^TestEachRecordOnce$$' ./gateway/channels/rounds -runs=2000
+
+soak-mappings:
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mappings/pump -runs=2000
+
+soak-mirrors:
+	$(SOAK_TEST) -run '^TestSchedules$$' ./gateway/mirrors/copier -runs=2000
+
+soak-sim-all:
+	$(SOAK_TEST) -run '^TestSchedules$$' ./test/sim
+
+soak-sim-two:
+	$(SOAK_TEST) -run '^TestSchedulesWithTwo$$' ./test/sim
+
+soak-sim-others:
+	$(SOAK_TEST) -skip 'Mutant|^TestSchedules(WithTwo)?$$' ./test/sim
+
+# The cluster tests that have a long form run in both acknowledgement modes.
+SOAK_KILLS     := TestClusterSurvivesKills|TestSubscriptionsSurviveKills|TestRollingRestart|TestMappingsUnderFaults|TestForwardingSurvives
+SOAK_SCALING   := TestScale|TestReshard|TestManyShards
+SOAK_DISASTERS := TestDisasters|TestDeletedStream
+SOAK_CLUSTER    = SHARDSTREAM_ACKNOWLEDGE=$* SHARDSTREAM_ROUNDS=20 $(SOAK_TEST)
+
+soak-kills-%:
+	$(SOAK_CLUSTER) -run '$(SOAK_KILLS)' ./test/cluster
+
+soak-scaling-%:
+	$(SOAK_CLUSTER) -run '$(SOAK_SCALING)' ./test/cluster
+
+soak-disasters-%:
+	$(SOAK_CLUSTER) -run '$(SOAK_DISASTERS)' ./test/cluster
+
+# The part repeats runs the tests of these two steps with `--acknowledge all`.
+soak-cluster-%:
+	$(SOAK_CLUSTER) -skip '$(SOAK_KILLS)|$(SOAK_SCALING)|$(SOAK_DISASTERS)|TestLinks|TestOverload|TestWideReplays' ./test/cluster
+
+soak-chaos-%:
+	SHARDSTREAM_ACKNOWLEDGE=$* $(GOTEST_EACH) $(SOAK_FLAGS) ./test/chaos
+
+# These steps include all of `make test ONLY=race`, with more packages and all seeds.
+SOAK_RACE = GOGC=400 $(RACE_ENV) $(GOTEST) -race $(SOAK_FLAGS)
+
+soak-race-broker soak-race-gateway: soak-race-%:
+	$(if $(RACE),$(SOAK_RACE) ./$*/...,$(call skip,needs a C compiler))
+
+soak-race-others:
+	$(if $(RACE),$(SOAK_RACE) ./test/chaos/powerfs \
+	  $$($(UNITS) | grep -vE '^shardstream/(broker|gateway|placement|metadata$$|test/sim$$)'),$(call skip,needs a C compiler))

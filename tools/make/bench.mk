@@ -5,11 +5,11 @@
 bench:
 	@$(MAKE) -j1 $(call parts,node)
 
-# QUICK=1 only checks that a part works, in about a minute. Its figures mean nothing.
+# QUICK=1 only checks that a part works, in a minute or two. Its figures mean nothing.
 QUICK_COMPARE     := -rounds 1 -duration 300ms -journal-budget 16777216
 QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream -shards 1 -stall-period 1s
 QUICK.compression := $(QUICK_COMPARE) -only node,jetstream -shards 1 -loads 500 -memory-gb 0.4
-QUICK.deployed    := -rounds 2 -duration 200ms -journal-budget 16777216 -jetstream-streams 1 -shard-counts 4,64
+QUICK.deployed    := -rounds 2 -duration 200ms -journal-budget 8388608 -only all,jetstream -jetstream-streams 1 -shards 4 -shard-counts 4,8
 QUICK.growth      := -quick
 QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
 QUICK.leases      := -duration 1s -few-leases

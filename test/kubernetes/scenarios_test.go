@@ -63,6 +63,13 @@ func TestScenarios(t *testing.T) {
 		{name: "key rotation", play: in.rotate},
 		{name: "plain manifests to chart", before: in.usePlainManifests, play: in.adopt},
 		{name: "held update and rollback", before: in.usePreviousRelease, play: in.holdUpdate},
+		{name: "docs on mirrors and channels", play: in.mirror},
+		{name: "docs on practising a restore", play: in.practiseRestore},
+		{name: "docs on three zones", play: in.useThreeZones},
+		{name: "docs on the packaged chart", before: in.installPackage, play: in.inspect},
+		{name: "docs on your own Secrets", before: in.installWithOwnSecrets, play: in.helmTest},
+		{name: "docs on moving to TLS", before: in.startWithoutTLS, play: in.moveToTLS},
+		{name: "docs on deleting a node", play: in.deleteNode, outage: true},
 	} {
 		finished := false
 		if !t.Run(s.name, func(t *testing.T) { in.play(t, s); finished = true }) && !finished {
@@ -78,6 +85,11 @@ func (in *installation) install(t *testing.T, chart string) {
 		run(t, "helm install shardstream "+chart+" --wait "+small)
 		in.awaitHealthy(t, 3)
 	})
+	in.createStream(t)
+}
+
+// createStream prepares the clients for a new, empty cluster.
+func (in *installation) createStream(t *testing.T) {
 	in.history = history.New()
 	in.readSecrets(t)
 	proctest.CreateStream(t, in.connect(t, "h2"), stream, 12)
@@ -104,7 +116,13 @@ func (in *installation) timed(t *testing.T, name string, f func()) {
 func (in *installation) play(t *testing.T, s scenario) {
 	row := "-\t-\t-\t-\t-\t-"
 	defer func() {
-		fmt.Fprintf(in.table, "%s\t%s\t%s\n", s.name, row, map[bool]string{false: "ok", true: "FAILED"}[t.Failed()])
+		result := "ok"
+		if t.Failed() {
+			result = "FAILED"
+		} else if t.Skipped() {
+			result = "skipped"
+		}
+		fmt.Fprintf(in.table, "%s\t%s\t%s\n", s.name, row, result)
 	}()
 	if s.before != nil {
 		s.before(t)

@@ -69,7 +69,7 @@ kubectl label namespace shardstream pod-security.kubernetes.io/enforce=restricte
 {
 	echo '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: WaitForFirstConsumer,
   metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'
-	for disk in node{1,2,3}-{a..k}; do
+	for disk in node{1,2,3}-{a..p}; do
 		mkdir -p disks/$disk
 		cat <<END
 ---

@@ -40,12 +40,19 @@ func (c *cluster) awaitCompressed(t *testing.T) {
 	}
 }
 
-// TestPreviousReleaseAfterAHold takes all brokers and gateways of a held cluster from 1.0.0 through the previous release to
-// this build, back to 1.0.0 and forward again, and finishes the upgrade. Writers put without retries all the time, and
-// may get no error.
 func TestPreviousReleaseAfterAHold(t *testing.T) {
-	before, between := release100(t), previousRelease(t)
+	oldest, previous := release100(t), previousRelease(t)
 	t.Parallel()
+	t.Run("from 1.0.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.0.0 or 1.1.0", oldest, previous) })
+	t.Run("from 1.1.0", func(t *testing.T) { holdRollBackAndFinish(t, "1.1.0", previous) })
+}
+
+// holdRollBackAndFinish takes all brokers and gateways of a held cluster from one release through those between to this build,
+// back and forward again, and finishes the upgrade. Writers put without retries all the time, and may get no error.
+func holdRollBackAndFinish(t *testing.T, rollbacks, before string, between ...string) {
+	t.Parallel()
+	const firstCompressingLevel = 12
+	level := levelOf(t, before)
 	c := startClusterFrom(t, before, 3, nil, patientGateway...)
 	c.Env = append(os.Environ(), "SHARDSTREAM_HOLD_UPGRADE=true")
 	l := c.createWithLoad(t, shards, writers)
@@ -68,25 +75,28 @@ func TestPreviousReleaseAfterAHold(t *testing.T) {
 		c.Forget(old)
 		l.History.AwaitMore(t, 200)
 	}
-	brokers(between, c.Brokers...)
-	gateway("between", between)
+	for _, binary := range between {
+		brokers(binary, c.Brokers...)
+		gateway(filepath.Base(binary), binary)
+	}
 
 	brokers(program, c.Brokers[:2]...)
 	c.refused(t, "broker node-3 runs an older release", "upgrade", "finish")
 	brokers(program, c.Brokers[2])
 	gateway("held", program)
-	c.awaitUpgrade(t, "update: held at metadata level 11")
-	c.awaitUpgrade(t, "rollback: possible to release 1.0.0 or 1.1.0")
+	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", level))
+	c.awaitUpgrade(t, "rollback: possible to release "+rollbacks)
 
 	gateway("back", before)
 	brokers(before, c.Brokers...)
 
 	brokers(program, c.Brokers...)
 	gateway("again", program)
-	if datadir.HasCompressed(c.Brokers[0].Dir) {
+	if level < firstCompressingLevel && datadir.HasCompressed(c.Brokers[0].Dir) {
 		t.Error("a batch was compressed during the hold")
 	}
 	c.repeat(t, "upgrade", "finish")
+	c.awaitUpgrade(t, "update: none")
 	c.awaitCompressed(t)
 
 	n := c.Brokers[0]

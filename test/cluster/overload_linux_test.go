@@ -9,8 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -136,9 +134,7 @@ func (o *overload) beside(startReaders func()) {
 		o.served.Load(), o.bytes.Load()>>20, o.refused.Load(), delays[len(delays)/2], delays[(len(delays)*99-1)/100])
 	for _, n := range o.Nodes() {
 		must(t, n.Err())
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Cmd.Process.Pid))
-		must(t, err)
-		t.Logf("%s: %s", n.Name, regexp.MustCompile(`VmHWM:.*`).Find(status))
+		t.Logf("%s: peak memory %d MiB", n.Name, peakMemory(t, n))
 	}
 	if o.bytes.Load() < 10<<20 {
 		t.Error("the readers have got almost nothing")

@@ -14,8 +14,6 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -102,10 +100,9 @@ func (r *replay) metric(t *testing.T, name string) float64 {
 
 // peakMemory returns a running node's largest resident size in MiB.
 func peakMemory(t *testing.T, n *process) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Cmd.Process.Pid))
+	peak, err := proctest.PeakMemory(n.Cmd.Process.Pid)
 	must(t, err)
-	kib, _ := strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]))
-	return kib >> 10
+	return peak >> 20
 }
 
 func (r *replay) inEachShard(f func(shard *string)) {

@@ -189,12 +189,9 @@ func putFor(t *testing.T, sdks []*kinesis.Client, d time.Duration) []result {
 // peakMemory returns the largest resident memory that a process has had, in MiB.
 func peakMemory(t *testing.T, p *proctest.Process) (n int) {
 	must(t, p.Err())
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
+	n, err := proctest.PeakMemory(p.Cmd.Process.Pid)
 	must(t, err)
-	_, rest, _ := strings.Cut(string(status), "VmHWM:")
-	_, err = fmt.Sscan(rest, &n)
-	must(t, err)
-	return n >> 10
+	return n >> 20
 }
 
 var must = testkit.Must

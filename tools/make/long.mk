@@ -71,7 +71,7 @@ AGE ?= 1h
 test-long.aging:
 	SHARDSTREAM_AGING=$(AGE) $(GO) test -v -count=1 -timeout 0 ./test/aging
 
-# Needs root, iptables and haproxy. The test makes its own network namespace.
+# Needs root and haproxy. The test makes its own network namespaces.
 SEED ?= 1
 ## Rehearse a bad week in production, with two faults at a time in the order of SEED (root; about ten minutes).
 test-long.rehearsal: $(LAKE)/minio/bin/minio

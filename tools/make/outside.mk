@@ -74,10 +74,10 @@ $(CACHE)/kubernetes-$(KUBERNETES)/bin/helm:
 	$(MICROMAMBA) --prefix $(abspath $(@D)/..) \
 	  kubernetes-server=$(KUBERNETES) kubernetes-node=$(KUBERNETES) kubernetes-client=$(KUBERNETES) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 
-## Install the chart in a real Kubernetes, and update, break and scale it under load (root; up to 20 minutes).
-test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/tree-$(PREVIOUS))
+## Install the chart in a real Kubernetes, and update, break and scale it under load (root; about 45 minutes).
+test-outside.kubernetes: $(KUBERNETES_BIN)/helm $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/tree-$(PREVIOUS)) | $(LAKE)/minio/bin/minio
 	SHARDSTREAM_BEFORE=$(word 2,$^) SHARDSTREAM_BEFORE_TREE=$(word 3,$^) \
-	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 60m -run '/($(RUN))'
+	  $(WITH_KUBERNETES) SHARDSTREAM_KUBERNETES=1 $(GO) test -C test/kubernetes -v -count=1 -timeout 90m -run '/($(RUN))'
 
 # Needs Debian's packages nginx and haproxy.
 ## Run the shipped configurations of nginx and HAProxy in front of two gateways.

@@ -13,7 +13,7 @@ import (
 
 func TestFirstCallNamesTheFix(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for the SDK's retries")
+		t.Skip("waits for the SDK's retries; make test-long ONLY=repeats runs it")
 	}
 	flags := withKeys(t, "keys: [{access-key: A, secret-key: s}, {access-key: OLD, secret-key: s, expires: 2020-01-01}]")
 	n := startNode(t, append(flags, "--tls", "--auth-region", "us-east-1")...)

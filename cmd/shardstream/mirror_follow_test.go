@@ -25,7 +25,7 @@ const followKeys = `keys:
 
 func TestStandbysFollowBetweenTwoNodes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it waits for up to two comparisons with the source")
+		t.Skip("it waits for up to two comparisons with the source; make test-long ONLY=repeats runs it")
 	}
 	useKey(t, "ADMIN")
 	source := startNode(t, append(withKeys(t, followKeys), append(startFunction(t), "--stream=secret:1", "--queues-on-provisioned")...)...)

@@ -53,7 +53,7 @@ func failOnPoison(handled *sync.Map) http.HandlerFunc {
 
 func TestThreeCommandsLeadFromClusterStatusPastABadRecord(t *testing.T) {
 	if testing.Short() {
-		t.Skip("delivers 100,000 records")
+		t.Skip("delivers 100,000 records; make test-long ONLY=e2e runs it")
 	}
 	t.Parallel()
 	var handled sync.Map

@@ -21,6 +21,7 @@ type suite struct {
 const (
 	goTestPassed  = `^--- PASS: `
 	gotestsumDone = `^DONE [1-9]\d* tests`
+	somePassed    = `^[1-9]\d* passed, ` // of tools/make/skipped.awk; gotestsum counts skipped tests too
 	nodePassed    = `^ℹ pass [1-9]`
 	pytestPassed  = `\b[1-9]\d* passed`
 	figures       = `^\| .*\d|\d/s\b|ns/op`
@@ -65,7 +66,7 @@ func suites() []suite {
 			name: "bench", list: "make list-PARTS", steps: matches(`^bench\.(\S+)$`),
 			command: "make bench ONLY=$1 QUICK=1", proof: goTestPassed + "|" + pytestPassed + "|" + figures,
 		},
-		{name: "rehearsal", list: "seq 3", steps: lines, command: "make test-long ONLY=rehearsal SEED=$1", proof: goTestPassed},
+		{name: "rehearsal", list: "seq 3", steps: lines, command: "make test-long ONLY=rehearsal SEED=$1", proof: goTestPassed + "TestRehearsal "},
 		{
 			name: "repeats", list: "make list-REPEATS | grep -vx race", steps: lines, // the soak includes all of race
 			command: "make test-long ONLY=repeats REPEATS=$1", proof: gotestsumDone + "|" + nodePassed, excused: leftToOthers,
@@ -93,7 +94,7 @@ func suites() []suite {
 		part("test-long", "aging", ""),
 		{
 			name: "soak", list: "make list-SOAK", steps: lines,
-			command: "make test-long ONLY=soak SOAK=$1", proof: gotestsumDone, excused: leftToOthers,
+			command: "make test-long ONLY=soak SOAK=$1", proof: somePassed, excused: leftToOthers,
 		},
 		{
 			name: "saboteurs", list: chaosProgram + " --saboteurs list", steps: matches(`^([a-z0-9-]+) +([0-9a-f]+) `),

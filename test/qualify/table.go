@@ -89,7 +89,7 @@ func printTable(out io.Writer, rows []row, t tree) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.name, text, cmp.Or(strings.Join(r.commits, ","), "-"), duration)
 		notes = append(notes, r.notes...)
 		if r.reused > 0 {
-			notes = append(notes, fmt.Sprintf("%s: %d of %d steps passed on earlier commits, with the same code and tests", r.name, r.reused, r.steps))
+			notes = append(notes, fmt.Sprintf("%s: %d of %d steps passed on earlier commits, with the same mutated packages and tests", r.name, r.reused, r.steps))
 		}
 		switch {
 		case r.outcome != passed:
@@ -111,7 +111,7 @@ func printTable(out io.Writer, rows []row, t tree) {
 	case earlier > 0:
 		fmt.Fprintf(out, "All suites passed, but only %d of %d wholly on %.8s.\n", len(rows)-earlier-reusing, len(rows), t.head())
 	case reusing > 0:
-		fmt.Fprintf(out, "%.8s is qualified: each step passed on it, or on an earlier commit with the same code and tests.\n", t.head())
+		fmt.Fprintf(out, "%.8s is qualified: each step passed on it, or on an earlier commit with the same mutated packages and tests.\n", t.head())
 	default:
 		fmt.Fprintf(out, "%.8s is qualified: all suites passed on it.\n", t.head())
 	}

@@ -5,9 +5,11 @@ package rehearsal
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -30,6 +32,7 @@ type ads struct {
 	*producer
 	log        *logbook
 	api, batch *kinesis.Client
+	throttled  atomic.Int64 // puts
 
 	mu      sync.Mutex
 	replays [][]history.Read // each has the oldest records of one shard
@@ -62,6 +65,9 @@ func (a *ads) send(ctx context.Context, k *kinesis.Client, count int) {
 	began := time.Now()
 	err := a.put(ctx, k, incompressible(count)...)
 	throttled := err != nil && strings.Contains(err.Error(), "tenant ads")
+	if throttled {
+		a.throttled.Add(1)
+	}
 	a.log.observe(throttledLogs, began, throttled)
 	a.log.observe(failingLogs, began, err != nil && !throttled)
 }
@@ -81,15 +87,25 @@ func (a *ads) runAway(ctx context.Context) error {
 		})
 	}
 	writers.Wait()
+	if a.throttled.Load() == 0 {
+		return errors.New("the quota has rejected nothing")
+	}
 	return nil
 }
 
 // replay starts three applications that read all shards from their oldest records, faster than their link allows.
 func (a *ads) replay(ctx context.Context) error {
+	written := make(map[string]int)
+	for _, r := range a.history.Acknowledgements() {
+		written[r.ShardID]++
+	}
 	var readers sync.WaitGroup
 	for _, shard := range slices.Repeat(a.shards, 3) {
 		readers.Go(func() {
 			reads := a.replayShard(ctx, shard)
+			if want := written[*shard.ShardId]; ctx.Err() == nil && len(reads) < want {
+				a.t.Errorf("a replay of %s reached the end after %d of at least %d records", *shard.ShardId, len(reads), want)
+			}
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			a.replays = append(a.replays, reads)
@@ -144,7 +160,7 @@ func (a *ads) checkRecords() {
 		}
 	}
 	a.t.Logf("%s: %d records replayed", a.stream, replayed)
-	if len(a.replays) > 0 && replayed == 0 {
-		a.t.Error("the replay has read nothing")
+	if len(a.replays) > 0 && replayed < backlog/logRecord/2 {
+		a.t.Error("the replay has read too little to strain the cluster")
 	}
 }

@@ -21,11 +21,11 @@ const anyAlarm = `^(warning|critical) `
 
 var (
 	slowOrders    = symptom{"the shop's puts fail or are slow", anyAlarm}
-	lateMirror    = symptom{"the mirror lacks recent records", anyAlarm + `|mirror`}
+	lateMirror    = symptom{"the mirror lacks recent records", `^critical |^second site: .*mirror`}
 	throttledLogs = symptom{"a quota rejects the puts of ads", `tenant ads`}
 	failingLogs   = symptom{"the puts of ads fail", anyAlarm}
 	failingReplay = symptom{"the replay's reads fail", anyAlarm + `|keep failing.*GetRecords`}
-	bucketAway    = symptom{"the bucket is unreachable", `archive|channel`}
+	bucketAway    = symptom{"the bucket is unreachable", `archive fails|wait for the archive`}
 )
 
 // A window is degraded if a tenth of its observations are bad.
@@ -102,6 +102,15 @@ func (l *logbook) degradations(s symptom) (all []span) {
 	return all
 }
 
+// due returns the reports from within a degradation that ended after verdict.MaxSilence, or else the last report from within it.
+func (l *logbook) due(d span) []report {
+	within := slices.DeleteFunc(slices.Clone(l.reports), func(r report) bool { return r.from.Before(d.from) || r.to.After(d.to) })
+	for len(within) > 1 && within[0].to.Sub(d.from) < verdict.MaxSilence {
+		within = within[1:]
+	}
+	return within
+}
+
 // judge describes the degradations that outlast verdict.MaxSilence. From then on, most reports must explain them.
 func (l *logbook) judge() (shown, hidden []string) {
 	for s := range l.windows {
@@ -111,12 +120,10 @@ func (l *logbook) judge() (shown, hidden []string) {
 				continue
 			}
 			due, explained := 0, 0
-			for _, r := range l.reports {
-				if r.overlaps(span{d.from.Add(verdict.MaxSilence), d.to.Add(lookEvery)}) {
-					due++
-					if explains.MatchString(r.findings) {
-						explained++
-					}
+			for _, r := range l.due(d) {
+				due++
+				if explains.MatchString(r.findings) {
+					explained++
 				}
 			}
 			text := fmt.Sprintf("%s %v: %d of %d reports show it", s.name, d, explained, due)

@@ -53,9 +53,12 @@ func (o *operator) look(ctx context.Context) {
 		o.t.Errorf("the operator gets no status of the second site: %v", err)
 	}
 	r.to = time.Now()
+	for _, f := range second.Findings {
+		r.findings += "second site: " + f.What + "\n"
+	}
 
 	current := make(map[string]time.Time)
-	for _, f := range append(status.Findings, second.Findings...) {
+	for _, f := range status.Findings {
 		r.findings += f.Severity + " " + f.What + "\n"
 		headline, _, _ := strings.Cut(figures.ReplaceAllString(f.What, "N"), ": ")
 		since, known := o.since[headline]

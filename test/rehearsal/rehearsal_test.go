@@ -34,7 +34,7 @@ func TestRehearsal(t *testing.T) {
 
 	_ = wait.For(t.Context(), shift/2) // brokers measure their usual latencies
 	times := w.play(plan)
-	if _, err := s.AwaitStatus(t.Context(), cluster.Healthy); err != nil {
+	if _, err := s.AwaitStatus(t.Context(), healthyAndAllInUse); err != nil {
 		t.Errorf("the cluster does not recover under load: %v", err)
 	}
 	tell(t, "the traffic stops")
@@ -51,6 +51,15 @@ func TestRehearsal(t *testing.T) {
 	w.shop.checkAvailability(withoutSpace(log.reports, times))
 	checkReports(t, log, watcher)
 	s.checkMemory()
+}
+
+func healthyAndAllInUse(s cluster.Status) error {
+	for _, n := range s.Nodes {
+		if n.InSync == 0 {
+			return fmt.Errorf("broker %s has no in-sync replica", n.Node)
+		}
+	}
+	return cluster.Healthy(s)
 }
 
 // withoutSpace returns the times in which a disk was full because the bucket could not take the runaway producer's records.

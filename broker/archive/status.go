@@ -82,7 +82,7 @@ func (a *Archive) Collect(ch chan<- prometheus.Metric) {
 		value      float64
 	}{
 		{"shardstream_archive_failing", "1 while this node can't write, read or delete archived records. `shardstream cluster status` shows why.", prometheus.GaugeValue, failing},
-		{"shardstream_archive_reads_failing", "1 while consumers ask this node for archived records that it can't read.", prometheus.GaugeValue, unreadable},
+		{"shardstream_archive_reads_failing", "1 if a consumer's read of archived records has failed at this node in the last minute.", prometheus.GaugeValue, unreadable},
 		{"shardstream_archive_behind_seconds", "How long the upload of this node's oldest record is overdue. Such records stay on the disks.", prometheus.GaugeValue, float64(status.GetBehindMs()) / 1000},
 		{"shardstream_archive_uploaded_bytes_total", "Bytes of chunks that this node has stored in the archive.", prometheus.CounterValue, float64(a.uploaded.Load())},
 		{"shardstream_archive_downloaded_bytes_total", "Bytes of chunks that this node has loaded for readers.", prometheus.CounterValue, float64(a.downloaded.Load())},

@@ -226,7 +226,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "Consumers are blocked, because {{ $labels.instance }} can't read their records from the archive."
+          summary: "Reads of archived records keep failing at {{ $labels.instance }}, so consumers are delayed or blocked."
           runbook_url: docs/alerts.md#shardstreamarchivereadsfail
 
       - alert: ShardstreamArchiveReadsSlow

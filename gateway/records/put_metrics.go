@@ -27,10 +27,10 @@ func (p *put) count(c *operation.Call, v *metadata.Stream) {
 // countFailures adds the failed records to the metrics, and returns how many
 // were throttled.
 func (p *put) countFailures(c *operation.Call) (throttled int) {
-	var lastCode string
+	codes := make(map[string]bool)
 	for i := range p.results {
 		if code := p.results[i].ErrorCode; code != "" {
-			lastCode = code
+			codes[code] = true
 			c.Metrics.Failed.WithLabelValues(code).Inc()
 			if code == kinesis.CodeProvisionedThroughputExceeded {
 				throttled++
@@ -41,7 +41,9 @@ func (p *put) countFailures(c *operation.Call) (throttled int) {
 		c.Metrics.Throttled.WithLabelValues(string(c.Op)).Add(float64(throttled))
 	}
 	if c.Op == kinesis.PutRecords { // its response has the status 200
-		c.Metrics.Rejections.Failed(string(c.Op), lastCode)
+		for code := range codes {
+			c.Metrics.Rejections.Failed(string(c.Op), code)
+		}
 	}
 	return throttled
 }

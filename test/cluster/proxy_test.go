@@ -67,7 +67,8 @@ func startProxy(t *testing.T, file string, http2 bool, gateways []*process) *kin
 	).Replace(string(shipped)))
 	cmd := exec.Command("haproxy", "-db", "-f", config)
 	if file == "nginx.conf" {
-		outer := "daemon off; master_process off; pid pid; events {} http { access_log off; include " + config + ";"
+		// The default user does not exist in a user namespace. Without root, nginx ignores the directive.
+		outer := "user root; daemon off; master_process off; pid pid; events {} http { access_log off; include " + config + ";"
 		for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 			outer += kind + "_temp_path " + kind + ";"
 		}

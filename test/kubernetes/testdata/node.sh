@@ -10,6 +10,8 @@ if [ $# = 1 ]; then
 			mkdir -p "$dir"
 			if [ -e "$dir/cpuset.cpus" ]; then cp "$dir"/../cpuset.{cpus,mems} "$dir"; fi
 		done
+		# A real reboot removes the cgroups of the pods. The kubelet would wait for each of them, and register too late.
+		find "$parent/node$n" -mindepth 1 -type d -delete
 		echo $$ >"$parent/node$n/cgroup.procs"
 	done
 	exec unshare --cgroup "$0" "$n" inside

@@ -10,6 +10,21 @@ import (
 	"testing"
 )
 
+// describeWithOffsets repeats `stream describe` while a shard lacks its offsets, as it does when its leader changes during the command.
+func (s *site) describeWithOffsets(t *testing.T, stream string) (description any) {
+	t.Helper()
+	s.await(t, func() error {
+		description = s.json(t, "stream", "describe", stream)
+		for _, shard := range list(description, "shardList") {
+			if len(list(shard, "replicas")) > 0 && shard.(m)["highWatermark"] == nil {
+				return fmt.Errorf("a shard of %s has no high watermark: %v", stream, shard)
+			}
+		}
+		return nil
+	})
+	return description
+}
+
 // view returns all that the site shows of the work, by the call or command that shows it.
 func (w *work) view(t *testing.T, s *site) m {
 	t.Helper()
@@ -29,7 +44,7 @@ func (w *work) view(t *testing.T, s *site) m {
 			call(kinesis+op, stream, m{"StreamName": stream})
 		}
 		call(kinesis+"ListStreamConsumers", stream, m{"StreamARN": arnOf(stream)})
-		command("stream", "describe", stream)
+		v["stream describe "+stream] = s.describeWithOffsets(t, stream)
 	}
 	call(kinesis+"GetResourcePolicy", "orders", m{"ResourceARN": arnOf("orders")})
 	call(kinesis+"GetResourcePolicy", "consumer", m{"ResourceARN": w.consumer})

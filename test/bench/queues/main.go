@@ -83,7 +83,7 @@ func main() {
 		table(busy, "workers", "records a call", "receives/s = acknowledgements/s", "records/s", "receive p50 / p99 ms", "acknowledge p50 / p99 ms")
 	}
 	if !*leases && *idlers > 0 {
-		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and processor time are sums over all servers.\n", *longPoll)
+		fmt.Printf("\nIdle workers repeat long polls of %s. Memory and CPU time are sums over all servers.\n", *longPoll)
 		table(idle, "workers", "empty answers", "memory before", "memory with workers", "per worker", "share of one core", "put to worker p50 / max ms")
 	}
 	stop()

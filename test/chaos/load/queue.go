@@ -110,7 +110,7 @@ func (l *Load) work(ctx, writing context.Context, number int) {
 			}
 		})
 		if len(good)+len(poison) < 10 {
-			wait.For(ctx, l.paced(2*writePace)) // larger answers need less processor time
+			wait.For(ctx, l.paced(2*writePace)) // larger responses need less CPU time
 		}
 	}
 }

@@ -320,11 +320,25 @@ func (s *bubbleShard) acknowledgedBefore(at time.Time) uint64 {
 	return 0
 }
 
-// readFrom returns the values from an offset on.
+// readAll returns all values of a shard.
+func (l *bubbleLoad) readAll(s *bubbleShard) (all []string, _ error) {
+	for {
+		page, err := l.readFrom(s, len(all))
+		all = append(all, page...)
+		if err != nil || len(page) < bubblePage {
+			return all, err
+		}
+	}
+}
+
+// bubblePage is the most records that one Read returns.
+const bubblePage = 10_000
+
+// readFrom returns one page of values from an offset on.
 func (l *bubbleLoad) readFrom(s *bubbleShard, next int) (values []string, err error) {
 	err = l.atLeader(s, func(ctx context.Context, data pb.DataClient) error {
 		r, err := data.Read(ctx, &pb.ReadRequest{
-			Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxRecords: 10_000, MaxBytes: 10 << 20,
+			Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxRecords: bubblePage, MaxBytes: 10 << 20,
 		})
 		if err != nil {
 			return err
@@ -422,7 +436,7 @@ func (l *bubbleLoad) check(s *bubbleShard, over time.Time) (violations []string)
 			}
 		}
 		s.mu.Unlock()
-		values, err := l.readFrom(s, 0)
+		values, err := l.readAll(s)
 		if missing == 0 && err == nil {
 			all = values
 			break

@@ -303,6 +303,19 @@ func (w *World) restartEnded(ctx context.Context, b *lab.Broker) error {
 	return w.up(ctx, []*lab.Broker{b})
 }
 
+// restartLateExits starts the brokers that were still shutting down when the fault of their disk ended.
+func (w *World) restartLateExits(ctx context.Context, except *lab.Broker) error {
+	for _, b := range w.Brokers {
+		if b == except || !w.mayEnd(b.Process) {
+			continue
+		}
+		if err := w.restartEnded(ctx, b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // damage kills a broker, damages one of its files and starts the broker again. The cluster must
 // become healthy without help.
 func (w *World) damage(ctx context.Context, do func(*powerfs.Process) (string, error)) error {

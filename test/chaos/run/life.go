@@ -337,6 +337,9 @@ func (w *World) killAndAwaitCopies(ctx context.Context, b *lab.Broker) error {
 	ctx, cancel := w.within(ctx, time.Minute)
 	defer cancel()
 	for {
+		if err := w.restartLateExits(ctx, b); err != nil {
+			return err
+		}
 		s, err := w.Status(ctx)
 		if err == nil && s.Shards.Offline == 0 && s.Shards.BelowMinInSync == 0 {
 			return nil

@@ -67,6 +67,9 @@ func (m *Mapping) invoke(w http.ResponseWriter, r *http.Request) {
 		h.caller <- gateway
 		<-h.release // a real handler does not notice either that its caller has hung up
 	}
+	if release := m.hangsUntil.Load(); release != nil {
+		<-*release
+	}
 	_ = wait.For(r.Context(), 20*time.Millisecond)
 	end() // before the answer, which allows the next call
 	answer := object{"state": e.State.With(call.Records[:call.Done])}
@@ -111,6 +114,12 @@ func (m *Mapping) Hold(ctx context.Context) (gateway string, _ error) {
 	case <-ctx.Done():
 		return "", fmt.Errorf("no gateway calls the function %s: %w", m.Name, context.Cause(ctx))
 	}
+}
+
+// Hang makes all further calls of the function last until ctx ends.
+func (m *Mapping) Hang(ctx context.Context) {
+	release := ctx.Done()
+	m.hangsUntil.Store(&release)
 }
 
 // Refuse keeps the calls of some gateways from the function, as a broken proxy would.

@@ -32,10 +32,11 @@ const failureStream = "failures"
 type Mapping struct {
 	Name, UUID string
 
-	l       *Load
-	updates int
-	hold    atomic.Pointer[hold]
-	refuses atomic.Pointer[func(gateway string) bool]
+	l          *Load
+	updates    int
+	hold       atomic.Pointer[hold]
+	hangsUntil atomic.Pointer[<-chan struct{}]
+	refuses    atomic.Pointer[func(gateway string) bool]
 
 	mu     sync.Mutex
 	seen   judge.Mapping

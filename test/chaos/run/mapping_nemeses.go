@@ -166,14 +166,13 @@ func (w *World) refuseCaller(ctx context.Context) error {
 	return nil
 }
 
-// stopFunctions leaves one call hanging until ctx ends.
+// stopFunctions leaves all calls of one function hanging until ctx ends. One call is not enough: if it retries a failed
+// batch, its shard counts as failing and not as stalled.
 func (w *World) stopFunctions(ctx context.Context) error {
 	order := w.Rand.Perm(len(w.mappings))
 	down, hanging := w.mappings[order[0]], w.mappings[order[1]]
 	w.Events.Add("function hangs", hanging.Name)
-	if _, err := hanging.Hold(ctx); err != nil {
-		return err
-	}
+	hanging.Hang(ctx)
 	w.Events.Add("function down", down.Name)
 	end := down.Refuse(func(string) bool { return true })
 	w.awaitTrouble(ctx, down, verdict.Failing, time.Minute)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"shardstream/broker/link"
+	"shardstream/broker/recordlog"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -325,20 +326,17 @@ func (l *bubbleLoad) readAll(s *bubbleShard) (all []string, _ error) {
 	for {
 		page, err := l.readFrom(s, len(all))
 		all = append(all, page...)
-		if err != nil || len(page) < bubblePage {
+		if err != nil || len(page) == 0 {
 			return all, err
 		}
 	}
 }
 
-// bubblePage is the most records that one Read returns.
-const bubblePage = 10_000
-
 // readFrom returns one page of values from an offset on.
 func (l *bubbleLoad) readFrom(s *bubbleShard, next int) (values []string, err error) {
 	err = l.atLeader(s, func(ctx context.Context, data pb.DataClient) error {
 		r, err := data.Read(ctx, &pb.ReadRequest{
-			Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxRecords: bubblePage, MaxBytes: 10 << 20,
+			Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxRecords: 10_000, MaxBytes: 10 << 20,
 		})
 		if err != nil {
 			return err
@@ -489,6 +487,33 @@ func (l *bubbleLoad) acknowledged() (n int) {
 	return n
 }
 
+// allBatches reads a whole replica. One Read can stop at the end of a file, and those ends differ between replicas.
+func allBatches(r *recordlog.Replica) (all []stream.Batch, _ error) {
+	var next stream.Offset
+	for {
+		batches, err := r.Read(next, r.End(), 1<<30)
+		if err != nil || len(batches) == 0 {
+			return all, err
+		}
+		all = append(all, batches...)
+		next = all[len(all)-1].End()
+	}
+}
+
+// awaitEqualCopies waits until all replicas have the same records. It compares rarely, because each comparison reads them all.
+func (l *bubbleLoad) awaitEqualCopies() {
+	l.c.t.Helper()
+	for began := time.Now(); ; time.Sleep(slowPace) {
+		differences := l.differentCopies()
+		if len(differences) == 0 {
+			return
+		}
+		if time.Since(began) > bubbleTimeout {
+			l.c.t.Fatalf("the replicas still differ after %v: %q", bubbleTimeout, differences)
+		}
+	}
+}
+
 // differentCopies describes the replicas whose records differ from those of the shard's first
 // replica. There must be none when the cluster is healthy and the writers have ended.
 func (l *bubbleLoad) differentCopies() (differences []string) {
@@ -498,8 +523,7 @@ func (l *bubbleLoad) differentCopies() (differences []string) {
 			key := stream.ReplicaKey{
 				Shard: stream.ShardID{Stream: stream.StreamID(shard.StreamId), Number: shard.Number}, Replica: stream.ReplicaID(r.Id),
 			}
-			copied := l.c.node(r.NodeId).broker().records.Replica(key)
-			batches, err := copied.Read(0, copied.End(), 1<<30)
+			batches, err := allBatches(l.c.node(r.NodeId).broker().records.Replica(key))
 			if err != nil {
 				differences = append(differences, err.Error())
 				continue

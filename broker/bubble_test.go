@@ -62,7 +62,7 @@ func inLoadedCluster(t *testing.T, nodes int, f func(c *bubbleCluster, l *bubble
 		for _, v := range l.finish(time.Minute) {
 			t.Error(v)
 		}
-		c.await("all replicas have the same records", func() bool { return len(l.differentCopies()) == 0 })
+		l.awaitEqualCopies()
 		t.Logf("healthy after %v, %d records acknowledged", healed, l.acknowledged())
 	}, options...)
 }

@@ -25,6 +25,7 @@ type untuned struct {
 	env                []string
 	forgets            bool // it saves no checkpoints while it runs, so it can't move, and begins at the mirror
 	dropsLowerNumbers  bool // it drops records whose numbers are below its checkpoint
+	checkpointsEarly   bool // it checkpoints records before it processes them, so a kill can lose some
 	isTelegraf         bool // it prints metrics, and needs a signal to stop
 }
 
@@ -65,7 +66,7 @@ func untunedConsumers() []untuned {
 		kcl("3"), kcl("2"), kcl("1"), multiStream, flink("KinesisStreamsSource"), flink("FlinkKinesisConsumer"), camelKCL, camel, beam,
 		{
 			name: "spark", client: "Spark Streaming", wire: "CBOR, HTTP/1.1, TLS", components: []string{"spark"},
-			version: jar("spark", "spark-streaming-kinesis-asl_2.12"), tables: own, dropsLowerNumbers: true,
+			version: jar("spark", "spark-streaming-kinesis-asl_2.12"), tables: own, dropsLowerNumbers: true, checkpointsEarly: true,
 			argv: java("spark", "Job", append(opens("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch"), "-Xmx512m")...),
 			options: func(t *testing.T, s *server) []string {
 				proxy := s.behindTLS(t)

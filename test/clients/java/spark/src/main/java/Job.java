@@ -25,6 +25,7 @@ public final class Job {
                 .setAppName(System.getenv("APPLICATION"))
                 .setMaster("local[2]") // the receiver occupies one thread
                 .set("spark.driver.host", "127.0.0.1")
+                .set("spark.streaming.stopGracefullyOnShutdown", "true") // processes the records that it has checkpointed
                 .set("spark.ui.enabled", "false");
         JavaStreamingContext spark = new JavaStreamingContext(settings, Durations.seconds(2));
         KinesisInputDStream<byte[]> records = KinesisInputDStream.builder()

@@ -9,7 +9,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// withKCL reports whether the site failover runs real KCL applications, as under `make test-outside ONLY=clients`.
+// withKCL reports whether the site failover runs real KCL applications, as under `make test-outside ONLY=failover`.
 // Otherwise workOnLeases stands in for them.
 func withKCL() bool {
 	installed := func(module string) bool {

@@ -32,7 +32,7 @@ func stepsOf(t *testing.T, name string) []string {
 
 func TestEveryPartIsInASuite(t *testing.T) {
 	enterRoot(t)
-	covered := []string{"test-outside.junit"} // a prerequisite of the part clients
+	var covered []string
 	for _, s := range suites() {
 		m := regexp.MustCompile(` (bench|test-long|test-outside)(?: ONLY=|\.)(\S+)`).FindStringSubmatch(s.command)
 		if m == nil {
@@ -73,6 +73,7 @@ func TestListingsFindTheirSteps(t *testing.T) {
 	enterRoot(t)
 	for name, want := range map[string]string{
 		"ci": "site test", "repeats": "unit releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm", "soak": "kills-two race-broker",
+		"clients": "TestKCL TestPromotionWithDefaults",
 	} {
 		steps := stepsOf(t, name)
 		for step := range strings.FieldsSeq(want) {

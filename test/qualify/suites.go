@@ -86,7 +86,13 @@ func suites() []suite {
 		},
 		chaos("all"),
 		chaos("two"),
-		part("test-outside", "clients", `SKIP: \S+/lifion\S*fanout `), // it always calls AWS
+		part("test-outside", "junit", ""),
+		part("test-outside", "failover", ""),
+		{
+			name: "clients", list: "grep -rh '^func Test' test/realclients", steps: matches(`^func (Test\w+)\(t `),
+			command: `make test-outside ONLY=clients RUN="^$1\z"`, proof: goTestPassed,
+			excused: `SKIP: \S+/lifion\S*fanout `, // it always calls AWS
+		},
 		{
 			name: "fuzz", list: "make fuzz-targets", steps: matches(`^(\S+:Fuzz\w*)$`),
 			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,

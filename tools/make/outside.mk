@@ -9,11 +9,16 @@ test-outside:
 # are named and skipped. RUN selects tests. Clients call AWS by default, so the tests get a network
 # of their own if Linux allows it.
 ## Test with SDKs, the KCL, the KPL and tools such as Flink and Terraform, and print a table of what works.
-test-outside.clients: clients
+test-outside.clients: clients $(if $(filter .,$(RUN)),test-outside.failover)
 	@test/clients/install.sh
-	$(GO) list -deps -test ./cmd/shardstream ./test/realclients ./test/e2e >/dev/null # downloads the modules
+	$(GO) list -deps -test ./cmd/shardstream ./test/realclients >/dev/null # downloads the modules
 	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 150m -run '$(RUN)' ./test/realclients
-	$(if $(filter .,$(RUN)),SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 20m -run TestSiteFailoverAndFailback ./test/e2e)
+
+## Fail over to a second site and back, with applications of KCL 2 and 3.
+test-outside.failover: clients
+	@test/clients/install.sh kcl2 kcl3
+	$(GO) list -deps -test ./cmd/shardstream ./test/e2e >/dev/null # downloads the modules
+	SHARDSTREAM_CLIENTS=1 $(OWN_NETWORK) $(GO) test -v -count=1 -timeout 20m -run TestSiteFailoverAndFailback ./test/e2e
 
 ORACLES := $(CACHE)/oracles
 ## Compare the lease store with dynalite and moto on generated requests, and a mirror with kinesalite (four minutes).

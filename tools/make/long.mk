@@ -79,10 +79,11 @@ test-long.rehearsal: $(LAKE)/minio/bin/minio
 
 FUZZTIME ?= 20s
 FUZZ      = $(shell git grep --no-index --exclude-standard -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|/[^/]*:.*func |:|')
+# By default, Go spends up to a minute minimizing each new input, which would leave a short run no time to fuzz.
 ## Run each fuzz target for FUZZTIME (20s). FUZZ=stream:FuzzBatch selects one.
 fuzz:
 	@set -e; for target in $(FUZZ); do \
-	  echo "$$target"; $(GO) test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) "./$${target%:*}"; \
+	  echo "$$target"; $(GO) test -run '^$$' -fuzz "^$${target#*:}$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x "./$${target%:*}"; \
 	done
 
 fuzz-targets:

@@ -45,7 +45,8 @@ func TestSharedDefinitionIsCompiledOnce(t *testing.T) {
 		cost := func(fields int) uint64 {
 			return allocatedBy(t, `{`+c.definitions+`,"properties":{"at":{"type":"string","format":"date-time"},`+listOf(fields, `"f%d":`+c.use)+`}}`)
 		}
-		if few, many := cost(10), cost(100); many > few+90*(8<<10) {
+		// The factor 2 allows for the race detector, under which the JSON decoder's sync.Pool drops items at random.
+		if few, many := cost(10), cost(100); many > 2*few+90*(8<<10) {
 			t.Errorf("%s: %d bytes for 10 fields, and %d for 100", name, few, many)
 		}
 	}

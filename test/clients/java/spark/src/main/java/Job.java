@@ -25,7 +25,6 @@ public final class Job {
                 .setAppName(System.getenv("APPLICATION"))
                 .setMaster("local[2]") // the receiver occupies one thread
                 .set("spark.driver.host", "127.0.0.1")
-                .set("spark.streaming.stopGracefullyOnShutdown", "true") // processes the records that it has checkpointed
                 .set("spark.ui.enabled", "false");
         JavaStreamingContext spark = new JavaStreamingContext(settings, Durations.seconds(2));
         KinesisInputDStream<byte[]> records = KinesisInputDStream.builder()
@@ -44,6 +43,8 @@ public final class Job {
         });
         spark.start();
         System.in.readAllBytes(); // until it is closed
+        // Process the records that are already checkpointed. In a shutdown hook, the local executor would stop first.
+        spark.stop(true, true);
         System.exit(0);
     }
 }

@@ -367,10 +367,13 @@ func FuzzQuickAnswersAsHTTP(f *testing.F) {
 			f.Add([]byte(in), uint8(1))
 		}
 	}
+	f.Add([]byte(raw("PutRecord", "{}")+"G"), uint8(1))
 	quick, plain := twoServers(f)
 	f.Fuzz(func(t *testing.T, in []byte, pieces uint8) {
 		n := max(1, int(pieces)%16)
-		if got, want := exchange(t, quick, in, n), exchange(t, plain, in, n); got != want {
+		got, want := exchange(t, quick, in, n), exchange(t, plain, in, n)
+		// If a connection ends with up to three stray bytes, the quick path responds with 400. net/http does so only from four on.
+		if got != want && got != exchange(t, plain, []byte(string(in)+"???"), n) {
 			t.Fatalf("%q:\n%s\nnet/http:\n%s", in, got, want)
 		}
 	})

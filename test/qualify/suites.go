@@ -47,6 +47,13 @@ func suites() []suite {
 			command: "make test-long ONLY=chaos ACKNOWLEDGE=" + mode + ` CHAOS="--once --length 20 --nemesis $1 --report $LOG.html"`,
 		}
 	}
+	// Each acknowledgement mode is a suite of its own, so that separate checkouts can run them at the same time.
+	soak := func(name, filter string) suite {
+		return suite{
+			name: name, list: "make list-SOAK | " + filter, steps: lines,
+			command: "make test-long ONLY=soak SOAK=$1", proof: somePassed, excused: leftToOthers,
+		}
+	}
 	return []suite{
 		{
 			name: "ci", list: `sed -n 's/^stages=(\(.*\))$/\1/p' .ci/run | tr ' ' '\n'`, steps: lines,
@@ -98,10 +105,9 @@ func suites() []suite {
 			command: "make fuzz FUZZTIME=1m FUZZ=$1", proof: `^fuzz: .* execs: [1-9]`,
 		},
 		part("test-long", "aging", ""),
-		{
-			name: "soak", list: "make list-SOAK", steps: lines,
-			command: "make test-long ONLY=soak SOAK=$1", proof: somePassed, excused: leftToOthers,
-		},
+		soak("soak", "grep -v -e -all -e -two"),
+		soak("soak-all", "grep -e -all"),
+		soak("soak-two", "grep -e -two"),
 		{
 			name: "saboteurs", list: chaosProgram + " --saboteurs list", steps: matches(`^([a-z0-9-]+) +([0-9a-f]+) `),
 			command: `make test-long ONLY=saboteurs CHAOS="--saboteurs $1"`, proof: `^\| .*, seed \d+`,

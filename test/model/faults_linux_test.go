@@ -55,7 +55,8 @@ func (w *world) failReads(s *stream) {
 func (w *world) fillDisks(s *stream) {
 	w.onFaultyDisks(func(disks []*powerfs.Mount) {
 		defer func(flags []string) { w.BrokerFlags = flags }(w.BrokerFlags)
-		w.BrokerFlags = append(w.BrokerFlags, "--disk-reserve", "2MiB", "--journal-budget", "4MiB")
+		// A checkpoint frees up to the journal's budget, which must not end the shortage.
+		w.BrokerFlags = append(w.BrokerFlags, "--disk-reserve", "8MiB", "--journal-budget", "4MiB")
 		w.start()
 		ballast, data := w.newName("ballast"), make([]byte, 1_000_000)
 		rand.Read(data)

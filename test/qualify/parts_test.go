@@ -72,7 +72,8 @@ func TestEveryBenchmarkHasAShortRun(t *testing.T) {
 func TestListingsFindTheirSteps(t *testing.T) {
 	enterRoot(t)
 	for name, want := range map[string]string{
-		"ci": "site test", "repeats": "unit releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm", "soak": "kills-two race-broker",
+		"ci": "site test", "repeats": "unit releases", "rehearsal": "1 2 3", "links": "RaiseNoFalseAlarm",
+		"soak": "race-broker model", "soak-all": "kills-all", "soak-two": "kills-two",
 		"clients": "TestKCL TestPromotionWithDefaults",
 	} {
 		steps := stepsOf(t, name)

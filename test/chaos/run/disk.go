@@ -90,7 +90,12 @@ func powerNemeses() []Nemesis {
 	return []Nemesis{
 		{Name: "power-slow", Needs: Disks, What: "all brokers lose power during a reshard, while one or two have slow syncs; those two start first", Strike: func(ctx context.Context, w *World) error {
 			all := w.some(len(w.Brokers))
-			for _, b := range all[:1+w.Rand.IntN(2)] {
+			slow := 1 + w.Rand.IntN(2)
+			if w.Rand.IntN(2) == 0 { // the leader starts last, so the followers must have all that they acknowledged
+				slices.Reverse(all)
+				slow = 2
+			}
+			for _, b := range all[:slow] {
 				w.Events.Add("slow disk", b.Name)
 				if err := disk(b).Slow(w.span(100*time.Millisecond, 350*time.Millisecond)); err != nil {
 					return err

@@ -24,7 +24,7 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 			continue
 		}
 		list, err := listDamage(ctx, v, b.GrpcAddress)
-		if v.Nodes[b.NodeId].Status == nil || err != nil || b.State == pb.BrokerState_BROKER_STATE_FENCED {
+		if err != nil || !v.showsCopies(b) {
 			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
 			report.Silent = append(report.Silent, b.NodeId)
 			continue

@@ -100,7 +100,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 			}
 		}
 		if l.Refounded {
-			l.Waits = append(l.Waits, absentBrokers(v, gone)...)
+			l.Waits = append(l.Waits, unexaminedBrokers(v, gone)...)
 		}
 		l.compare()
 		l.qualify(v.Meta)
@@ -109,20 +109,37 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	return losses
 }
 
-// absentBrokers returns the fenced brokers that are not among gone.
-func absentBrokers(v *View, gone []string) (nodes []string) {
+func fencedBrokers(v *View) (nodes []string) {
 	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_FENCED && !slices.Contains(gone, b.NodeId) {
+		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
 			nodes = append(nodes, b.NodeId)
 		}
 	}
 	return nodes
 }
 
-// AllCopiesKnown reports whether all brokers except gone have joined a recovered cluster, and have
-// created their empty replicas of the offline shards.
+// showsCopies reports whether a broker is up and its current process has responded. The metadata alone can't tell,
+// because a broker registers before it opens its shards and accepts calls.
+func (v *View) showsCopies(b *pb.Broker) bool {
+	status := v.Nodes[b.NodeId].Status
+	return status != nil && status.Incarnation == b.Incarnation &&
+		b.State != pb.BrokerState_BROKER_STATE_FENCED && b.State != pb.BrokerState_BROKER_STATE_GONE
+}
+
+// unexaminedBrokers returns the brokers whose disks may have unknown copies, except those in gone.
+func unexaminedBrokers(v *View, gone []string) (nodes []string) {
+	for _, b := range v.Meta.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_GONE && !v.showsCopies(b) && !slices.Contains(gone, b.NodeId) {
+			nodes = append(nodes, b.NodeId)
+		}
+	}
+	return nodes
+}
+
+// AllCopiesKnown reports whether all brokers except gone respond in a recovered cluster, and have
+// created their empty replicas of the offline shards. Call AskNodes first.
 func AllCopiesKnown(v *View, gone []string) bool {
-	known := len(absentBrokers(v, gone)) == 0
+	known := len(unexaminedBrokers(v, gone)) == 0
 	eachShard(v, func(s *pb.Shard) {
 		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, func(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }))
 	})
@@ -291,10 +308,10 @@ func (l *Loss) highest(of func(*Copy) uint64) (h uint64) {
 func copiesOf(v *View, damage map[string][]*pb.Damage) map[*pb.Shard][]Copy {
 	copies := make(map[*pb.Shard][]Copy)
 	for _, b := range v.Meta.Brokers {
-		status := v.Nodes[b.NodeId].Status
-		if status == nil || status.Incarnation != b.Incarnation || b.State == pb.BrokerState_BROKER_STATE_FENCED || b.State == pb.BrokerState_BROKER_STATE_GONE {
+		if !v.showsCopies(b) {
 			continue
 		}
+		status := v.Nodes[b.NodeId].Status
 		for _, r := range slices.Concat(status.Replicas, status.OnDisk) {
 			of := v.Meta.Stream(r.GetReplica().GetStreamId())
 			if of == nil {

@@ -92,3 +92,32 @@ func TestPassingShardsDoNotBlockARebalance(t *testing.T) {
 		t.Error(m.Blocked)
 	}
 }
+
+// A broker registers before it opens its shards, so the metadata shows it as live while it still refuses calls.
+func TestRecoveryAfterQuorumLossWaitsForEveryDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*health.View)
+		gone   []string
+		waits  string
+	}{
+		"all brokers respond":       {change: func(*health.View) {}},
+		"a live broker is starting": {change: func(v *health.View) { healthtest.Silence(v, 3) }, waits: "node-3"},
+		"a broker has restarted":    {change: func(v *health.View) { v.Nodes["node-3"].Status.Incarnation++ }, waits: "node-3"},
+		"its disk is lost":          {change: func(v *health.View) { healthtest.Silence(v, 3) }, gone: []string{"node-3"}},
+		"a broker was removed": {change: func(v *health.View) {
+			healthtest.Silence(v, 2)
+			v.Meta.Broker("node-2").State = pb.BrokerState_BROKER_STATE_GONE
+		}},
+	} {
+		v := healthtest.LostShard()
+		v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+		c.change(v)
+		l := health.Losses(v, nil, c.gone)[0]
+		if got := strings.Join(l.Waits, " "); got != c.waits || l.Recoverable() != (c.waits == "") {
+			t.Errorf("%s: waits for %q, want %q; the best copy is on %s", name, got, c.waits, l.Copies[0].Node)
+		}
+		if known := health.AllCopiesKnown(v, c.gone); known != (c.waits == "") {
+			t.Errorf("%s: AllCopiesKnown is %v", name, known)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"shardstream/internal/mtls"
 	"shardstream/internal/text"
 	"shardstream/internal/wait"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // successorTimeout limits the wait for brokers that start again in a recovered cluster.
@@ -66,8 +67,13 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Lost
 	}
 	for {
 		v, err := health.Look(ctx, id, c.Broker)
-		if err == nil && v.Meta.Cluster.GetId() == m.Successor && health.AllCopiesKnown(v, c.Gone) {
-			return nil
+		if err == nil && v.Meta.Cluster.GetId() == m.Successor {
+			v.AskNodes(ctx, &pb.NodeStatusRequest{})
+			if health.AllCopiesKnown(v, c.Gone) {
+				// The next step asks this broker first, because the others may still have older metadata.
+				c.Broker = slices.Insert(c.Broker, 0, v.AskedAt)
+				return nil
+			}
 		}
 		if wait.For(ctx, 250*time.Millisecond) != nil {
 			return errors.New("not all brokers have joined the recovered cluster yet: see their logs, and run this command again")

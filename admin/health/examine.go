@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"shardstream/admin"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Examination is what the brokers' disks have of the shards that can't recover without an operator.
@@ -12,6 +14,8 @@ type Examination struct {
 	Silent  []string `json:"silent"`  // brokers that did not answer or are fenced: their disks may have more
 	Reading []string `json:"reading"` // brokers that are still reading their files: there may be more damage
 	Shards  []*Loss  `json:"shards"`
+	// Starting names the silent brokers that run, but accept no calls yet.
+	Starting []string `json:"starting,omitempty"`
 }
 
 // Examine asks all brokers for their copies and their damage. gone names the brokers whose disks are lost for good.
@@ -24,6 +28,9 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 			continue
 		}
 		list, err := listDamage(ctx, v, b.GrpcAddress)
+		if rpc.ReasonOf(err) == stream.BrokerStarting {
+			report.Starting = append(report.Starting, b.NodeId)
+		}
 		if err != nil || !v.showsCopies(b) {
 			v.Nodes[b.NodeId].Status = nil // a copy whose damage is unknown can't be compared
 			report.Silent = append(report.Silent, b.NodeId)

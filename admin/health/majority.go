@@ -226,3 +226,18 @@ func (m *LostMajority) Refound(ctx context.Context, tls *mtls.Identity) error {
 	}
 	return nil
 }
+
+// Awaited names the brokers whose disks the successor can't examine yet, each with the reason. v is a view of the
+// successor, after AskNodes.
+func (m *LostMajority) Awaited(v *View, gone []string) (brokers []string) {
+	const unregistered = "it has not joined yet"
+	for _, node := range unexaminedBrokers(v, gone) {
+		brokers = append(brokers, fmt.Sprintf("%s (%s)", node, cmp.Or(v.Nodes[node].Problem, unregistered)))
+	}
+	for _, d := range m.Disks { // the founder's metadata may be older than a surviving broker
+		if d.State != DiskEmpty && d.State != DiskSilent && v.Meta.Broker(d.Node) == nil {
+			brokers = append(brokers, fmt.Sprintf("%s (%s)", d.Node, unregistered))
+		}
+	}
+	return brokers
+}

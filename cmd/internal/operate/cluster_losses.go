@@ -21,7 +21,14 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
 		return err
 	}
+	for _, node := range report.Starting {
+		fmt.Fprintf(w, "Broker %s is still starting, and its disk may have records. Run this command again when it is ready. "+
+			"If its log shows that it can't start, stop it.\n", node)
+	}
 	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
+		if len(report.Starting) > 0 {
+			return nil // the advice below would give up the disk of a running broker
+		}
 		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. "+
 			"Only if the disks are permanently lost, run: %s\n",
 			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
@@ -52,6 +59,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		fmt.Fprintf(w, "%s of %s have only one copy that was in sync.\n%s\n", text.Count(alone), text.Plural(len(report.Shards), "shard"), mayLag)
 	}
 	if report.Shards[0].Refounded {
+		printUnreadFiles(w, report)
 		_, err := fmt.Fprintf(w, "The newest surviving record arrived at %s.\nIF THE CLUSTER TOOK PUTS AFTER THAT TIME, "+
 			"THOSE RECORDS ARE LOST TOO. Only the lost disks could count them.\n", cli.Dash(newestArrival(report.Shards)))
 		return err
@@ -141,12 +149,16 @@ func printUncountedLosses(w io.Writer, report *clusterRecovery) {
 		fmt.Fprintf(w, "No answer from broker %s, or it is fenced: records that only its disk has would be lost too.\n",
 			strings.Join(report.Silent, ", "))
 	}
-	if len(report.Reading) > 0 {
-		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
-	}
+	printUnreadFiles(w, report)
 	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
 		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. "+
 			"Records that only lost disks had can't be counted.")
+	}
+}
+
+func printUnreadFiles(w io.Writer, report *clusterRecovery) {
+	if len(report.Reading) > 0 {
+		fmt.Fprintf(w, "Not all files are read yet by broker %s: there may be more damage.\n", strings.Join(report.Reading, ", "))
 	}
 }
 

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ import (
 
 // successorTimeout limits the wait for brokers that start again in a recovered cluster.
 const successorTimeout = 5 * time.Minute
+
+// successorProgress is the time between two progress messages during that wait.
+const successorProgress = 10 * time.Second
 
 // forceMajority is the first step of `cluster recover` if the metadata has lost its majority. It
 // returns when the surviving brokers serve in the recovered cluster.
@@ -65,18 +69,31 @@ func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.Lost
 	if !c.JSON {
 		fmt.Fprintf(e.Stdout, "The brokers start again as cluster %s.\n\n", m.Successor)
 	}
+	return c.awaitSuccessor(ctx, e.Stderr, id, m)
+}
+
+// awaitSuccessor waits until all surviving brokers respond in the recovered cluster.
+func (c *recoverCmd) awaitSuccessor(ctx context.Context, progress io.Writer, id *mtls.Identity, m *health.LostMajority) error {
+	reported := time.Now()
 	for {
+		awaited := "the brokers to start"
 		v, err := health.Look(ctx, id, c.Broker)
 		if err == nil && v.Meta.Cluster.GetId() == m.Successor {
 			v.AskNodes(ctx, &pb.NodeStatusRequest{})
-			if health.AllCopiesKnown(v, c.Gone) {
+			brokers := m.Awaited(v, c.Gone)
+			if len(brokers) == 0 && health.AllCopiesKnown(v, c.Gone) {
 				// The next step asks this broker first, because the others may still have older metadata.
 				c.Broker = slices.Insert(c.Broker, 0, v.AskedAt)
 				return nil
 			}
+			awaited = cmp.Or(strings.Join(brokers, ", "), "the brokers to create their replicas")
 		}
 		if wait.For(ctx, 250*time.Millisecond) != nil {
-			return errors.New("not all brokers have joined the recovered cluster yet: see their logs, and run this command again")
+			return errors.New("not all brokers respond in the recovered cluster yet: see their logs, and run this command again")
+		}
+		if time.Since(reported) >= successorProgress {
+			fmt.Fprintln(progress, "waiting for", awaited)
+			reported = time.Now()
 		}
 	}
 }

@@ -79,3 +79,20 @@ func TestRecoverExplainsTheLossOfALedger(t *testing.T) {
 	v.Meta = v.Meta.Apply([]*pb.MetadataEvent{{Streams: []*pb.Stream{s}}})
 	expectLosses(t, health.Losses(v, nil, nil), "(ledger of the lease store) is offline", "leases and checkpoints")
 }
+
+func TestRecoverAfterQuorumLossWarnsOfUnreadDisks(t *testing.T) {
+	v := healthtest.LostShard()
+	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+	healthtest.Silence(v, 3)
+	const starting = "Broker node-3 is still starting"
+	for gone, want := range map[string][]string{"": {starting}, "node-3": {starting, "Not all files are read yet by broker node-1"}} {
+		var out strings.Builder
+		must(t, printLosses(&out, &clusterRecovery{Examination: health.Examination{
+			Shards: health.Losses(v, nil, []string{gone}), Silent: []string{"node-3"}, Starting: []string{"node-3"}, Reading: []string{"node-1"},
+		}}))
+		lacks := func(text string) bool { return !strings.Contains(out.String(), text) }
+		if slices.ContainsFunc(want, lacks) || !lacks("--gone") {
+			t.Errorf("gone %q: want %q and no advice of --gone in:\n%s", gone, want, &out)
+		}
+	}
+}

@@ -3,13 +3,16 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 // Propose accepts a command, unless it drains an unknown node or refusals are left.
@@ -79,7 +82,7 @@ func TestCommandsThatChangeACluster(t *testing.T) {
 // unknown damage. It can't compare their copies, which may have the most records.
 func TestRecoverNamesBrokersThatItLeavesOut(t *testing.T) {
 	for name, prepare := range map[string]func(*health.View, *fakeBroker){
-		"unknown damage": func(_ *health.View, f *fakeBroker) { f.unread = true },
+		"unknown damage": func(_ *health.View, f *fakeBroker) { f.unread = errors.New("not now") },
 		"fenced":         func(v *health.View, _ *fakeBroker) { v.Meta.Brokers[2].State = pb.BrokerState_BROKER_STATE_FENCED },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,6 +109,17 @@ func TestRecoverNamesBrokersThatStillRead(t *testing.T) {
 	_, out, _ := runCLI(t, "no\n", "cluster", "recover", "--broker", fakes["node-1"].address)
 	if want := "Not all files are read yet by broker node-3: there may be more damage.\n"; !strings.Contains(out, want) {
 		t.Errorf("%s is not in:\n%s", want, out)
+	}
+}
+
+func TestRecoverAfterQuorumLossStopsForAStartingBroker(t *testing.T) {
+	v := healthtest.LostShard()
+	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+	fakes := serveView(t, v)
+	fakes["node-3"].unread = rpc.ToStatus(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "not yet"), stream.BrokerStarting))
+	code, out, _ := runCLI(t, "", "cluster", "recover", "--broker", fakes["node-1"].address, "--accept-loss", "0")
+	if code != 1 || len(fakes["node-1"].proposed) > 0 || !strings.Contains(out, "Broker node-3 is still starting") {
+		t.Errorf("exit status %d, %d commands proposed:\n%s", code, len(fakes["node-1"].proposed), out)
 	}
 }
 

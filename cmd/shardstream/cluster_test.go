@@ -26,9 +26,9 @@ type fakeBroker struct {
 	address string
 	view    *health.View
 	node    string
-	silent  bool // NodeStatus hangs
-	unread  bool // ListDamage fails
-	reading bool // ListDamage reports an incomplete scan
+	silent  bool  // NodeStatus hangs
+	unread  error // of ListDamage
+	reading bool  // ListDamage reports an incomplete scan
 
 	proposed []*pb.Command
 	refusals int // number of proposals still to refuse
@@ -54,8 +54,8 @@ func (f *fakeBroker) WatchMetadata(_ *pb.WatchMetadataRequest, out grpc.ServerSt
 }
 
 func (f *fakeBroker) ListDamage(context.Context, *pb.ListDamageRequest) (*pb.ListDamageResponse, error) {
-	if f.unread {
-		return nil, status.Error(codes.Unavailable, "not now")
+	if f.unread != nil {
+		return nil, f.unread
 	}
 	return &pb.ListDamageResponse{ScanComplete: !f.reading}, nil
 }

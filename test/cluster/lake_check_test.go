@@ -131,14 +131,21 @@ func eachObject(t *testing.T, dir string, f func(key string, content []byte)) {
 func (e events) checkObjects(t *testing.T, dir string) {
 	suffix := regexp.MustCompile(`-(\d{6})-\d{20}\.gz$`)
 	got, objects := make(map[int][]int), 0
+	misplaced := make(map[int]bool) // by shard number
 	eachObject(t, dir, func(key string, content []byte) {
 		m := suffix.FindStringSubmatch(key)
 		if m == nil {
 			t.Fatalf("the key %s names no shard", key)
 		}
 		shard, _ := strconv.Atoi(m[1])
+		first, want := len(got[shard]), e.good[shard]
 		for line := range bytes.Lines(content) {
 			got[shard] = append(got[shard], idOf(t, bytes.TrimSuffix(line, []byte("\n"))))
+		}
+		if end := len(got[shard]); !misplaced[shard] && (end > len(want) || !slices.Equal(got[shard][first:], want[first:end])) {
+			misplaced[shard] = true
+			t.Logf("%s should start with event %d of its shard's %d, and starts with event %d",
+				filepath.Base(key), first, len(want), slices.Index(want, got[shard][first]))
 		}
 		objects++
 	})

@@ -30,9 +30,10 @@ const (
 
 // backlog is the beginning of what a channel has not delivered from one shard.
 type backlog struct {
-	next   *pb.ChannelRange // not empty
-	bytes  uint64           // of next, estimated
-	urgent bool             // the range is full, or its shard is closed
+	next      *pb.ChannelRange // not empty
+	bytes     uint64           // of next, estimated
+	urgent    bool             // the range is full, or its shard is closed
+	estimated bool             // next.FirstMs is only a lower bound
 }
 
 // plan returns the ranges of the next round. If no round is due, it returns when to look again.

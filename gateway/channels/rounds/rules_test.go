@@ -15,7 +15,7 @@ import (
 func TestPlan(t *testing.T) {
 	const now, freshness = 1_000_000, time.Minute
 	of := func(shard uint32, ageMs int64, bytes uint64, urgent bool) backlog {
-		return backlog{&pb.ChannelRange{Shard: shard, FirstMs: now - ageMs}, bytes, urgent}
+		return backlog{&pb.ChannelRange{Shard: shard, FirstMs: now - ageMs}, bytes, urgent, false}
 	}
 	var full, many []backlog
 	var first []uint32

@@ -68,9 +68,11 @@ func (r *runner) step(ctx context.Context) time.Duration {
 		return min(d, maxPause)
 	}
 	ranges := c.Round.GetRanges()
+	var estimated []*pb.ChannelRange
 	if !creating && c.Round == nil {
 		var look time.Duration
-		ranges, look = plan(r.look(ctx, m, v, c), freshnessOf(c), c.DeliveredMs, r.NowMs())
+		backlogs := r.look(ctx, m, v, c)
+		ranges, look = plan(backlogs, freshnessOf(c), c.DeliveredMs, r.NowMs())
 		if look == lookEvery(freshnessOf(c)) {
 			r.scout.await(ctx, r, look)
 			return 0
@@ -78,6 +80,7 @@ func (r *runner) step(ctx context.Context) time.Duration {
 		if ranges == nil {
 			return look
 		}
+		estimated = estimatedRanges(c, backlogs, ranges)
 	}
 	switch {
 	case r.leavesToOthers(c):
@@ -85,7 +88,7 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	case creating:
 		return r.check(ctx, m, v, c)
 	}
-	return r.deliver(ctx, c, ranges)
+	return r.deliver(ctx, c, ranges, estimated)
 }
 
 // leavesToOthers reports whether the gateway must leave due work alone, because its configuration
@@ -122,11 +125,16 @@ func (r *runner) check(ctx context.Context, m *metadata.View, v *metadata.Stream
 		return 0
 	case err != nil:
 		r.Log.Warn("can't check a new channel's destination; trying again", "channel", c.Name, "error", err)
-		assignment := &pb.ChannelClaim{Number: c.Rounds + 1, Error: r.forReaders(c, err)}
-		_ = r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: assignment}})
+		r.recordFailure(ctx, c, err)
 		return minBackoff
 	}
 	return retryAfter(r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_EndTransition{EndTransition: &pb.ChannelEndTransition{From: c.Status}}}))
+}
+
+// recordFailure shows an error in the status of a channel that has no planned round.
+func (r *runner) recordFailure(ctx context.Context, c *pb.Channel, err error) {
+	claim := &pb.ChannelClaim{Number: c.Rounds + 1, Error: r.forReaders(c, err)}
+	_ = r.propose(ctx, &pb.ChangeChannel{Change: &pb.ChangeChannel_Claim{Claim: claim}}) // the next failure tries again
 }
 
 func (r *runner) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal) time.Duration {
@@ -138,16 +146,23 @@ func (r *runner) fail(ctx context.Context, c *pb.Channel, fatal *delivery.Fatal)
 	return retryAfter(err)
 }
 
-// deliver takes the planned round, or plans one with the ranges, and then runs it.
-func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges []*pb.ChannelRange) time.Duration {
+// deliver takes the planned round, or plans one with the ranges, and then runs it. estimated has those of
+// the ranges that still need an exact time.
+func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated []*pb.ChannelRange) time.Duration {
 	want := min(len(ranges), cap(r.slots.all))
 	if r.channels.Load() > 1 {
 		want = min(want, (cap(r.slots.all)+1)/2) // a slow store must not get all slots
 	}
 	jobs, release := r.slots.take(ctx, want, c.Error.GetFailures() > 0)
 	defer release()
+	if jobs == 0 {
+		return 0
+	}
+	if err := r.readArrivals(ctx, c, estimated, jobs); err != nil {
+		return r.postponePlan(ctx, c, err)
+	}
 	_, now := r.find(r.Metadata.Load())
-	if jobs == 0 || now == nil || now.Rounds != c.Rounds || now.Round.GetAttempt() != c.Round.GetAttempt() || pause(now, r.Name, r.NowMs()) > 0 {
+	if now == nil || now.Rounds != c.Rounds || now.Round.GetAttempt() != c.Round.GetAttempt() || pause(now, r.Name, r.NowMs()) > 0 {
 		return 0 // another gateway was faster
 	}
 	number, assignedUntil := c.Rounds+1, r.NowMs()+assignmentTime.Milliseconds()

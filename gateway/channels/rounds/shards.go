@@ -127,7 +127,8 @@ func backlogOf(sh *pb.Shard, p *pb.ShardProgress, nowMs int64) (backlog, bool) {
 	if expired {
 		next.End, next.FirstMs = p.HighWatermark, nowMs
 	}
-	return backlog{next, r.SpanBytes, expired || sh.Sealed || next.End < p.HighWatermark || r.SpanBytes >= rangeBytes}, next.Start < next.End
+	urgent := expired || sh.Sealed || next.End < p.HighWatermark || r.SpanBytes >= rangeBytes
+	return backlog{next: next, bytes: r.SpanBytes, urgent: urgent, estimated: r.Estimated}, next.Start < next.End
 }
 
 // records returns the records of a range. It omits a record only if a leader or the metadata says that
@@ -137,7 +138,7 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 		var loan rpc.Loan
 		defer loan.Return()
 		for next := r.Start; next < r.End; {
-			p, err := a.readPatiently(ctx, r, next, &loan)
+			p, err := a.readPatiently(ctx, r, next, r.End-next, &loan)
 			if err != nil {
 				yield(delivery.Record{}, fmt.Errorf("can't read %s: %w", stream.ShardName(r.Shard), err))
 				return
@@ -155,9 +156,9 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 	}
 }
 
-func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
+func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from, limit uint64, loan *rpc.Loan) (shardread.Page, error) {
 	for began := time.Now(); ctx.Err() == nil; _ = wait.For(ctx, readPause) {
-		p, err := a.read(ctx, r, from, loan)
+		p, err := a.read(ctx, r, from, limit, loan)
 		if stream.ReasonOf(err) == stream.ArchiveLoading {
 			began = time.Now()
 			a.steps.Add(1)
@@ -170,7 +171,7 @@ func (a *attempt) readPatiently(ctx context.Context, r *pb.ChannelRange, from ui
 	return shardread.Page{}, context.Cause(ctx)
 }
 
-func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loan *rpc.Loan) (shardread.Page, error) {
+func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from, limit uint64, loan *rpc.Loan) (shardread.Page, error) {
 	m := a.Metadata.Load()
 	v := m.Stream(a.stream.Id)
 	if !a.stream.IsSame(v) || m.Cluster.GetId() != a.cluster || v.Shard(r.Shard) == nil {
@@ -181,7 +182,7 @@ func (a *attempt) read(ctx context.Context, r *pb.ChannelRange, from uint64, loa
 	if from >= end || sh.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		return shardread.Page{End: r.End}, nil
 	}
-	p, err := leaders.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, end-from, loan)
+	p, err := leaders.PageReader{Timeout: a.Timeout, Broker: a.Broker, Decrypt: a.Decrypt}.Read(ctx, m, v, sh, from, min(limit, end-from), loan)
 	if p.End = min(p.End, end); err == nil && p.End <= from { // a new leader's high watermark can be below the plan's end
 		err = p.Reaches(from)
 	}

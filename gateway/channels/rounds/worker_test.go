@@ -33,6 +33,7 @@ func runSchedule(t *testing.T, seed uint64) {
 	w := newWorld(t, seed)
 	w.create("lake", 1)
 	w.Faults = 1 + w.Rand.IntN(6)
+	w.estimates = seed%4 == 3
 	gateways := make([]*process, 3)
 	for range 300 {
 		for i, p := range gateways {

@@ -39,6 +39,8 @@ type world struct {
 	commands      int             // from workers
 	refusedCopies int             // attempts that took the bucket for an older copy
 	unreliable    int             // how many of 100 calls to the store fail
+	estimates     bool            // the broker reports arrival times that are an hour too early
+	unreadable    error           // of each read
 }
 
 type shardLog = simworld.Log[*record]
@@ -156,6 +158,9 @@ func (p *process) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grp
 			if o := max(r.Offset, l.Start); o < end { // a full range has 16 records
 				r.ArrivalMs, r.SpanEnd = l.Records[o].arrival, min(end, o+16)
 				r.SpanBytes = (r.SpanEnd - o) * q.SpanBytes / 16
+				if r.Estimated = p.w.estimates; r.Estimated {
+					r.ArrivalMs -= time.Hour.Milliseconds()
+				}
 			}
 			out.Shards = append(out.Shards, &pb.ShardProgress{Start: l.Start, HighWatermark: end, Readers: []*pb.ReaderProgress{r}})
 		}
@@ -168,6 +173,9 @@ func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOp
 	return out, p.Call(ctx, func() error {
 		if !in.ForQueue || !in.Counted {
 			p.w.T.Error("a read counts against the shard's limits")
+		}
+		if p.w.unreadable != nil {
+			return p.w.unreadable
 		}
 		l := p.w.Logs[in.Shard.Shard]
 		out.LogStart, out.HighWatermark = l.Start, uint64(len(l.Records))

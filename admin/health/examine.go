@@ -45,6 +45,12 @@ func (v *View) Examine(ctx context.Context, gone []string) Examination {
 	return report
 }
 
+// IsRunning reports whether a broker responds, if only to say that it is starting.
+func (v *View) IsRunning(ctx context.Context, b *pb.Broker) bool {
+	_, err := listDamage(ctx, v, b.GrpcAddress)
+	return err == nil || rpc.ReasonOf(err) == stream.BrokerStarting
+}
+
 func listDamage(ctx context.Context, v *View, address string) (*pb.ListDamageResponse, error) {
 	conn, err := admin.Dial(v.TLS, address, admin.MaxSilence)
 	if err != nil {

@@ -109,15 +109,6 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 	return losses
 }
 
-func fencedBrokers(v *View) (nodes []string) {
-	for _, b := range v.Meta.Brokers {
-		if b.State == pb.BrokerState_BROKER_STATE_FENCED {
-			nodes = append(nodes, b.NodeId)
-		}
-	}
-	return nodes
-}
-
 // showsCopies reports whether a broker is up and its current process has responded. The metadata alone can't tell,
 // because a broker registers before it opens its shards and accepts calls.
 func (v *View) showsCopies(b *pb.Broker) bool {
@@ -144,6 +135,12 @@ func AllCopiesKnown(v *View, gone []string) bool {
 		known = known && (!metadata.AwaitsCopy(s) || slices.ContainsFunc(s.Replicas, func(r *pb.Replica) bool { return r.State == pb.ReplicaState_REPLICA_STATE_CREATED }))
 	})
 	return known
+}
+
+// AwaitsCopies reports whether a recovery from quorum loss has yet to choose a copy of some shard.
+func (v *View) AwaitsCopies() (awaits bool) {
+	eachShard(v, func(s *pb.Shard) { awaits = awaits || metadata.AwaitsCopy(s) })
+	return awaits
 }
 
 // WasInSync reports whether the best copy was in sync and lacks nothing that another copy has.

@@ -94,7 +94,7 @@ func (x *examiner) collectShardProblems() *shardProblems {
 			title := x.v.shardTitle(shard)
 			switch {
 			case metadata.AwaitsCopy(shard):
-				problems.unfinished.add("finish the recovery: "+RecoverCommand(fencedBrokers(x.v)), title)
+				problems.unfinished.add("start every broker that still has its disk, and finish the recovery: "+RecoverCommand(nil), title)
 			case !metadata.IsFormed(shard): // a recovery has opened the shard
 				problems.unfinished.add("start a second broker, with an empty data directory if its disk is lost", title)
 			case lacksShare(shard): // see shares

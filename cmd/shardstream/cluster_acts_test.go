@@ -123,6 +123,39 @@ func TestRecoverAfterQuorumLossStopsForAStartingBroker(t *testing.T) {
 	}
 }
 
+// Until a recovery has chosen the copies, the metadata does not list a surviving broker's replicas.
+func TestRemoveDuringARecoveryFromQuorumLoss(t *testing.T) {
+	starting := rpc.ToStatus(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "not yet"), stream.BrokerStarting))
+	for name, c := range map[string]struct {
+		response       error
+		code, proposed int
+	}{
+		"running":      {nil, 1, 0},
+		"starting":     {starting, 1, 0},
+		"unresponsive": {errors.New("no response"), 0, 1},
+	} {
+		v := healthtest.LostShard()
+		v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+		fakes := serveView(t, v)
+		fakes["node-3"].unread = c.response
+		code, _, stderr := runCLI(t, "", "cluster", "remove", "node-3", "--broker", fakes["node-1"].address)
+		if proposed := len(fakes["node-1"].proposed); code != c.code || proposed != c.proposed || !strings.Contains(stderr, "only copy") {
+			t.Errorf("%s: exit status %d, %d commands proposed:\n%s", name, code, proposed, stderr)
+		}
+	}
+}
+
+// A fenced broker may be a survivor that has not joined the recovered cluster yet.
+func TestStatusDeclaresNoBrokerGoneDuringARecovery(t *testing.T) {
+	v := healthtest.LostShard()
+	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+	v.Meta.Broker("node-3").State = pb.BrokerState_BROKER_STATE_FENCED
+	_, out, _ := runCLI(t, "", "cluster", "status", "--json", "--broker", serveView(t, v)["node-1"].address)
+	if !strings.Contains(out, "finish the recovery: shardstream cluster recover") || strings.Contains(out, "--gone") {
+		t.Error(out)
+	}
+}
+
 func TestClusterRecover(t *testing.T) {
 	v := healthtest.LostShard()
 	at := serveView(t, v)["node-1"]

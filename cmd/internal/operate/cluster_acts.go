@@ -90,7 +90,10 @@ Examples:
 }
 
 func (c *removeCmd) Run(e *cli.Env) error {
-	// The question comes first, so that the checks below do not become stale while the user decides.
+	if err := c.checkRecovery(e); err != nil {
+		return err
+	}
+	// The question precedes the checks below, so that they do not become stale while the user decides.
 	if err := c.ConfirmIfInteractive(e, c.loss); err != nil {
 		return err
 	}
@@ -121,6 +124,25 @@ func (c *removeCmd) Run(e *cli.Env) error {
 			return err
 		}
 	}
+}
+
+// checkRecovery protects a broker during a recovery from quorum loss, when the metadata does not list its copies.
+// An unresponsive broker only causes a warning, because its disk may be one of the lost ones.
+func (c *removeCmd) checkRecovery(e *cli.Env) error {
+	v, err := c.Look(e.Ctx)
+	if err != nil || !v.AwaitsCopies() {
+		return nil // Change reports an unreachable cluster
+	}
+	b := v.Meta.Broker(c.Node)
+	if b == nil || b.State == pb.BrokerState_BROKER_STATE_GONE {
+		return nil
+	}
+	risk := fmt.Sprintf("the recovery from quorum loss is unfinished, and the disk of broker %s may have the only copy of some records", c.Node)
+	if v.IsRunning(e.Ctx, b) {
+		return fmt.Errorf("%s: run '%s' first", risk, health.RecoverCommand(nil))
+	}
+	fmt.Fprintf(e.Stderr, "warning: %s; the recovery ignores a removed broker, so keep that disk if it still exists\n", risk)
+	return nil
 }
 
 func (c *removeCmd) loss() string {

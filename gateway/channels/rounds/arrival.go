@@ -1,53 +1,98 @@
 package rounds
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"shardstream/internal/rpc"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// estimatedRanges returns the planned ranges whose object keys would have an estimated time.
+// A leader with a slow disk or archive only estimates a record's arrival time, possibly days too early. A committed
+// plan fixes the object keys (D4), so the gateway reads the exact times before it plans.
+
+const (
+	// arrivalsWindow is how long a gateway starts new reads. The remaining ranges wait for a later round.
+	arrivalsWindow = 10 * time.Second
+	// The sum of these two is below the minute after which a silent channel counts as having no gateway.
+	arrivalsOverdue = 40 * time.Second
+	maxPlanBackoff  = 15 * time.Second
+)
+
+var errArrivalsOverdue = errors.New("still waiting for the next records: the archive or a broker is slow")
+
+// estimatedRanges returns the planned ranges whose object keys would have an estimated time. Their order is random,
+// so that arrivalsWindow starves no shard.
 func estimatedRanges(c *pb.Channel, backlogs []backlog, planned []*pb.ChannelRange) (ranges []*pb.ChannelRange) {
 	if c.Settings.GetObjects() == nil {
 		return nil
 	}
-	estimated := make(map[*pb.ChannelRange]bool)
 	for _, b := range backlogs {
-		estimated[b.next] = b.estimated
-	}
-	for _, r := range planned {
-		if estimated[r] {
-			ranges = append(ranges, r)
+		if b.estimated && slices.Contains(planned, b.next) {
+			ranges = append(ranges, b.next)
 		}
 	}
+	rand.Shuffle(len(ranges), func(i, j int) { ranges[i], ranges[j] = ranges[j], ranges[i] })
 	return ranges
 }
 
-// readArrivals sets the FirstMs of ranges from their first records. A leader with a slow disk or archive only
-// estimates that time, possibly days too early, and a committed plan fixes the object keys (D4).
-// The error is errLost if another gateway has planned the round.
-func (r *runner) readArrivals(ctx context.Context, c *pb.Channel, ranges []*pb.ChannelRange, jobs int) error {
-	reads, ctx := errgroup.WithContext(ctx)
-	reads.SetLimit(jobs)
-	for _, next := range ranges {
-		reads.Go(func() error {
-			m := r.Metadata.Load()
-			v, now := r.find(m)
-			if now == nil || now.Rounds != c.Rounds || now.Round != nil {
-				return errLost
-			}
-			reader := &attempt{runner: r, cluster: m.Cluster.GetId(), stream: v, channel: now}
-			return reader.readArrival(ctx, next)
-		})
+// readArrivals sets the FirstMs of at least one range from its first record, and returns the ranges that it had no
+// time for. The error is errLost if another gateway has planned the round.
+func (r *runner) readArrivals(ctx context.Context, c *pb.Channel, ranges []*pb.ChannelRange, jobs int) (unread []*pb.ChannelRange, _ error) {
+	m := r.Metadata.Load()
+	v, now := r.find(m)
+	if now == nil {
+		return nil, errLost
 	}
-	return reads.Wait()
+	reader := &attempt{runner: r, cluster: m.Cluster.GetId(), stream: v, channel: now}
+
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	watching.Go(func() { stop(r.watchUnplanned(ctx, c)) })
+
+	reads, reading := errgroup.WithContext(ctx)
+	reads.SetLimit(jobs)
+	began := time.Now()
+	for i, next := range ranges {
+		reads.Go(func() error { return reader.readArrival(reading, next) })
+		if time.Since(began) > arrivalsWindow {
+			unread = ranges[i+1:]
+			break
+		}
+	}
+	err := reads.Wait()
+	return unread, cmp.Or(context.Cause(ctx), err)
+}
+
+// watchUnplanned returns errLost once the channel's next round has a plan. Until then, it shows a long wait in the channel's status.
+func (r *runner) watchUnplanned(ctx context.Context, c *pb.Channel) error {
+	for {
+		soon, cancel := context.WithTimeout(ctx, arrivalsOverdue)
+		_, err := r.Metadata.Await(soon, func(m *metadata.View) bool {
+			_, now := r.find(m)
+			return now == nil || now.Rounds != c.Rounds || now.Round != nil
+		})
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			return errLost
+		}
+		r.recordFailure(ctx, c, errArrivalsOverdue)
+	}
 }
 
 // readArrival leaves the estimate if all records of the range are gone, because such a range has no object.
@@ -76,5 +121,5 @@ func (r *runner) postponePlan(ctx context.Context, c *pb.Channel, err error) tim
 	failures := c.Error.GetFailures() + 1
 	r.Log.Warn("a channel can't plan a round; trying again", "channel", c.Name, "failures", failures, "error", describe(err))
 	r.recordFailure(ctx, c, err)
-	return backoff(failures)
+	return min(backoff(failures), maxPlanBackoff)
 }

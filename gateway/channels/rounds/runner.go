@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"shardstream/gateway/channels/delivery"
@@ -155,14 +156,15 @@ func (r *runner) deliver(ctx context.Context, c *pb.Channel, ranges, estimated [
 	}
 	jobs, release := r.slots.take(ctx, want, c.Error.GetFailures() > 0)
 	defer release()
-	if jobs == 0 {
-		return 0
-	}
-	if err := r.readArrivals(ctx, c, estimated, jobs); err != nil {
-		return r.postponePlan(ctx, c, err)
+	if jobs > 0 && len(estimated) > 0 {
+		unread, err := r.readArrivals(ctx, c, estimated, jobs)
+		if err != nil {
+			return r.postponePlan(ctx, c, err)
+		}
+		ranges = slices.DeleteFunc(ranges, func(next *pb.ChannelRange) bool { return slices.Contains(unread, next) })
 	}
 	_, now := r.find(r.Metadata.Load())
-	if now == nil || now.Rounds != c.Rounds || now.Round.GetAttempt() != c.Round.GetAttempt() || pause(now, r.Name, r.NowMs()) > 0 {
+	if jobs == 0 || now == nil || now.Rounds != c.Rounds || now.Round.GetAttempt() != c.Round.GetAttempt() || pause(now, r.Name, r.NowMs()) > 0 {
 		return 0 // another gateway was faster
 	}
 	number, assignedUntil := c.Rounds+1, r.NowMs()+assignmentTime.Milliseconds()

@@ -41,6 +41,7 @@ type world struct {
 	unreliable    int             // how many of 100 calls to the store fail
 	estimates     bool            // the broker reports arrival times that are an hour too early
 	unreadable    error           // of each read
+	readTime      time.Duration
 }
 
 type shardLog = simworld.Log[*record]
@@ -169,6 +170,9 @@ func (p *process) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grp
 }
 
 func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOption) (*pb.ReadResponse, error) {
+	var delay time.Duration
+	p.w.Do(func() { delay = p.w.readTime })
+	time.Sleep(delay)
 	out := &pb.ReadResponse{}
 	return out, p.Call(ctx, func() error {
 		if !in.ForQueue || !in.Counted {

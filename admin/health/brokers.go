@@ -84,6 +84,9 @@ func (x *examiner) orRetire(start string, b *pb.Broker) string {
 	if x.noMajority { // no command can change the metadata
 		return start
 	}
+	if x.v.AwaitsCopies() { // the metadata does not list the broker's copies yet
+		return start
+	}
 	remove := "shardstream cluster remove " + b.NodeId
 	drain := "shardstream cluster drain " + b.NodeId + " --wait"
 	switch m := Drain(x.v, b.NodeId); {

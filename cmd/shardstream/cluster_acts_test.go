@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -138,7 +139,10 @@ func TestRemoveDuringARecoveryFromQuorumLoss(t *testing.T) {
 		v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
 		fakes := serveView(t, v)
 		fakes["node-3"].unread = c.response
-		code, _, stderr := runCLI(t, "", "cluster", "remove", "node-3", "--broker", fakes["node-1"].address)
+		code, out, stderr := runCLI(t, "", "cluster", "remove", "node-3", "--broker", fakes["node-1"].address)
+		if strings.Contains(out, "delete") {
+			t.Errorf("%s: %s", name, out)
+		}
 		if proposed := len(fakes["node-1"].proposed); code != c.code || proposed != c.proposed || !strings.Contains(stderr, "only copy") {
 			t.Errorf("%s: exit status %d, %d commands proposed:\n%s", name, code, proposed, stderr)
 		}
@@ -150,9 +154,19 @@ func TestStatusDeclaresNoBrokerGoneDuringARecovery(t *testing.T) {
 	v := healthtest.LostShard()
 	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
 	v.Meta.Broker("node-3").State = pb.BrokerState_BROKER_STATE_FENCED
+	healthtest.Silence(v, 3)
 	_, out, _ := runCLI(t, "", "cluster", "status", "--json", "--broker", serveView(t, v)["node-1"].address)
-	if !strings.Contains(out, "finish the recovery: shardstream cluster recover") || strings.Contains(out, "--gone") {
+	if !strings.Contains(out, "finish the recovery: shardstream cluster recover") || regexp.MustCompile(`--gone|cluster (drain|remove)`).MatchString(out) {
 		t.Error(out)
+	}
+}
+
+func TestDeclinedRecoveryFromQuorumLossIsUnfinished(t *testing.T) {
+	v := healthtest.LostShard()
+	v.Meta.Stream(1).Shards[0].LastInSync = []uint64{2, 3}
+	code, _, stderr := runCLI(t, "no\n", "cluster", "recover", "--broker", serveView(t, v)["node-1"].address)
+	if code != 1 || !strings.Contains(stderr, "unfinished") || strings.Contains(stderr, "nothing was changed") {
+		t.Errorf("exit status %d: %s", code, stderr)
 	}
 }
 

@@ -90,7 +90,8 @@ Examples:
 }
 
 func (c *removeCmd) Run(e *cli.Env) error {
-	if err := c.checkRecovery(e); err != nil {
+	keepDisk, err := c.checkRecovery(e)
+	if err != nil {
 		return err
 	}
 	// The question precedes the checks below, so that they do not become stale while the user decides.
@@ -112,7 +113,10 @@ func (c *removeCmd) Run(e *cli.Env) error {
 		}
 	}
 	cmd := &pb.Command{Op: &pb.Command_RemoveBroker{RemoveBroker: &pb.RemoveBroker{NodeId: c.Node}}}
-	message := fmt.Sprintf("broker %s is removed: its process ends by itself; delete its data directory", c.Node)
+	message := fmt.Sprintf("broker %s is removed: its process ends by itself", c.Node)
+	if !keepDisk {
+		message += "; delete its data directory"
+	}
 	for until := time.Now().Add(removeTimeout); ; {
 		err := c.Change(e, c.JSON, cmd, message)
 		var later admin.NotYet
@@ -128,21 +132,21 @@ func (c *removeCmd) Run(e *cli.Env) error {
 
 // checkRecovery protects a broker during a recovery from quorum loss, when the metadata does not list its copies.
 // An unresponsive broker only causes a warning, because its disk may be one of the lost ones.
-func (c *removeCmd) checkRecovery(e *cli.Env) error {
+func (c *removeCmd) checkRecovery(e *cli.Env) (keepDisk bool, _ error) {
 	v, err := c.Look(e.Ctx)
 	if err != nil || !v.AwaitsCopies() {
-		return nil // Change reports an unreachable cluster
+		return false, nil // Change reports an unreachable cluster
 	}
 	b := v.Meta.Broker(c.Node)
 	if b == nil || b.State == pb.BrokerState_BROKER_STATE_GONE {
-		return nil
+		return true, nil
 	}
 	risk := fmt.Sprintf("the recovery from quorum loss is unfinished, and the disk of broker %s may have the only copy of some records", c.Node)
 	if v.IsRunning(e.Ctx, b) {
-		return fmt.Errorf("%s: run '%s' first", risk, health.RecoverCommand(nil))
+		return true, fmt.Errorf("%s: run '%s' first", risk, health.RecoverCommand(nil))
 	}
 	fmt.Fprintf(e.Stderr, "warning: %s; the recovery ignores a removed broker, so keep that disk if it still exists\n", risk)
-	return nil
+	return true, nil
 }
 
 func (c *removeCmd) loss() string {

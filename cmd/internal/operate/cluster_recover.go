@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -275,7 +276,9 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 	}
 	if c.AcceptLoss == nil {
-		if err := confirm(e, report.Accepting, uncounted); err != nil {
+		if err := confirm(e, report.Accepting, uncounted); err != nil && ready[0].Refounded {
+			return errors.New("not confirmed: the recovery is unfinished, and the shards stay offline until you run this command again")
+		} else if err != nil {
 			return err
 		}
 	} else if *c.AcceptLoss != report.Accepting {

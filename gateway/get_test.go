@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -394,6 +395,22 @@ func TestReadFailures(t *testing.T) {
 		e.call("GetRecords", m{"ShardIterator": text}).mustBe(t, c.status, c.class, c.message)
 		e.call("GetShardIterator", m{"StreamName": "s", "ShardId": shard0, "ShardIteratorType": "LATEST"}).mustBe(t, c.status, c.class, c.message)
 	}
+}
+
+func TestTimeoutOfARetryDoesNotHideTheCause(t *testing.T) {
+	var failed atomic.Bool
+	e := newEnv(t, func(c *Config, f *fakeBroker) {
+		c.RequestTimeout = time.Second
+		f.onRead = func(stream.ShardID) stream.Kind {
+			if failed.Swap(true) {
+				return stream.Timeout
+			}
+			return stream.NotLeader
+		}
+	})
+	e.create("s", 1)
+	e.call("GetShardIterator", m{"StreamName": "s", "ShardId": shard0, "ShardIteratorType": "LATEST"}).
+		mustBe(t, 503, "ServiceUnavailable", "The leader of the shard is not known yet.")
 }
 
 // TestIteratorOfAnotherStream checks that a lost stream's iterators cannot read a new stream that

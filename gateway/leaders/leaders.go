@@ -59,7 +59,7 @@ func (c *Client) Broker(m *metadata.View, node string) (pb.DataClient, error) {
 // Call makes attempts at the shard's leader, while MayRetry allows that and until ctx ends.
 func (c *Client) Call(ctx context.Context, t Target, attempt Attempt) error {
 	patience := c.Patience(t.Stream.Id)
-	var previous error
+	var previous error // the last one that was no timeout
 	for {
 		m := c.Metacache.Load()
 		var err error
@@ -79,12 +79,14 @@ func (c *Client) Call(ctx context.Context, t Target, attempt Attempt) error {
 			kind = stream.Offline // only an operator can help, so the wait is as short
 		}
 		if !patience.Wait(ctx, m, kind) {
-			if kind == stream.Timeout && rpc.KindOf(previous) == stream.Unavailable {
+			if kind == stream.Timeout && previous != nil {
 				return previous // the deadline has cut the last attempt short, and must not hide the cause
 			}
 			return err
 		}
-		previous = err
+		if kind != stream.Timeout {
+			previous = err
+		}
 	}
 }
 

@@ -50,6 +50,21 @@ func (w *world) failReads(s *stream) {
 	})
 }
 
+// hasLargeJournalFile reports whether a broker still has a file that a restore wrote with the default journal budget.
+// Deleting it would free more than the reserve of fillDisks.
+func (w *world) hasLargeJournalFile() bool {
+	for _, n := range w.Brokers {
+		files, err := os.ReadDir(filepath.Join(n.Dir, "journal"))
+		w.must(err)
+		for _, file := range files {
+			if info, err := file.Info(); err == nil && info.Size() > 4<<20 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // fillDisks starts the brokers without a free byte. They must serve reads, and the purge that they
 // advise must make room for puts.
 func (w *world) fillDisks(s *stream) {
@@ -61,7 +76,10 @@ func (w *world) fillDisks(s *stream) {
 		ballast, data := w.newName("ballast"), make([]byte, 1_000_000)
 		rand.Read(data)
 		proctest.CreateStream(w.t, w.api, ballast, 1)
-		for range 20 {
+		for puts := 0; puts < 20 || w.hasLargeJournalFile(); puts++ {
+			if puts == 200 {
+				w.must(errors.New("a journal keeps a file that exceeds its budget"))
+			}
 			_, err := w.api.PutRecord(w.t.Context(), &kinesis.PutRecordInput{StreamName: &ballast, PartitionKey: &ballast, Data: data})
 			w.must(err)
 		}

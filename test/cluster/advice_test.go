@@ -206,7 +206,16 @@ func TestAdviceFinishesARecovery(t *testing.T) {
 	})
 	d.awaitNoFinding(t, "no majority")
 	const what = "offline since the cluster's recovery"
-	d.obey(t, d.advised(t, what, "cluster recover"))
+	// Only recover itself advises --gone here, because it can tell whether a broker is still starting.
+	args = append(d.advised(t, what, "cluster recover"), "--broker", d.Addresses())
+	const finish = "cluster recover --gone node-1 --gone node-2"
+	proctest.Eventually(t, func() error {
+		if out, errs, code := proctest.Command(program, nil, args...); code != 1 || !strings.Contains(out, finish+"\n") {
+			return fmt.Errorf("cluster recover exits with %d: %s%s", code, out, errs)
+		}
+		return nil
+	})
+	d.obey(t, strings.Fields(finish))
 	d.awaitFinding(t, what, "start a second broker")
 	d.startAll(d.Brokers[0])
 	d.awaitNoFinding(t, "offline")

@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	harness "shardstream/test/harness/cluster"
+	"shardstream/test/harness/datadir"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 )
@@ -228,7 +229,8 @@ func TestArchiveMakesRoom(t *testing.T) {
 	must(t, os.Rename(bucket, bucket+".down"))
 	d.fillUp()
 	d.awaitFinding(t, "archive", "")
-	must(t, os.Rename(bucket+".down", bucket))
+	// An upload that was in flight may have created the directory again. What it wrote there must not count.
+	proctest.Eventually(t, func() error { return datadir.Replace(bucket, bucket+".down") })
 	d.fill(10)
 	d.checkRecords(nil)
 }

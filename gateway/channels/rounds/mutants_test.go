@@ -6,7 +6,7 @@ import (
 	"shardstream/test/harness/mutants"
 )
 
-// The rule of each mutant is the invariant that TestEachRecordOnce or a test of copies must report.
+// The rule of each mutant is the invariant that a test must report.
 var allMutants = []mutants.Mutant{
 	{Name: "upload-before-plan", Rule: "D2", Edits: []mutants.Edit{{
 		"gateway/channels/rounds/runner.go", "Number: number, Round: round}}\n", `Number: number, Round: round}}
@@ -36,6 +36,6 @@ var allMutants = []mutants.Mutant{
 // TestMutants checks that each mutant fits the code. With SHARDSTREAM_LONG, it also runs them.
 func TestMutants(t *testing.T) {
 	for _, m := range allMutants {
-		m.Catch(t, false, m.Rule+": .*", "-run=^TestEachRecordOnce$|^TestCopies", ".", "-runs=2000")
+		m.Catch(t, false, m.Rule+": .*", "-run=^TestEachRecordOnce$|^TestCopies|^TestRecoveryDuringARead$", ".", "-runs=2000")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
@@ -72,6 +73,12 @@ func (w *world) fillDisks(s *stream) {
 		defer func(flags []string) { w.BrokerFlags = flags }(w.BrokerFlags)
 		// A checkpoint frees up to the journal's budget, which must not end the shortage.
 		w.BrokerFlags = append(w.BrokerFlags, "--disk-reserve", "8MiB", "--journal-budget", "4MiB")
+		for _, n := range w.Brokers {
+			if slices.Contains(n.Flags, "--archive") { // nor must the archive, by taking the ballast
+				defer func(flags []string) { n.Flags = flags }(n.Flags)
+				n.Flags = append(slices.Clone(n.Flags), "--archive-after", "24h")
+			}
+		}
 		w.start()
 		ballast, data := w.newName("ballast"), make([]byte, 1_000_000)
 		rand.Read(data)

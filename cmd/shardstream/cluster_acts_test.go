@@ -124,6 +124,15 @@ func TestRecoverAfterQuorumLossStopsForAStartingBroker(t *testing.T) {
 	}
 }
 
+func TestRecoverWithJSONWarnsOfAStartingBroker(t *testing.T) {
+	fakes := serveView(t, healthtest.LostShard())
+	fakes["node-3"].unread = rpc.ToStatus(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "not yet"), stream.BrokerStarting))
+	_, out, stderr := runCLI(t, "", "cluster", "recover", "--broker", fakes["node-1"].address, "--gone", "node-3", "--json")
+	if !json.Valid([]byte(out)) || !strings.Contains(stderr, "Broker node-3 is still starting") {
+		t.Errorf("stdout:\n%s\nstderr:\n%s", out, stderr)
+	}
+}
+
 // Until a recovery has chosen the copies, the metadata does not list a surviving broker's replicas.
 func TestRemoveDuringARecoveryFromQuorumLoss(t *testing.T) {
 	starting := rpc.ToStatus(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "not yet"), stream.BrokerStarting))

@@ -21,10 +21,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
 		return err
 	}
-	for _, node := range report.Starting {
-		fmt.Fprintf(w, "Broker %s is still starting, and its disk may have records. Run this command again when it is ready. "+
-			"If its log shows that it can't start, stop it.\n", node)
-	}
+	printStartingBrokers(w, report)
 	if l := report.Shards[0]; l.Refounded && len(l.Waits) > 0 {
 		if len(report.Starting) > 0 {
 			return nil // the advice below would give up the disk of a running broker
@@ -153,6 +150,13 @@ func printUncountedLosses(w io.Writer, report *clusterRecovery) {
 	if slices.ContainsFunc(report.Shards, func(l *health.Loss) bool { return l.Recoverable() && !l.EndKnown }) {
 		fmt.Fprintln(w, "Records that arrived after the last record of a best copy may have been acknowledged. "+
 			"Records that only lost disks had can't be counted.")
+	}
+}
+
+func printStartingBrokers(w io.Writer, report *clusterRecovery) {
+	for _, node := range report.Starting {
+		fmt.Fprintf(w, "Broker %s is still starting, and its disk may have records. Run this command again when it is ready. "+
+			"If its log shows that it can't start, stop it.\n", node)
 	}
 }
 

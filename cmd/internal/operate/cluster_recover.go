@@ -268,6 +268,9 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 			return err
 		}
 	}
+	if c.JSON && len(report.Shards) > 0 {
+		printStartingBrokers(e.Stderr, &report)
+	}
 	if len(ready) == 0 && len(report.Shards) > 0 {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s can't be recovered yet; nothing was changed", text.Plural(len(report.Shards), "offline shard")))

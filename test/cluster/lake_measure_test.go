@@ -246,6 +246,9 @@ func TestMeasureLakeDelivery(t *testing.T) {
 		channel("status", "c", "--wait")
 		channel("delete", "c")
 		_ = os.RemoveAll(filepath.Join(s3.Dir, "lake", "kinesis-channel"))
+		for _, name := range []string{stream, "other"} { // a round stores over 1 GB, and more on a faster machine
+			n.run(t, "stream", "trim", name, "--before", "now", "--yes")
+		}
 		syscall.Sync()
 	}
 	for _, name := range names {

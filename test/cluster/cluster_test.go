@@ -187,7 +187,7 @@ type load struct {
 
 func startLoad(t *testing.T, k *kinesis.Client, stream string, h *history.History, writers int) load {
 	t.Helper()
-	return load{shards: proctest.Shards(t, k, stream), Load: h.StartLoad(t, k, stream, t.Name(), writers)}
+	return load{shards: proctest.Shards(t, proctest.Retrying(k), stream), Load: h.StartLoad(t, k, stream, t.Name(), writers)}
 }
 
 // createWithLoad creates the test's stream and starts writers without retries.

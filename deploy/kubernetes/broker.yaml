@@ -104,7 +104,7 @@ spec:
             matchLabels: *labels
       containers:
         - name: broker
-          image: shardstream:1.2.0
+          image: shardstream:1.3.0
           args:
             - broker
             - --node-id=$(POD_NAME)

@@ -171,7 +171,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		DemandPeaks: s.GetDemandPeaks(), ExpiredBeforeMs: s.GetExpiredBeforeMs(),
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
 		Mappings: s.GetMappings(), Compression: s.GetCompression(), Mirror: s.GetMirror(),
-		TrimmedBeforeMs: s.GetTrimmedBeforeMs(), MaxBytes: s.GetMaxBytes(), FencedMs: s.GetFencedMs(),
+		TrimmedBeforeMs: s.GetTrimmedBeforeMs(), MaxBytes: s.GetMaxBytes(), FencedMs: s.GetFencedMs(), LastTrim: s.GetLastTrim(),
 	}
 }
 
@@ -185,7 +185,7 @@ func copyShard(s *pb.Shard) *pb.Shard {
 		Leader: s.GetLeader(), Epoch: s.GetEpoch(), InSync: s.GetInSync(), Version: s.GetVersion(),
 		Recoveries: s.GetRecoveries(), Sealed: s.GetSealed(), LastArrivalMs: s.GetLastArrivalMs(), LastInSync: s.GetLastInSync(),
 		LastCopies: s.GetLastCopies(), Mirrored: s.GetMirrored(), SourceEnd: s.GetSourceEnd(), RenewedS: s.GetRenewedS(),
-		Archive: s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(), Promoted: s.GetPromoted(),
+		Archive: s.GetArchive(), Forgotten: s.GetForgotten(), Spare: s.GetSpare(), Promoted: s.GetPromoted(), Trimmed: s.GetTrimmed(),
 	}
 }
 

@@ -62,10 +62,12 @@ const (
 	// FeatureFailover is the feature level that adds promotions that keep their shards, standby consumers, fences,
 	// mirrors that replace a stream, and changes of a mirror's settings.
 	FeatureFailover = FeatureBackupLevels
+	// FeatureMirrorTrims is the feature level that adds trims by offsets, and with them the trims and size limits of mirrors.
+	FeatureMirrorTrims = 14
 )
 
 // FeatureLevel is the feature level of this release.
-const FeatureLevel = FeatureBackupLevels
+const FeatureLevel = FeatureMirrorTrims
 
 // CommandName returns a command's name for logs and errors.
 func CommandName(c *pb.Command) string {
@@ -149,6 +151,8 @@ func levelOfFields(c *pb.Command) uint32 {
 	inSyncChanges := c.GetAlterInSync().GetChanges()
 	_, setsDistribution := update.GetChange().(*pb.UpdateStream_AutoDistribution)
 	switch {
+	case len(c.GetTrimStream().GetOffsets()) > 0:
+		return FeatureMirrorTrims
 	case hasFailoverFields(c):
 		return FeatureFailover
 	case len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0:

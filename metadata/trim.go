@@ -17,6 +17,25 @@ const (
 	MinMaxBytes = 1 << 20
 )
 
+// TrimmedBefore returns the latest cutoff of a stream's trims in Unix ms, or 0. It is an arrival time as readers see it.
+func TrimmedBefore(s *pb.Stream) int64 {
+	return max(s.GetTrimmedBeforeMs(), s.GetLastTrim().GetBeforeMs())
+}
+
+// TrimmedOffset returns the offset below which trims by offsets have deleted a shard's records.
+func TrimmedOffset(sh *pb.Shard) uint64 {
+	return surviving(sh, sh.GetTrimmed().GetOffset(), sh.GetTrimmed().GetRecoveries())
+}
+
+// SizeLimit returns the size limit that is in force for a stream, or 0. If a mirror has inherited its limit below
+// FeatureMirrorTrims, the limit waits for the promotion, so that an upgrade deletes nothing.
+func SizeLimit(s *pb.Stream) int64 {
+	if s.GetMirror() != nil && !s.GetMirror().GetSizeLimited() {
+		return 0
+	}
+	return s.GetMaxBytes()
+}
+
 // TrimObstacle returns why nobody may trim a stream or limit its size, or "".
 func TrimObstacle(s *pb.Stream) string {
 	switch {

@@ -63,6 +63,9 @@ var newFeatures = map[uint32][]string{
 		"promotions that keep a mirror's shards open, standby consumers, stream fence, mirror update, and mirror create --all and --replace",
 		"the warning about backups that an older release makes",
 	},
+	metadata.FeatureMirrorTrims: {
+		"trims and size limits of mirrors, and of the records that a promoted stream has copied",
+	},
 }
 
 // UpgradeOf compares the cluster's level with those that the brokers' programs know.

@@ -2551,10 +2551,13 @@ func (x *FenceStream) GetFenced() bool {
 
 // TrimStream makes a stream's records before a time expire now. Feature level 13.
 type TrimStream struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
-	BeforeMs      int64                  `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
-	ForMaxBytes   int64                  `protobuf:"varint,3,opt,name=for_max_bytes,json=forMaxBytes,proto3" json:"for_max_bytes,omitempty"` // if set, the trim enforces this size limit, and is refused if the limit has changed
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	StreamId    uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	BeforeMs    int64                  `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	ForMaxBytes int64                  `protobuf:"varint,3,opt,name=for_max_bytes,json=forMaxBytes,proto3" json:"for_max_bytes,omitempty"` // if set, the trim enforces this size limit, and is refused if the limit has changed
+	// By shard. If set, the trim deletes the records below these offsets, and no others. The raft leader locates them for a
+	// stream with copied records, because logs index those by the time of the copy. Feature level 14.
+	Offsets       map[uint32]*TrimOffset `protobuf:"bytes,4,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2608,6 +2611,13 @@ func (x *TrimStream) GetForMaxBytes() int64 {
 		return x.ForMaxBytes
 	}
 	return 0
+}
+
+func (x *TrimStream) GetOffsets() map[uint32]*TrimOffset {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
 }
 
 // SetMaxSize sets a stream's size limit. Feature level 13.
@@ -7417,12 +7427,16 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tprotected\x18\x02 \x01(\bR\tprotected\"9\n" +
 	"\vFenceStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06fenced\x18\x02 \x01(\bR\x06fenced\"j\n" +
+	"\x06fenced\x18\x02 \x01(\bR\x06fenced\"\x85\x02\n" +
 	"\n" +
 	"TrimStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +
 	"\tbefore_ms\x18\x02 \x01(\x03R\bbeforeMs\x12\"\n" +
-	"\rfor_max_bytes\x18\x03 \x01(\x03R\vforMaxBytes\"F\n" +
+	"\rfor_max_bytes\x18\x03 \x01(\x03R\vforMaxBytes\x12A\n" +
+	"\aoffsets\x18\x04 \x03(\v2'.shardstream.v1.TrimStream.OffsetsEntryR\aoffsets\x1aV\n" +
+	"\fOffsetsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.shardstream.v1.TrimOffsetR\x05value:\x028\x01\"F\n" +
 	"\n" +
 	"SetMaxSize\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +
@@ -7830,7 +7844,7 @@ func file_shardstream_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_shardstream_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_shardstream_v1_command_proto_goTypes = []any{
 	(ReshardKind)(0),           // 0: shardstream.v1.ReshardKind
 	(Refusal)(0),               // 1: shardstream.v1.Refusal
@@ -7924,32 +7938,34 @@ var file_shardstream_v1_command_proto_goTypes = []any{
 	(*SnapshotEnd)(nil),        // 89: shardstream.v1.SnapshotEnd
 	nil,                        // 90: shardstream.v1.CreateStream.TagsEntry
 	nil,                        // 91: shardstream.v1.StandbyPosition.OffsetsEntry
-	nil,                        // 92: shardstream.v1.AddTags.TagsEntry
-	nil,                        // 93: shardstream.v1.RegisterConsumer.TagsEntry
-	nil,                        // 94: shardstream.v1.Reshard.SourceEndsEntry
-	(*CreateChannel)(nil),      // 95: shardstream.v1.CreateChannel
-	(*ChangeChannel)(nil),      // 96: shardstream.v1.ChangeChannel
-	(*NoteBackup)(nil),         // 97: shardstream.v1.NoteBackup
-	(*PutMapping)(nil),         // 98: shardstream.v1.PutMapping
-	(*Limits)(nil),             // 99: shardstream.v1.Limits
-	(*Broker)(nil),             // 100: shardstream.v1.Broker
-	(StreamMode)(0),            // 101: shardstream.v1.StreamMode
-	(*Mirror)(nil),             // 102: shardstream.v1.Mirror
-	(*HashRange)(nil),          // 103: shardstream.v1.HashRange
-	(*Queue)(nil),              // 104: shardstream.v1.Queue
-	(Compression)(0),           // 105: shardstream.v1.Compression
-	(ShardMetric)(0),           // 106: shardstream.v1.ShardMetric
-	(*Quota)(nil),              // 107: shardstream.v1.Quota
-	(*LastCopy)(nil),           // 108: shardstream.v1.LastCopy
-	(*DemandPeak)(nil),         // 109: shardstream.v1.DemandPeak
-	(*ArchiveSize)(nil),        // 110: shardstream.v1.ArchiveSize
-	(*ArchiveStamp)(nil),       // 111: shardstream.v1.ArchiveStamp
-	(*Grouping)(nil),           // 112: shardstream.v1.Grouping
-	(ErrorKind)(0),             // 113: shardstream.v1.ErrorKind
-	(StreamStatus)(0),          // 114: shardstream.v1.StreamStatus
-	(*Stream)(nil),             // 115: shardstream.v1.Stream
-	(*Shard)(nil),              // 116: shardstream.v1.Shard
-	(*ClusterInfo)(nil),        // 117: shardstream.v1.ClusterInfo
+	nil,                        // 92: shardstream.v1.TrimStream.OffsetsEntry
+	nil,                        // 93: shardstream.v1.AddTags.TagsEntry
+	nil,                        // 94: shardstream.v1.RegisterConsumer.TagsEntry
+	nil,                        // 95: shardstream.v1.Reshard.SourceEndsEntry
+	(*CreateChannel)(nil),      // 96: shardstream.v1.CreateChannel
+	(*ChangeChannel)(nil),      // 97: shardstream.v1.ChangeChannel
+	(*NoteBackup)(nil),         // 98: shardstream.v1.NoteBackup
+	(*PutMapping)(nil),         // 99: shardstream.v1.PutMapping
+	(*Limits)(nil),             // 100: shardstream.v1.Limits
+	(*Broker)(nil),             // 101: shardstream.v1.Broker
+	(StreamMode)(0),            // 102: shardstream.v1.StreamMode
+	(*Mirror)(nil),             // 103: shardstream.v1.Mirror
+	(*HashRange)(nil),          // 104: shardstream.v1.HashRange
+	(*Queue)(nil),              // 105: shardstream.v1.Queue
+	(Compression)(0),           // 106: shardstream.v1.Compression
+	(ShardMetric)(0),           // 107: shardstream.v1.ShardMetric
+	(*Quota)(nil),              // 108: shardstream.v1.Quota
+	(*LastCopy)(nil),           // 109: shardstream.v1.LastCopy
+	(*DemandPeak)(nil),         // 110: shardstream.v1.DemandPeak
+	(*ArchiveSize)(nil),        // 111: shardstream.v1.ArchiveSize
+	(*ArchiveStamp)(nil),       // 112: shardstream.v1.ArchiveStamp
+	(*Grouping)(nil),           // 113: shardstream.v1.Grouping
+	(ErrorKind)(0),             // 114: shardstream.v1.ErrorKind
+	(StreamStatus)(0),          // 115: shardstream.v1.StreamStatus
+	(*Stream)(nil),             // 116: shardstream.v1.Stream
+	(*Shard)(nil),              // 117: shardstream.v1.Shard
+	(*ClusterInfo)(nil),        // 118: shardstream.v1.ClusterInfo
+	(*TrimOffset)(nil),         // 119: shardstream.v1.TrimOffset
 }
 var file_shardstream_v1_command_proto_depIdxs = []int32{
 	3,   // 0: shardstream.v1.Command.init_cluster:type_name -> shardstream.v1.InitCluster
@@ -7996,16 +8012,16 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	18,  // 41: shardstream.v1.Command.protect_stream:type_name -> shardstream.v1.ProtectStream
 	23,  // 42: shardstream.v1.Command.undelete_stream:type_name -> shardstream.v1.UndeleteStream
 	24,  // 43: shardstream.v1.Command.purge_stream:type_name -> shardstream.v1.PurgeStream
-	95,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
-	96,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
+	96,  // 44: shardstream.v1.Command.create_channel:type_name -> shardstream.v1.CreateChannel
+	97,  // 45: shardstream.v1.Command.change_channel:type_name -> shardstream.v1.ChangeChannel
 	70,  // 46: shardstream.v1.Command.join_archive:type_name -> shardstream.v1.JoinArchive
 	71,  // 47: shardstream.v1.Command.archive_shards:type_name -> shardstream.v1.ArchiveShards
-	97,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
+	98,  // 48: shardstream.v1.Command.note_backup:type_name -> shardstream.v1.NoteBackup
 	73,  // 49: shardstream.v1.Command.stamp_archive:type_name -> shardstream.v1.StampArchive
 	74,  // 50: shardstream.v1.Command.give_up_chunks:type_name -> shardstream.v1.GiveUpChunks
 	77,  // 51: shardstream.v1.Command.forget_shards:type_name -> shardstream.v1.ForgetShards
 	84,  // 52: shardstream.v1.Command.set_grouping:type_name -> shardstream.v1.SetGrouping
-	98,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
+	99,  // 53: shardstream.v1.Command.put_mapping:type_name -> shardstream.v1.PutMapping
 	51,  // 54: shardstream.v1.Command.keep_copy:type_name -> shardstream.v1.KeepCopy
 	52,  // 55: shardstream.v1.Command.release_copy:type_name -> shardstream.v1.ReleaseCopy
 	22,  // 56: shardstream.v1.Command.set_compression:type_name -> shardstream.v1.SetCompression
@@ -8014,80 +8030,82 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	20,  // 59: shardstream.v1.Command.trim_stream:type_name -> shardstream.v1.TrimStream
 	21,  // 60: shardstream.v1.Command.set_max_size:type_name -> shardstream.v1.SetMaxSize
 	19,  // 61: shardstream.v1.Command.fence_stream:type_name -> shardstream.v1.FenceStream
-	99,  // 62: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
-	100, // 63: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
+	100, // 62: shardstream.v1.InitCluster.limits:type_name -> shardstream.v1.Limits
+	101, // 63: shardstream.v1.RegisterBroker.broker:type_name -> shardstream.v1.Broker
 	11,  // 64: shardstream.v1.CreateStream.new_queue:type_name -> shardstream.v1.NewQueue
-	101, // 65: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
+	102, // 65: shardstream.v1.CreateStream.mode:type_name -> shardstream.v1.StreamMode
 	90,  // 66: shardstream.v1.CreateStream.tags:type_name -> shardstream.v1.CreateStream.TagsEntry
 	12,  // 67: shardstream.v1.CreateStream.placement:type_name -> shardstream.v1.ReplicaNodes
 	6,   // 68: shardstream.v1.CreateStream.new_mirror:type_name -> shardstream.v1.NewMirror
-	102, // 69: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
+	103, // 69: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
 	7,   // 70: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
 	38,  // 71: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	103, // 72: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	101, // 73: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	104, // 72: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	102, // 73: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
 	7,   // 74: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
 	9,   // 75: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
 	10,  // 76: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
 	91,  // 77: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
-	104, // 78: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	105, // 78: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
 	14,  // 79: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	105, // 80: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	92,  // 81: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	28,  // 82: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 83: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	93,  // 84: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	28,  // 85: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 86: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	35,  // 87: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	34,  // 88: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	36,  // 89: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	37,  // 90: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	38,  // 91: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	39,  // 92: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	101, // 93: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	106, // 94: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	107, // 95: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	14,  // 96: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	45,  // 97: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	14,  // 98: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	49,  // 99: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	108, // 100: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	108, // 101: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	54,  // 102: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	56,  // 103: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	54,  // 104: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	60,  // 105: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	62,  // 106: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 107: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	12,  // 108: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	64,  // 109: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 110: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	94,  // 111: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	66,  // 112: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	109, // 113: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	69,  // 114: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	72,  // 115: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	110, // 116: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	111, // 117: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	75,  // 118: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	112, // 119: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	45,  // 120: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	113, // 121: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	114, // 122: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	113, // 123: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 124: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	88,  // 125: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	115, // 126: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	116, // 127: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	100, // 128: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	89,  // 129: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	117, // 130: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	92,  // 80: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
+	106, // 81: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	93,  // 82: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	28,  // 83: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 84: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	94,  // 85: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	28,  // 86: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 87: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	35,  // 88: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	34,  // 89: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	36,  // 90: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	37,  // 91: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	38,  // 92: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	39,  // 93: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	102, // 94: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	107, // 95: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	108, // 96: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	14,  // 97: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	45,  // 98: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	14,  // 99: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	49,  // 100: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	109, // 101: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	109, // 102: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	54,  // 103: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	56,  // 104: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	54,  // 105: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	60,  // 106: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	62,  // 107: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 108: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	12,  // 109: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	64,  // 110: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 111: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	95,  // 112: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	66,  // 113: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	110, // 114: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	69,  // 115: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	72,  // 116: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	111, // 117: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	112, // 118: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	75,  // 119: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	113, // 120: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	45,  // 121: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	114, // 122: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	115, // 123: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	114, // 124: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 125: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	88,  // 126: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	116, // 127: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	117, // 128: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	101, // 129: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	89,  // 130: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	118, // 131: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	119, // 132: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
+	133, // [133:133] is the sub-list for method output_type
+	133, // [133:133] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }
@@ -8191,7 +8209,7 @@ func file_shardstream_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_command_proto_rawDesc), len(file_shardstream_v1_command_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   93,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

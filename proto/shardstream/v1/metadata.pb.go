@@ -1026,8 +1026,10 @@ type ShardArchive struct {
 	Spans   []*ArchiveSpan         `protobuf:"bytes,3,rep,name=spans,proto3" json:"spans,omitempty"`                     // by offset; only a recovery adds another span
 	// The last span may reach further than this metadata knows, because the cluster was recovered from
 	// older metadata. The shard's leader finds the end in the bucket.
-	Unsure        bool         `protobuf:"varint,4,opt,name=unsure,proto3" json:"unsure,omitempty"`
-	Size          *ArchiveSize `protobuf:"bytes,5,opt,name=size,proto3" json:"size,omitempty"` // absent: the leader has not measured it yet. Feature level 11.
+	Unsure bool `protobuf:"varint,4,opt,name=unsure,proto3" json:"unsure,omitempty"`
+	// Absent: the leader has not measured it yet. Without spans, it is the size that the records had for their stream's
+	// size limit before a restore wrote them to the log. Feature level 11.
+	Size          *ArchiveSize `protobuf:"bytes,5,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1633,6 +1635,7 @@ type Stream struct {
 	TrimmedBeforeMs  int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`  // the owner has given up the records before this time, Unix ms. Feature level 13.
 	MaxBytes         int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                         // the size limit of one copy of all shards; 0: none. Feature level 13.
 	FencedMs         int64       `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                         // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
+	LastTrim         *LastTrim   `protobuf:"bytes,42,opt,name=last_trim,json=lastTrim,proto3" json:"last_trim,omitempty"`                          // absent until a trim at feature level 14
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1940,6 +1943,119 @@ func (x *Stream) GetFencedMs() int64 {
 	return 0
 }
 
+func (x *Stream) GetLastTrim() *LastTrim {
+	if x != nil {
+		return x.LastTrim
+	}
+	return nil
+}
+
+// LastTrim describes the trim with the latest cutoff. A trim by offsets leaves the stream's trimmed_before_ms as it is.
+type LastTrim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeforeMs      int64                  `protobuf:"varint,1,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`            // an arrival time as readers see it, Unix ms
+	ForMaxBytes   int64                  `protobuf:"varint,2,opt,name=for_max_bytes,json=forMaxBytes,proto3" json:"for_max_bytes,omitempty"` // the size limit that the trim has enforced; 0 if a user requested the trim
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastTrim) Reset() {
+	*x = LastTrim{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastTrim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastTrim) ProtoMessage() {}
+
+func (x *LastTrim) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastTrim.ProtoReflect.Descriptor instead.
+func (*LastTrim) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *LastTrim) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *LastTrim) GetForMaxBytes() int64 {
+	if x != nil {
+		return x.ForMaxBytes
+	}
+	return 0
+}
+
+// TrimOffset is the first offset that a trim has left in a shard. It can lie inside a batch.
+type TrimOffset struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Recoveries    uint32                 `protobuf:"varint,2,opt,name=recoveries,proto3" json:"recoveries,omitempty"` // how many recoveries the shard had before the offset was located
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimOffset) Reset() {
+	*x = TrimOffset{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimOffset) ProtoMessage() {}
+
+func (x *TrimOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimOffset.ProtoReflect.Descriptor instead.
+func (*TrimOffset) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TrimOffset) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *TrimOffset) GetRecoveries() uint32 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return 0
+}
+
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
 // change, so brokers and the controller treat it like any stream. Gateways see it as DELETING
 // until RemoveStream renames it to "deleted/<name>/<id>". Then they no longer see it.
@@ -1955,7 +2071,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2083,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[13]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2096,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Deletion) GetName() string {
@@ -2034,7 +2150,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2162,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[14]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2175,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Queue) GetName() string {
@@ -2149,7 +2265,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2277,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[15]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2290,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -2204,7 +2320,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2332,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2345,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -2269,7 +2385,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2397,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2410,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Consumer) GetName() string {
@@ -2354,7 +2470,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2482,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2495,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -2433,7 +2549,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2561,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2574,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -2501,7 +2617,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2513,7 +2629,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2526,7 +2642,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -2568,7 +2684,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2696,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2709,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2658,14 +2774,15 @@ type Shard struct {
 	RenewedS  int64  `protobuf:"varint,33,opt,name=renewed_s,json=renewedS,proto3" json:"renewed_s,omitempty"`   // no record's origin has a later second of creation; 0 if all have the shard's own
 	// A promotion has ended the copy, and the shard takes puts. Their sequence numbers have renewed_s as their second of
 	// creation. Feature level 13.
-	Promoted      bool `protobuf:"varint,34,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Promoted      bool        `protobuf:"varint,34,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Trimmed       *TrimOffset `protobuf:"bytes,35,opt,name=trimmed,proto3" json:"trimmed,omitempty"` // a change of this field does not increase version. Feature level 14.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2794,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2807,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -2882,6 +2999,13 @@ func (x *Shard) GetPromoted() bool {
 	return false
 }
 
+func (x *Shard) GetTrimmed() *TrimOffset {
+	if x != nil {
+		return x.Trimmed
+	}
+	return nil
+}
+
 // LastCopy is a copy with committed records that its shard has lost. Its broker keeps it
 // unchanged until an operator releases it (I29).
 type LastCopy struct {
@@ -2899,7 +3023,7 @@ type LastCopy struct {
 
 func (x *LastCopy) Reset() {
 	*x = LastCopy{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3035,7 @@ func (x *LastCopy) String() string {
 func (*LastCopy) ProtoMessage() {}
 
 func (x *LastCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3048,7 @@ func (x *LastCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastCopy.ProtoReflect.Descriptor instead.
 func (*LastCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LastCopy) GetReplicaId() uint64 {
@@ -2999,7 +3123,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3011,7 +3135,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3024,7 +3148,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -3189,7 +3313,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xbb\r\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xf2\r\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3233,10 +3357,20 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06mirror\x18& \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11trimmed_before_ms\x18' \x01(\x03R\x0ftrimmedBeforeMs\x12\x1b\n" +
 	"\tmax_bytes\x18( \x01(\x03R\bmaxBytes\x12\x1b\n" +
-	"\tfenced_ms\x18) \x01(\x03R\bfencedMs\x1a7\n" +
+	"\tfenced_ms\x18) \x01(\x03R\bfencedMs\x125\n" +
+	"\tlast_trim\x18* \x01(\v2\x18.shardstream.v1.LastTrimR\blastTrim\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
+	"\bLastTrim\x12\x1b\n" +
+	"\tbefore_ms\x18\x01 \x01(\x03R\bbeforeMs\x12\"\n" +
+	"\rfor_max_bytes\x18\x02 \x01(\x03R\vforMaxBytes\"D\n" +
+	"\n" +
+	"TrimOffset\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x02 \x01(\rR\n" +
+	"recoveries\"|\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +
@@ -3307,7 +3441,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xb4\a\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.shardstream.v1.ReplicaStateR\x05state\"\xea\a\n" +
 	"\x05Shard\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12/\n" +
@@ -3342,7 +3476,8 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"source_end\x18  \x01(\tR\tsourceEnd\x12\x1b\n" +
 	"\trenewed_s\x18! \x01(\x03R\brenewedS\x12\x1a\n" +
-	"\bpromoted\x18\" \x01(\bR\bpromoted\"\xca\x01\n" +
+	"\bpromoted\x18\" \x01(\bR\bpromoted\x124\n" +
+	"\atrimmed\x18# \x01(\v2\x1a.shardstream.v1.TrimOffsetR\atrimmed\"\xca\x01\n" +
 	"\bLastCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -3452,7 +3587,7 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
 	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
@@ -3476,72 +3611,76 @@ var file_shardstream_v1_metadata_proto_goTypes = []any{
 	(*Limits)(nil),       // 19: shardstream.v1.Limits
 	(*Broker)(nil),       // 20: shardstream.v1.Broker
 	(*Stream)(nil),       // 21: shardstream.v1.Stream
-	(*Deletion)(nil),     // 22: shardstream.v1.Deletion
-	(*Queue)(nil),        // 23: shardstream.v1.Queue
-	(*QueueStart)(nil),   // 24: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),   // 25: shardstream.v1.DemandPeak
-	(*Consumer)(nil),     // 26: shardstream.v1.Consumer
-	(*DataKey)(nil),      // 27: shardstream.v1.DataKey
-	(*Resharding)(nil),   // 28: shardstream.v1.Resharding
-	(*HashRange)(nil),    // 29: shardstream.v1.HashRange
-	(*Replica)(nil),      // 30: shardstream.v1.Replica
-	(*Shard)(nil),        // 31: shardstream.v1.Shard
-	(*LastCopy)(nil),     // 32: shardstream.v1.LastCopy
-	(*Recovery)(nil),     // 33: shardstream.v1.Recovery
-	nil,                  // 34: shardstream.v1.Grouping.WeightsEntry
-	nil,                  // 35: shardstream.v1.Stream.TagsEntry
-	nil,                  // 36: shardstream.v1.Queue.StartsEntry
-	nil,                  // 37: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 38: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 39: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 40: shardstream.v1.Channel
-	(*Mapping)(nil),      // 41: shardstream.v1.Mapping
-	(*Mirror)(nil),       // 42: shardstream.v1.Mirror
+	(*LastTrim)(nil),     // 22: shardstream.v1.LastTrim
+	(*TrimOffset)(nil),   // 23: shardstream.v1.TrimOffset
+	(*Deletion)(nil),     // 24: shardstream.v1.Deletion
+	(*Queue)(nil),        // 25: shardstream.v1.Queue
+	(*QueueStart)(nil),   // 26: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),   // 27: shardstream.v1.DemandPeak
+	(*Consumer)(nil),     // 28: shardstream.v1.Consumer
+	(*DataKey)(nil),      // 29: shardstream.v1.DataKey
+	(*Resharding)(nil),   // 30: shardstream.v1.Resharding
+	(*HashRange)(nil),    // 31: shardstream.v1.HashRange
+	(*Replica)(nil),      // 32: shardstream.v1.Replica
+	(*Shard)(nil),        // 33: shardstream.v1.Shard
+	(*LastCopy)(nil),     // 34: shardstream.v1.LastCopy
+	(*Recovery)(nil),     // 35: shardstream.v1.Recovery
+	nil,                  // 36: shardstream.v1.Grouping.WeightsEntry
+	nil,                  // 37: shardstream.v1.Stream.TagsEntry
+	nil,                  // 38: shardstream.v1.Queue.StartsEntry
+	nil,                  // 39: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),   // 40: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil), // 41: shardstream.v1.RestoredFrom
+	(*Channel)(nil),      // 42: shardstream.v1.Channel
+	(*Mapping)(nil),      // 43: shardstream.v1.Mapping
+	(*Mirror)(nil),       // 44: shardstream.v1.Mirror
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	18, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	17, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	12, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	38, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	39, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	40, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	41, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
 	10, // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
 	11, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
-	34, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
+	36, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
 	13, // 9: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
 	16, // 10: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
 	15, // 11: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
 	5,  // 12: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 13: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 14: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	35, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	28, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	26, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	37, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	30, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	28, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	8,  // 18: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	27, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	25, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	23, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
-	22, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	40, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	41, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	29, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	27, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	25, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	24, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
+	42, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	43, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
 	6,  // 25: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
-	42, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
-	36, // 27: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	7,  // 28: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	37, // 29: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 30: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	29, // 31: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 32: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	30, // 33: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	33, // 34: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	14, // 35: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	32, // 36: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	24, // 37: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	44, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
+	22, // 27: shardstream.v1.Stream.last_trim:type_name -> shardstream.v1.LastTrim
+	38, // 28: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 29: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	39, // 30: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 31: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	31, // 32: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 33: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	32, // 34: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	35, // 35: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 36: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	34, // 37: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	23, // 38: shardstream.v1.Shard.trimmed:type_name -> shardstream.v1.TrimOffset
+	26, // 39: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3559,7 +3698,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

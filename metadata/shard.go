@@ -35,6 +35,15 @@ func IsOffline(s *pb.Shard) bool {
 	return s.Leader == 0 && !finished(s) && (IsFormed(s) || s.State != pb.ShardState_SHARD_STATE_CREATING)
 }
 
+// IsReadable reports whether clients can list and read a shard. A raft leader of release 1.2.0 expires a closed shard
+// as soon as a trim has emptied it. Such a shard reads as empty until its retention period ends.
+func IsReadable(c *pb.ClusterInfo, s *pb.Stream, sh *pb.Shard) bool {
+	if !isExpired(sh) {
+		return sh != nil && IsListed(sh)
+	}
+	return !sh.Forgotten && sh.ClosedMs < s.GetTrimmedBeforeMs() && sh.ClosedMs >= RetainedSince(c, s, c.GetNowMs())
+}
+
 // IsClosedEmpty reports whether a shard was closed without a record, as every passing shard is.
 // Readers must not ask for its leader.
 func IsClosedEmpty(s *pb.Shard) bool {

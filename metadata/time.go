@@ -55,6 +55,16 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	return max(LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour), s.GetExpiredBeforeMs(), s.GetTrimmedBeforeMs())
 }
 
+// RetainedSince is like ExpiredBefore, but ignores trims. A shard that closed at or after that time stays listed, because
+// consumers find its children only through it.
+func RetainedSince(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
+	since := LivedSince(c, nowMs, time.Duration(s.GetRetentionHours())*time.Hour)
+	if s.GetExpiredBeforeMs() > s.GetTrimmedBeforeMs() { // otherwise a change of the retention may have saved a trim's time there
+		since = max(since, s.GetExpiredBeforeMs())
+	}
+	return since
+}
+
 // LivedSince subtracts a duration from nowMs, skipping gaps. The result is in
 // Unix ms.
 func LivedSince(c *pb.ClusterInfo, nowMs int64, lived time.Duration) int64 {
@@ -196,6 +206,9 @@ func turnStreamBack(s *pb.Stream, to int64) (changed bool) {
 	// expired.
 	limit(&s.ExpiredBeforeMs, to-dayMs)
 	limit(&s.TrimmedBeforeMs, to) // or new records would count as trimmed
+	if s.LastTrim = proto.CloneOf(s.GetLastTrim()); s.LastTrim != nil {
+		limit(&s.LastTrim.BeforeMs, to)
+	}
 	for _, times := range []*[]int64{&s.ModeChangesMs, &s.CountChangesMs, &s.EncryptionStartsMs, &s.EncryptionStopsMs} {
 		*times = slices.Clone(*times)
 		for i := range *times {

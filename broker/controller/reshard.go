@@ -67,7 +67,7 @@ func (p *planner) secondAfter(id uint64, shards []uint32) int64 {
 // expire plans the expiry of closed shards whose records are all older than the retention.
 // It reports whether there are any. Otherwise it lets the metadata forget the shards that expired a while ago.
 func (p *planner) expire(s *pb.Stream) bool {
-	expired := metadata.ExpiredBefore(p.state.Cluster(), s, p.view.nowMs)
+	expired := metadata.RetainedSince(p.state.Cluster(), s, p.view.nowMs)
 	var old []uint32
 	for _, shard := range p.state.Shards(s.Id) {
 		if shard.State == pb.ShardState_SHARD_STATE_CLOSED && p.dueOrSchedule(p.view.nowMs+shard.ClosedMs+1-expired) && len(old) < itemsPerCommand {
@@ -75,9 +75,6 @@ func (p *planner) expire(s *pb.Stream) bool {
 		}
 	}
 	if len(old) == 0 {
-		if s.TrimmedBeforeMs != 0 { // a trim must not shorten the time in which consumers count what they have lost
-			expired = metadata.LivedSince(p.state.Cluster(), p.view.nowMs, time.Duration(s.RetentionHours)*time.Hour)
-		}
 		before := expired - metadata.ForgetAfter.Milliseconds()
 		if closedMs, ok := p.state.OldestForgettable(s.Id); ok && p.dueOrSchedule(p.view.nowMs+closedMs+1-before) {
 			p.urgent = append(p.urgent, &pb.Command{Op: &pb.Command_ForgetShards{ForgetShards: &pb.ForgetShards{StreamId: s.Id, ClosedBeforeMs: before}}})

@@ -303,7 +303,7 @@ func (s *subscription) look() (*metadata.View, *kinesis.Error) {
 		return m, s.gone()
 	}
 	shard := v.Shard(s.t.Shard.Number)
-	if shard == nil || shard.State == pb.ShardState_SHARD_STATE_EXPIRED {
+	if !metadata.IsReadable(m.Cluster, v.Stream, shard) {
 		return m, s.gone()
 	}
 	s.t.Metadata, s.t.Stream, s.t.Shard = m, v, shard

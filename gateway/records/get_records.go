@@ -101,7 +101,7 @@ func iteratorTarget(c *operation.Call, m *metadata.View, i token.Iterator) (lead
 		return leaders.Target{}, failure
 	}
 	t := findTarget(c, m, i)
-	if namesake := m.StreamByName(i.Name); namesake != t.Stream && readableShard(namesake, i.Shard.Number) != nil {
+	if namesake := m.StreamByName(i.Name); namesake != t.Stream && readableShard(m, namesake, i.Shard.Number) != nil {
 		return t, kinesis.IteratorOfEarlierStream(i.Name, t.Account)
 	}
 	if t.Shard == nil {
@@ -118,10 +118,8 @@ func findTarget(c *operation.Call, m *metadata.View, i token.Iterator) leaders.T
 		return t
 	}
 	// Compare the name too, because a restored cluster may reuse a stream id.
-	if s := t.Stream.Shard(i.Shard.Number); s != nil && metadata.IsListed(s) && t.Stream.Name == i.Name {
+	if s := t.Stream.Shard(i.Shard.Number); metadata.IsReadable(m.Cluster, t.Stream.Stream, s) && t.Stream.Name == i.Name {
 		t.Shard = s
-	} else if t.Stream.Name == i.Name {
-		t.Shard = trimmedShard(c, t.Stream, i.Shard.Number)
 	}
 	return t
 }
@@ -172,7 +170,7 @@ func answerRead(
 	defer release()
 	// At the end of a closed shard, the metadata alone can answer. The passing shards of an
 	// UpdateShardCount have no leader to ask.
-	if !IsAtEnd(t.Shard, i.Offset) && !hasExpired(t.Shard) {
+	if !IsAtEnd(t.Shard, i.Offset) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 			if limit, held, err = holdRead(c, reads, limit); err != nil {
 				about = operation.Subject{} // the gateway is busy, not the shard
@@ -204,7 +202,7 @@ func answerRead(
 	if failure := c.Payer().ChargeRead(run.Bytes); failure != nil {
 		return run, 0, failure
 	}
-	if hasExpired(t.Shard) { // see trimmedShard
+	if hasExpired(t.Shard) { // see metadata.IsReadable
 		run.End = max(run.End, t.Shard.FinalOffset)
 	}
 	trim, failure := reportTrim(c, t, i.Offset, run)
@@ -213,7 +211,7 @@ func answerRead(
 	}
 	next := stream.Offset(run.End)
 	answer := kinesis.GetRecordsAnswer{RecordRun: RunOf(t.Shard, run), MillisBehindLatest: MillisBehind(c, run), Trim: trim}
-	if run.Records == 0 && (IsAtEnd(t.Shard, next) || hasExpired(t.Shard)) {
+	if run.Records == 0 && IsAtEnd(t.Shard, next) {
 		answer.ChildShards = ChildShards(t.Stream, t.Shard.Number)
 	}
 	if answer.ChildShards == nil {
@@ -244,11 +242,12 @@ func holdRead(c *operation.Call, reads membudget.Share, limit int) (records, byt
 	return min(limit, busyReadRecords), busyReadBytes, nil
 }
 
-// IsAtEnd reports whether the shard is closed and o is at or after its final
-// offset (I21).
+// IsAtEnd reports whether the shard is closed and has no record at or after o (I21).
 func IsAtEnd(s *pb.Shard, o stream.Offset) bool {
-	return s.State == pb.ShardState_SHARD_STATE_CLOSED && o >= stream.Offset(s.FinalOffset)
+	return s.State == pb.ShardState_SHARD_STATE_CLOSED && o >= stream.Offset(s.FinalOffset) || hasExpired(s)
 }
+
+func hasExpired(s *pb.Shard) bool { return s.GetState() == pb.ShardState_SHARD_STATE_EXPIRED }
 
 // RunOf returns a page's records for an answer or an event.
 func RunOf(s *pb.Shard, p shardread.Page) kinesis.RecordRun {

@@ -86,11 +86,7 @@ func ReadShard(c *operation.Call, a address.Stream, number uint32) (leaders.Targ
 	}
 	find := func() (leaders.Target, string) {
 		v, account := a.Find(m)
-		shard := readableShard(v, number)
-		if shard == nil && c.Op == kinesis.GetShardIterator {
-			shard = trimmedShard(c, v, number)
-		}
-		return leaders.Target{Metadata: m, Stream: v, Shard: shard, Account: account}, account
+		return leaders.Target{Metadata: m, Stream: v, Shard: readableShard(m, v, number), Account: account}, account
 	}
 	t, _ := find()
 	if t.Shard == nil {
@@ -106,11 +102,11 @@ func ReadShard(c *operation.Call, a address.Stream, number uint32) (leaders.Targ
 }
 
 // readableShard returns a shard if clients can see it, or nil. v may be nil.
-func readableShard(v *metadata.Stream, number uint32) *pb.Shard {
+func readableShard(m *metadata.View, v *metadata.Stream, number uint32) *pb.Shard {
 	if v == nil || v.Status == pb.StreamStatus_STREAM_STATUS_CREATING {
 		return nil
 	}
-	if s := v.Shard(number); s != nil && metadata.IsListed(s) {
+	if s := v.Shard(number); metadata.IsReadable(m.Cluster, v.Stream, s) {
 		return s
 	}
 	return nil
@@ -222,10 +218,8 @@ func LastCopied(c *operation.Call, t leaders.Target) (string, *kinesis.Error) {
 }
 
 func locate(c *operation.Call, t leaders.Target, request *pb.LocateRequest) (r *pb.LocateResponse, _ *kinesis.Error) {
-	if hasExpired(t.Shard) && c.Op == kinesis.GetShardIterator { // see trimmedShard
-		return &pb.LocateResponse{Offset: t.Shard.FinalOffset}, nil
-	}
-	if end := t.Shard.FinalOffset; IsAtEnd(t.Shard, stream.Offset(end)) && (end == 0 || request.Position == pb.Position_POSITION_LATEST) {
+	end := t.Shard.FinalOffset
+	if IsAtEnd(t.Shard, 0) || IsAtEnd(t.Shard, stream.Offset(end)) && request.Position == pb.Position_POSITION_LATEST {
 		return &pb.LocateResponse{Offset: end}, nil
 	}
 	request.Shard = &pb.ShardRef{StreamId: t.Stream.Id, Shard: t.Shard.Number}

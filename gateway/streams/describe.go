@@ -38,7 +38,7 @@ func describeStream(c *operation.Call, in *kinesis.DescribeStreamInput) (*kinesi
 	shards := make([]kinesis.Shard, 0, min(limit, len(v.Shards)))
 	more := false
 	for _, s := range v.Shards {
-		if int64(s.Number) <= after || !metadata.IsListed(s) {
+		if int64(s.Number) <= after || !metadata.IsReadable(m.Cluster, v.Stream, s) {
 			continue
 		}
 		if len(shards) == limit {
@@ -242,12 +242,8 @@ func listShards(c *operation.Call, in *kinesis.ListShardsInput) (*kinesis.ListSh
 	}
 	out := &kinesis.ListShardsOutput{Shards: make([]kinesis.Shard, 0, min(limit, len(v.Shards)))}
 	at := max(t.Filter.AtMs, trimHorizon(v))
-	// A mirror also gets the shards that a trim has expired, because it must repeat their reshards.
-	withTrimmed := t.Filter.Type == "" && c.Header.Get(kinesis.TrimsHeader) != ""
 	for _, s := range v.Shards {
-		isTrimmed := s.State == pb.ShardState_SHARD_STATE_EXPIRED && s.ClosedMs < v.TrimmedBeforeMs
-		isListed := metadata.IsListed(s) || withTrimmed && isTrimmed
-		if int64(s.Number) <= t.After || !isListed || !t.Filter.takes(v, s, at) {
+		if int64(s.Number) <= t.After || !metadata.IsReadable(m.Cluster, v.Stream, s) || !t.Filter.takes(v, s, at) {
 			continue
 		}
 		if len(out.Shards) == limit {
@@ -398,7 +394,7 @@ func openUntil(v *metadata.Stream, s *pb.Shard) int64 {
 
 // takes reports whether a listed shard matches the filter. at is the filter's time, or the trim horizon if that is later.
 func (f shardFilter) takes(v *metadata.Stream, s *pb.Shard, at int64) bool {
-	open := s.State != pb.ShardState_SHARD_STATE_CLOSED
+	open := s.State != pb.ShardState_SHARD_STATE_CLOSED && s.State != pb.ShardState_SHARD_STATE_EXPIRED
 	switch f.Type {
 	case kinesis.ShardFilterTypeAtTrimHorizon, kinesis.ShardFilterTypeAtTimestamp:
 		return s.CreatedMs <= at && (open || openUntil(v, s) >= at)

@@ -32,8 +32,16 @@ type Page struct {
 	More      bool  // the answer has records after End
 }
 
+// First returns the offset of the page's first record, or End if it has none.
+func (p Page) First() uint64 {
+	if len(p.Batches) == 0 {
+		return p.End
+	}
+	return max(p.From, uint64(p.Batches[0].Base()))
+}
+
 // Open turns the stored batches into records: it verifies each batch (I14), decrypts it and unpacks it. Plain batches
-// stay in the answer's memory. The page begins at from, and has at least one record if the answer has any.
+// stay in the answer's memory. The page begins at from or at the shard's start, and has at least one record if the answer has any.
 // With an error, the page has the records before the failed batch.
 func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 	return a.open(from, l, decrypt, true)
@@ -46,6 +54,7 @@ func (a Answer) Measure(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 }
 
 func (a Answer) open(from uint64, l Limits, decrypt Decrypt, unpack bool) (Page, error) {
+	from = max(from, a.LogStart) // a trim can end inside a batch
 	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.RawBatches)), From: from, End: max(from, a.goneTo), More: true}
 	maxRecords, maxBytes := cmp.Or(l.Records, math.MaxInt), cmp.Or(l.Bytes, math.MaxInt)
 	for _, raw := range a.RawBatches {

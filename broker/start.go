@@ -79,7 +79,7 @@ func newBroker(cfg Config, abort context.CancelCauseFunc, stop context.CancelFun
 		acknowledgeTwo: cfg.AcknowledgeTwo, gossipKeys: cfg.GossipKeys,
 	}
 	b.recovery = &recoveryService{dir: cfg.DataDir, fail: b.fail}
-	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted}
+	b.controller = &controller.Service{Stopped: b.stopped, KeepDeleted: cfg.KeepDeleted, Data: b.dataOf}
 	return b
 }
 

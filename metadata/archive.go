@@ -27,6 +27,14 @@ func ArchivedEnd(sh *pb.Shard) uint64 {
 // ArchivedMs returns a time after which no archived record of a shard arrived, Unix ms.
 func ArchivedMs(sh *pb.Shard) int64 { return lastSpan(sh.GetArchive()).GetLastMs() }
 
+// RestoredSize returns the size that a shard's records had for their size limit before a restore wrote them to the log, or nil.
+func RestoredSize(sh *pb.Shard) *pb.ArchiveSize {
+	if a := sh.GetArchive(); len(a.GetSpans()) == 0 && a.GetSize().GetEnd() > a.GetStart() {
+		return a.Size
+	}
+	return nil
+}
+
 func lastSpan(a *pb.ShardArchive) *pb.ArchiveSpan {
 	if n := len(a.GetSpans()); n > 0 {
 		return a.Spans[n-1]
@@ -210,6 +218,7 @@ func (d *draft) refoundArchive(sh *pb.Shard, ledger bool, r Refounding) {
 	switch {
 	case r.Restored != nil:
 		sh.Archive = r.Archived[stream.ShardID{Stream: stream.StreamID(sh.GetStreamId()), Number: sh.GetNumber()}]
+	case d.cluster.GetArchive() == nil && RestoredSize(sh) != nil:
 	case ledger || d.cluster.GetArchive() == nil:
 		sh.Archive = nil
 	case !old.GetUnsure():

@@ -213,7 +213,7 @@ func (d *draft) refoundShard(sh *pb.Shard, ledger bool, r Refounding) {
 		old = proto.CloneOf(old)
 		// The restored copy may have the same holes. A range without a replica was lost in an archive. The
 		// backup may have its records, and a restored archive has chunks for its holes.
-		inLog := sh.GetArchive() == nil && (r.Whole == nil || !r.Whole(sh, old.GetStart(), old.GetEnd()))
+		inLog := len(sh.GetArchive().GetSpans()) == 0 && (r.Whole == nil || !r.Whole(sh, old.GetStart(), old.GetEnd()))
 		if inLog || old.GetReplicaId() != 0 || old.GetBehindEnd() {
 			old.ReplicaId = only.GetId()
 		}

@@ -1,20 +1,24 @@
 package metadata
 
 import (
+	"slices"
 	"time"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
-// A trim only moves the time of ExpiredBefore. So every reader treats trimmed records as expired, on every
-// replica and in the archive (I32).
+// A trim moves the time of ExpiredBefore. Logs and the archive know a copied record only by the time of its copy, so a
+// trim among such records moves each shard's TrimmedOffset instead. Either way, every reader treats trimmed records
+// as expired, on every replica and in the archive (I32).
 
 const (
 	// TrimLag is how far a trim must stay behind the cluster's time, because a new record's arrival time can be that far behind.
 	TrimLag = time.Second
 	// MinMaxBytes is the smallest size limit. A smaller number probably lacks its unit.
 	MinMaxBytes = 1 << 20
+	// MaxSourceSkewMs is how far the clock of a mirror's source may differ from this cluster's.
+	MaxSourceSkewMs = 5 * 60_000
 )
 
 // TrimmedBefore returns the latest cutoff of a stream's trims in Unix ms, or 0. It is an arrival time as readers see it.
@@ -27,6 +31,16 @@ func TrimmedOffset(sh *pb.Shard) uint64 {
 	return surviving(sh, sh.GetTrimmed().GetOffset(), sh.GetTrimmed().GetRecoveries())
 }
 
+// DeletableEnd returns the offset below which brokers may free the space of records that trims by offsets have deleted.
+// A mirror continues from its last copied record, so the record before TrimmedOffset stays stored during the copy (M1).
+func DeletableEnd(sh *pb.Shard) uint64 {
+	end := TrimmedOffset(sh)
+	if end > 0 && TakesCopies(sh) && !hasEnd(sh) {
+		return end - 1
+	}
+	return end
+}
+
 // SizeLimit returns the size limit that is in force for a stream, or 0. If a mirror has inherited its limit below
 // FeatureMirrorTrims, the limit waits for the promotion, so that an upgrade deletes nothing.
 func SizeLimit(s *pb.Stream) int64 {
@@ -36,13 +50,30 @@ func SizeLimit(s *pb.Stream) int64 {
 	return s.GetMaxBytes()
 }
 
-// TrimObstacle returns why nobody may trim a stream or limit its size, or "".
-func TrimObstacle(s *pb.Stream) string {
+// CopiesReach reports whether a shard may have copied records that arrived or were copied at or after a time. If not,
+// the times in its log select the same records as those that readers see.
+func CopiesReach(sh *pb.Shard, ms int64) bool {
 	switch {
-	case s.GetProtected():
-		return "stream " + s.GetName() + " is protected: an operator can run 'shardstream stream unprotect " + s.GetName() + "'"
-	case s.GetMirror() != nil:
-		return "stream " + s.GetName() + " is a mirror, which keeps its records for the retention of its source: promote it first"
+	case !sh.GetMirrored() || !IsListed(sh):
+		return false
+	case sh.GetPromoted():
+		return ms <= PromotedSecond(sh)*1000+MaxSourceSkewMs
+	}
+	return sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED || ms <= sh.GetClosedMs()+MaxSourceSkewMs
+}
+
+// NeedsTrimOffsets reports whether a trim at a time must name the offset in each of a stream's shards.
+func NeedsTrimOffsets(shards []*pb.Shard, beforeMs int64) bool {
+	return slices.ContainsFunc(shards, func(sh *pb.Shard) bool { return CopiesReach(sh, beforeMs) })
+}
+
+// TrimObstacle returns why nobody may trim a stream or lower its size limit, or "".
+func (s *State) TrimObstacle(of *pb.Stream) string {
+	switch name := of.GetName(); {
+	case of.GetProtected():
+		return "stream " + name + " is protected: an operator can run 'shardstream stream unprotect " + name + "'"
+	case of.GetMirror() != nil && !s.AllHave(FeatureMirrorTrims):
+		return "stream " + name + " is a mirror, which can't be trimmed " + UntilUpdated
 	}
 	return ""
 }
@@ -58,32 +89,63 @@ func (d *draft) trimmable(id uint64) (*pb.Stream, *pb.CommandResult) {
 
 func (d *draft) trimStream(c *pb.TrimStream) *pb.CommandResult {
 	s, refusal := d.trimmable(c.GetStreamId())
+	hasMoved := false
 	switch limit := c.GetForMaxBytes(); {
 	case refusal != nil:
 		return refusal
-	case limit != 0 && limit != s.GetMaxBytes():
+	case limit != 0 && limit != SizeLimit(s):
 		return refuse(stream.Stale, "the size limit of stream %s has changed", s.GetName())
-	case (limit == 0 || s.GetMirror() != nil) && TrimObstacle(s) != "":
-		return refuse(stream.Invalid, "%s", TrimObstacle(s))
+	case limit == 0 && d.TrimObstacle(s) != "":
+		return refuse(stream.Invalid, "%s", d.TrimObstacle(s))
 	case c.GetBeforeMs() > d.now-TrimLag.Milliseconds():
 		return refuse(stream.Invalid, "a trim needs a time in the past, and the cluster time is %s", time.UnixMilli(d.now).UTC().Format(time.RFC3339))
+	case len(c.GetOffsets()) > 0:
+		hasMoved = d.trimShards(c)
+	case d.AllHave(FeatureMirrorTrims) && NeedsTrimOffsets(d.Shards(s.GetId()), c.GetBeforeMs()):
+		return refuse(stream.Invalid, "the trim has not located its time in the shards of stream %s: try again", s.GetName())
 	case c.GetBeforeMs() > s.GetTrimmedBeforeMs():
 		d.editStream(s.GetId()).TrimmedBeforeMs = c.GetBeforeMs()
+		hasMoved = true
+	}
+	if d.AllHave(FeatureMirrorTrims) && (hasMoved || c.GetBeforeMs() > TrimmedBefore(s)) {
+		d.editStream(s.GetId()).LastTrim = &pb.LastTrim{BeforeMs: max(c.GetBeforeMs(), TrimmedBefore(s)), ForMaxBytes: c.GetForMaxBytes()}
 	}
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
+// trimShards applies a trim's offsets, and reports whether the start of any shard has moved.
+func (d *draft) trimShards(c *pb.TrimStream) (hasMoved bool) {
+	for _, sh := range d.Shards(c.GetStreamId()) {
+		to := c.GetOffsets()[sh.GetNumber()]
+		if IsListed(sh) && surviving(sh, to.GetOffset(), to.GetRecoveries()) > TrimmedOffset(sh) {
+			sh = copyShard(sh) // the version stays, because replication does not depend on trims
+			sh.Trimmed = to
+			d.putShard(sh)
+			hasMoved = true
+		}
+	}
+	return hasMoved
+}
+
 func (d *draft) setMaxSize(c *pb.SetMaxSize) *pb.CommandResult {
 	s, refusal := d.trimmable(c.GetStreamId())
-	switch limit := c.GetMaxBytes(); {
+	old, limit := s.GetMaxBytes(), c.GetMaxBytes()
+	limitsMirror := s.GetMirror() != nil && d.AllHave(FeatureMirrorTrims)
+	if limitsMirror {
+		old = SizeLimit(s)
+	}
+	switch {
 	case refusal != nil:
 		return refusal
 	case limit != 0 && limit < MinMaxBytes:
 		return refuse(stream.Invalid, "a size limit must be at least 1 MiB")
-	case Tightens(s.GetMaxBytes(), limit) && TrimObstacle(s) != "":
-		return refuse(stream.Invalid, "%s", TrimObstacle(s))
+	case Tightens(old, limit) && d.TrimObstacle(s) != "":
+		return refuse(stream.Invalid, "%s", d.TrimObstacle(s))
 	case limit != s.GetMaxBytes():
 		d.editStream(s.GetId()).MaxBytes = limit
+	}
+	if limitsMirror {
+		d.editMirror(s.GetId()).SizeLimited = limit != 0
 	}
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
@@ -91,10 +153,10 @@ func (d *draft) setMaxSize(c *pb.SetMaxSize) *pb.CommandResult {
 // Tightens reports whether a new size limit can delete records that the old one keeps. 0 is no limit.
 func Tightens(old, limit int64) bool { return limit != 0 && (old == 0 || limit < old) }
 
-// SizeLimited returns the ids of the streams that have a size limit, except deleted ones.
+// SizeLimited returns the ids of the streams that have a size limit in force, except deleted ones.
 func (s *State) SizeLimited() (ids []uint64) {
 	s.each(func(e *entry) {
-		if e.stream.GetMaxBytes() > 0 && !IsDeleted(e.stream) {
+		if SizeLimit(e.stream) > 0 && !IsDeleted(e.stream) {
 			ids = append(ids, e.stream.GetId())
 		}
 	})

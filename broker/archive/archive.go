@@ -55,6 +55,8 @@ type Shard struct {
 	*replica.Replica
 	Log    *recordlog.Replica
 	Cutoff int64 // records that arrived before this time have expired, Unix ms
+	// Trimmed is the offset below which a trim has deleted the records, whatever their times. It can lie inside a batch.
+	Trimmed stream.Offset
 	// Alloc provides the memory into which Archive.Read reads the disk. It may be nil.
 	Alloc func(n int) []byte
 }

@@ -65,7 +65,7 @@ func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, unt
 			page = parseKeys(dir, keys)
 		}
 		c := pick(page, dir, sh, o)
-		if c.From = o; !c.givenUp && c.LastMs >= s.Cutoff {
+		if c.From = o; !c.givenUp && c.LastMs >= s.Cutoff && c.To > metadata.DeletableEnd(sh) {
 			if err := f(c); err != nil {
 				return o, err
 			}

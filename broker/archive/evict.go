@@ -33,6 +33,9 @@ func (a *Archive) Takes(s *pb.Stream) bool {
 	return a.cfg.Bucket != nil && s != nil && !metadata.IsLedger(s) && (a.cfg.WhenFull || a.outlasts(s))
 }
 
+// Uploads reports whether all of a stream's records go to the archive, and not only those for which a disk lacks room.
+func (a *Archive) Uploads(s *pb.Stream) bool { return a.Takes(s) && a.outlasts(s) }
+
 // outlasts reports whether a stream keeps its records for longer than the local time.
 func (a *Archive) outlasts(s *pb.Stream) bool {
 	return time.Duration(s.RetentionHours)*time.Hour > a.cfg.After

@@ -36,12 +36,12 @@ type part struct {
 func (p part) empty() bool { return p.start >= p.end }
 
 // partOf returns the archived part before a log's start. sh must be at least as new as that start.
-func partOf(id stream.ShardID, sh *pb.Shard, logStart uint64, cutoff int64) part {
-	p := part{id: id, start: sh.GetArchive().GetStart(), logStart: logStart, shard: sh}
+func partOf(s Shard, sh *pb.Shard, logStart uint64) part {
+	p := part{id: s.Key().Shard, start: max(sh.GetArchive().GetStart(), uint64(s.Trimmed)), logStart: logStart, shard: sh}
 	switch end := metadata.ArchivedEnd(sh); {
 	case logStart > end && sh.GetArchive().GetUnsure():
 		p.end = logStart
-	case metadata.ArchivedMs(sh) >= cutoff:
+	case metadata.ArchivedMs(sh) >= s.Cutoff:
 		p.end = min(end, logStart)
 	}
 	return p
@@ -55,8 +55,8 @@ func (a *Archive) withLog(s Shard, call func(logStart stream.Offset) error) (par
 		if err := call(start); err != nil {
 			return part{}, err
 		}
-		if id := s.Key().Shard; s.Log.Start() == start {
-			return partOf(id, a.shardOf(id), uint64(start), s.Cutoff), nil
+		if s.Log.Start() == start {
+			return partOf(s, a.shardOf(s.Key().Shard), uint64(start)), nil
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (a *Archive) Start(s Shard) (start stream.Offset, err error) {
 	if !p.empty() {
 		start = stream.Offset(p.start)
 	}
-	return start, err
+	return max(start, s.Trimmed), err
 }
 
 // Oldest returns the first visible offset. Kinds: as for Read.
@@ -81,9 +81,18 @@ func (a *Archive) FindTime(ctx context.Context, s Shard, ms int64) (stream.Offse
 	return a.locate(ctx, s, max(ms, s.Cutoff), func() (stream.Offset, error) { return s.Replica.FindTime(ms, s.Cutoff) })
 }
 
+// NearTime returns an offset in the first chunk that reaches a time, or the archived end. It loads no chunk.
+func (a *Archive) NearTime(ctx context.Context, s Shard, ms int64) (stream.Offset, error) {
+	logStart := uint64(s.Log.Start())
+	p := partOf(s, a.shardOf(s.Key().Shard), logStart)
+	o, err := a.search(ctx, p, p.start, ms, false)
+	return stream.Offset(o), a.readError(p, err)
+}
+
 // locate returns the offset of the first record that arrived at or after ms. inLog searches the log.
 func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (stream.Offset, error)) (o stream.Offset, err error) {
 	p, err := a.withLog(s, func(stream.Offset) (err error) { o, err = inLog(); return err })
+	o = max(o, s.Trimmed)
 	if err != nil || p.empty() || ms > metadata.ArchivedMs(p.shard) && !p.shard.Archive.Unsure {
 		return o, err
 	}
@@ -101,6 +110,7 @@ func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (s
 // be too low if it is below from. Kinds: those of the replica; Unavailable if the archive does not
 // return the records now.
 func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxRecords, maxBytes int) (r replica.ReadResult, err error) {
+	from = max(from, s.Trimmed)
 	visible := from // the archive has no visible records in [from, visible)
 	for {
 		p, err := a.withLog(s, func(logStart stream.Offset) (err error) {
@@ -119,6 +129,7 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			if !p.empty() && visible == from && r.Start <= from {
 				r.Start = stream.Offset(p.start)
 			}
+			r.Start = max(r.Start, s.Trimmed)
 			return r, nil
 		}
 		if !p.empty() && uint64(visible) < p.end {

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -24,66 +23,20 @@ const expiredListings = 4
 // Bytes returns about how many bytes a shard has in the archive and in its leader's log. It counts each
 // record once.
 func Bytes(sh *pb.Shard, log *recordlog.Replica) uint64 {
-	size, local := sh.GetArchive().GetSize(), log.Bytes()
+	size, local := archivedSize(sh), log.Bytes()
 	if from := stream.Offset(size.GetEnd()); from > log.Start() {
 		_, local = log.Span(from, log.End(), math.MaxInt64/2)
 	}
 	return size.GetBytes() + uint64(max(0, local))
 }
 
-// BytesSince is like Bytes for the records from an arrival time on. The result is a lower bound, also after an error. It
-// omits the chunk in which the time lies, and so loads none.
-func (a *Archive) BytesSince(ctx context.Context, s Shard, ms int64) (uint64, error) {
-	id := s.Key().Shard
-	sh := a.shardOf(id)
-	size := sh.GetArchive().GetSize()
-	from, err := s.Replica.FindTime(ms, s.Cutoff)
-	if err != nil {
-		return 0, err
+// archivedSize returns the measured size of a shard's chunks, or nil.
+func archivedSize(sh *pb.Shard) *pb.ArchiveSize {
+	if metadata.RestoredSize(sh) != nil {
+		return nil
 	}
-	local := uint64(s.Log.BytesFrom(max(from, stream.Offset(size.GetEnd()))))
-	if size.GetBytes() == 0 || ms > metadata.ArchivedMs(sh) {
-		return local, nil
-	}
-	if err := a.usable(); err != nil {
-		return local, err
-	}
-	older, err := a.bytesBefore(ctx, sh, ms)
-	if err != nil {
-		return local, err
-	}
-	return local + size.Bytes - min(size.Bytes, older), nil
+	return sh.GetArchive().GetSize()
 }
-
-// bytesBefore adds up the chunks from the archive's start on that begin before an arrival time.
-func (a *Archive) bytesBefore(ctx context.Context, sh *pb.Shard, ms int64) (bytes uint64, _ error) {
-	for o := sh.Archive.Start; ms > sh.Archive.FirstMs && o < metadata.ArchivedEnd(sh); {
-		span, _ := spanAt(sh, o)
-		chunks, sizes, err := a.listSizes(ctx, dirOf(span.ClusterId, metadata.ShardID(sh), span.Era), o)
-		if err != nil {
-			return 0, err
-		}
-		if len(chunks) == 0 {
-			if !isGivenUp(sh, o, span.End) {
-				return 0, errUnlisted
-			}
-			o = span.End
-		}
-		for _, c := range chunks {
-			if !isGivenUp(sh, o, c.From) {
-				return 0, errUnlisted
-			}
-			if c.firstMs >= ms {
-				return bytes, nil
-			}
-			bytes, o = bytes+uint64(sizes[c.key]), min(c.To, span.End)
-		}
-	}
-	return bytes, nil
-}
-
-// errUnlisted keeps missing chunks from counting as newer records, for which a size limit would trim intact ones.
-var errUnlisted = errors.New("the archive does not list all its chunks")
 
 // isGivenUp reports whether the offsets [from, to) are none, or an operator has accepted their loss.
 func isGivenUp(sh *pb.Shard, from, to uint64) bool {

@@ -35,7 +35,8 @@ type progress struct {
 	epoch     uint32
 	compared  bool // the bucket's newest chunks match the log
 	expiredAt time.Time
-	expiredMs int64 // the cutoff at expiredAt
+	expiredMs int64  // the cutoff at expiredAt
+	expiredTo uint64 // the shard's DeletableEnd at expiredAt
 	// verify has found the chunks below the offset reached, and all of them if verified is set. lack is
 	// its last error, from the time lackAt.
 	verified bool
@@ -408,49 +409,13 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 // records that have not expired. They arrived between afterMs and beforeMs, which is 0 if unknown.
 func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs int64) bool {
 	switch {
-	case isGivenUp(j.meta, from, to):
+	case isGivenUp(j.meta, from, to), to <= uint64(j.Trimmed):
 	case beforeMs != 0 && beforeMs < j.Cutoff:
 	case afterMs >= j.Cutoff || j.allowed: // records that are not archived leave the log only when they expire
 		a.logger.Warn("the archive lacks chunks of the previous cluster, and readers wait for them: "+remedy, "shard", j.id, "from", from, "to", to, "directory", dir)
 		return true
 	}
 	return false
-}
-
-// expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
-func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
-	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
-	if len(old.GetSpans()) == 0 && j.allowed && j.start > end && j.change == nil && j.sending == nil {
-		// These records have expired before their upload. A successor must not take them for lost chunks.
-		j.edit().Start = j.start
-	}
-	isDue := time.Since(j.expiredAt) >= expireEvery || j.expiredMs < j.trimmedMs
-	if len(old.GetSpans()) == 0 || old.Unsure || old.FirstMs >= j.Cutoff || !isDue {
-		return nil
-	}
-	if !time.Now().Before(until) {
-		j.more = true
-		return nil
-	}
-	start, firstMs := end, metadata.ArchivedMs(j.meta)
-	if firstMs >= j.Cutoff {
-		p := part{id: j.id, start: old.Start, end: end, shard: j.meta}
-		var err error
-		if start, err = a.search(ctx, p, p.start, j.Cutoff, false); err != nil {
-			return err
-		}
-		firstMs = a.Examine(ctx, j.id, stream.Offset(start), false).ArrivalMs
-	}
-	if start > old.Start {
-		size, err := a.sizeFrom(ctx, j, start)
-		if err != nil {
-			return err
-		}
-		change := j.edit()
-		change.Start, change.FirstMs, change.Size = start, firstMs, size
-	}
-	j.expiredAt, j.expiredMs = time.Now(), j.Cutoff
-	return nil
 }
 
 // trim deletes the records from the log that are archived according to the metadata (T1), and older

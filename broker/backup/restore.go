@@ -124,7 +124,7 @@ func (k *Backup) Summary() Summary { return summarize(k.name, k.series, k.view, 
 // Trimmed returns the names of the streams that a trim or a size limit had shortened at the time of the backup.
 func (k *Backup) Trimmed() (names []string) {
 	for s := range k.view.StreamsAfter("") {
-		if s.TrimmedBeforeMs >= metadata.ExpiredBefore(k.view.Cluster, s.Stream, k.view.Cluster.GetNowMs()) {
+		if metadata.TrimmedBefore(s.Stream) >= metadata.ExpiredBefore(k.view.Cluster, s.Stream, k.view.Cluster.GetNowMs()) {
 			names = append(names, s.Name)
 		}
 	}
@@ -264,6 +264,11 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 			r.Archive, r.Archived[p.Shard] = &pb.Archive{Id: cluster, Location: k.archiveLocation}, k.archived(p, cluster)
 		}
 	}
+	if node == r.Founder { // only its metadata counts
+		if err := k.keepLimitSizes(ctx, r.Archived); err != nil {
+			return err
+		}
+	}
 	r.From = &pb.RestoredFrom{Series: k.series, Name: k.name}
 	if !k.until.IsZero() {
 		r.From.UntilMs = k.until.UnixMilli()
@@ -281,7 +286,7 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 		replicas, err := createReplicas(log, state, node)
 		if err == nil {
 			err = each(ctx, mine, func(ctx context.Context, p *part) error {
-				if a := r.Archived[p.Shard]; a != nil {
+				if a := r.Archived[p.Shard]; k.goesToArchive(p) {
 					batches := func(f func(stream.Batch) error) error { return k.batches(ctx, p, false, progress, f) }
 					if err := archive.Import(ctx, k.archive, p.Shard, a, state.AllHave(metadata.FeatureCompression), batches); err != nil {
 						return err

@@ -12,8 +12,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"shardstream/broker/link"
-	"shardstream/internal/wait"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -46,7 +44,9 @@ type Service struct {
 	Remembered func(node string) (*pb.RecallResponse, error)
 	// DigestAt answers Digest. It is nil if this node has no peers.
 	DigestAt func(context.Context, *pb.DigestRequest) ([]byte, error)
-	Stopped  <-chan struct{} // closed when this node stops
+	// Data returns a client of a node's shards.
+	Data    func(ctx context.Context, node string) (pb.DataClient, error)
+	Stopped <-chan struct{} // closed when this node stops
 	// KeepDeleted is how long the cluster keeps the streams that clients delete while this node is
 	// the raft leader.
 	KeepDeleted time.Duration
@@ -217,8 +217,8 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		}
 	}
 	if trim := cmd.GetTrimStream(); trim != nil {
-		if err := s.awaitTrimTime(ctx, trim); err != nil {
-			return nil, err
+		if result, err := s.prepareTrim(ctx, trim); result != nil || err != nil {
+			return result, err
 		}
 	}
 	if d := cmd.GetDeleteStream(); d != nil {
@@ -236,17 +236,6 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 		return nil, err
 	}
 	return c.remove(ctx, cmd)
-}
-
-// awaitTrimTime lets a trim up to the present wait until the metadata accepts it. It does not wait for a time in the future,
-// beyond the usual difference of two clocks.
-func (s *Service) awaitTrimTime(ctx context.Context, trim *pb.TrimStream) error {
-	lagMs, nowMs := metadata.TrimLag.Milliseconds(), s.Control.Clock.AgreedMs()
-	if trim.BeforeMs <= nowMs-lagMs || trim.BeforeMs > nowMs+lagMs {
-		return nil
-	}
-	const marginMs = 50 // the agreed time can step back a little
-	return wait.For(ctx, time.Duration(trim.BeforeMs+lagMs+marginMs-nowMs)*time.Millisecond)
 }
 
 // placeAttempts limits how many times proposeShards places the shards of one command.

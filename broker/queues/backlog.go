@@ -124,7 +124,7 @@ func (s *Service) addAge(ctx context.Context, data pb.DataClient, streamID uint6
 	b := stream.Batch(read.RawBatches[0])
 	h.Figures.OldestAgeMs = max(0, s.control.Clock.ArrivalMs()-b.Arrival())
 	created := metadata.CreatedSecond(s.control.Meta.State().Shard(streamID, h.Shard))
-	h.OldestSequence = b.SequenceFrom(stream.Offset(*h.OldestOffset), created).String()
+	h.OldestSequence = b.SequenceFrom(stream.Offset(max(*h.OldestOffset, read.LogStart)), created).String()
 	return true
 }
 

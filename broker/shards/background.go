@@ -33,6 +33,7 @@ func (h *Host) trim(s *hosted, cutoff int64) {
 	if oldest > cutoff-trimSlack.Milliseconds() && s.log.LastArrival() >= cutoff && !h.records.DiskFull() {
 		cutoff = min(cutoff, s.stream.trimmedMs.Load()) // applyTrims misses a shard that has no leader at that moment
 	}
+	h.freeTrimmed(s)
 	s.Expire(cutoff)
 	expired, id := s.log.Start(), s.Key().Shard
 	if a := h.meta.State().Shard(uint64(id.Stream), id.Number).GetArchive(); a != nil {

@@ -289,7 +289,8 @@ func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, 
 		}
 	}
 	began := time.Now()
-	r, err := s.Host.readBounded(ctx, h, boundedRead{from, maxRecords, maxBytes, req.KnownFlags, space}, hold)
+	q := boundedRead{from, maxRecords, maxBytes, req.KnownFlags, space, isCopierRead(req, s.Host.metadataOf(h))}
+	r, err := s.Host.readBounded(ctx, h, q, hold)
 	if err != nil || forQueue && !req.Counted || isTooLarge(req, r) {
 		return r, err
 	}

@@ -107,7 +107,7 @@ func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
 		case archiveKeepsUp && h.Archive.Takes(of): // its records give way to others
 		case metadata.IsDeleted(of):
 			g.most = g.bytes
-		case of.MaxBytes > 0:
+		case metadata.SizeLimit(of) > 0 && !h.Archive.Uploads(of): // otherwise the limit counts the smaller size in the archive
 			g.most = min(max(g.most+float64(s.stream.shardBytes.Load()), g.bytes), float64(of.MaxBytes))
 		default:
 			g.most = math.Inf(1)

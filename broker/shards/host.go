@@ -78,6 +78,8 @@ type hosted struct {
 	subscriptions subscriptions // used while this node leads the shard
 	markedStart   markedStart
 	hints         atomic.Pointer[checkpointHints] // nil until a query has checkpoints
+	memo          atomic.Pointer[recordMemo]      // see Host.memoOf
+	freedTo       atomic.Uint64                   // the DeletableEnd that the log is trimmed for
 }
 
 // hostedStream is shared by all shards of a stream.
@@ -88,6 +90,7 @@ type hostedStream struct {
 	onDiskFor time.Duration // see Host.onDiskFor; owned by run
 
 	trimmedMs  atomic.Int64 // the stream's TrimmedBeforeMs
+	lastTrim   atomic.Pointer[pb.LastTrim]
 	shardBytes atomic.Int64 // an open shard's share of the size limit; 0 without a limit
 }
 
@@ -110,7 +113,8 @@ func (h *Host) cutoff(s *hosted) int64 {
 // whole returns a shard for readers. They must read through h.Archive, because the replica's log
 // lacks the archived records.
 func (h *Host) whole(s *hosted) archive.Shard {
-	return archive.Shard{Replica: s.Replica, Log: s.log, Cutoff: h.cutoff(s)}
+	trimmed := stream.Offset(metadata.TrimmedOffset(h.metadataOf(s)))
+	return archive.Shard{Replica: s.Replica, Log: s.log, Cutoff: h.cutoff(s), Trimmed: trimmed}
 }
 
 // archiveShards archives the shards that this node leads, until ctx ends.

@@ -18,30 +18,6 @@ func (h *Host) metadataOf(s *hosted) *pb.Shard {
 	return h.meta.State().Shard(uint64(id.Stream), id.Number)
 }
 
-// findTime returns the offset of the first visible record that clients see as arrived at or after a time, Unix ms.
-func (h *Host) findTime(ctx context.Context, s *hosted, ms int64) (stream.Offset, error) {
-	sh := h.metadataOf(s)
-	promoted := metadata.PromotedSecond(sh)
-	if !sh.GetMirrored() || promoted != 0 && ms > promoted*1000+maxSourceAheadMs {
-		return h.Archive.FindTime(ctx, h.whole(s), ms)
-	}
-	// If the source's clock was ahead, times go back at a promotion. So the copied records and the later ones need a search each.
-	isOwn := func(o stream.Origin) bool { return promoted != 0 && o.Created == promoted }
-	first, err := h.findOrigin(ctx, s, stream.MaxCounter, func(o stream.Origin) bool { return o.ArrivalMs >= ms || isOwn(o) })
-	if err != nil || promoted == 0 {
-		return first, err
-	}
-	b, err := h.batchFrom(ctx, s, first)
-	if err != nil || b == nil || b.HasOrigins() {
-		return first, err
-	}
-	own, err := h.Archive.FindTime(ctx, h.whole(s), ms)
-	return max(first, own), err
-}
-
-// maxSourceAheadMs is how far a source's clock may be ahead of this cluster's.
-const maxSourceAheadMs = 5 * 60_000
-
 // findNumber returns the offset of the first visible record whose sequence number is at least, or above, a number of
 // the shard. The search begins at the offset near.
 func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after bool, near stream.Offset) (stream.Offset, error) {

@@ -24,6 +24,7 @@ type boundedRead struct {
 	maxRecords, maxBytes int
 	knownFlags           uint32
 	space                *rpc.Space // may be nil
+	evenTrimmed          bool       // see isCopierRead
 }
 
 // readBounded returns batches in a form that the reader knows, and leaves their size reserved in hold, which the caller
@@ -39,6 +40,9 @@ func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *
 	}
 	whole := h.whole(s)
 	whole.Alloc = q.space.Take
+	if q.evenTrimmed {
+		whole.Trimmed = q.from
+	}
 	for {
 		if err := reserve(ctx, hold, share, bytes); err != nil {
 			return replica.ReadResult{}, err

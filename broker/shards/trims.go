@@ -1,7 +1,9 @@
 package shards
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"shardstream/internal/parallel"
@@ -16,7 +18,8 @@ const trimPause = 100 * time.Millisecond
 
 // followLimits passes a stream's trims and size limit on to its replicas.
 func (h *Host) followLimits(state *metadata.State, s *pb.Stream, shared *hostedStream) {
-	if shared.trimmedMs.Swap(s.TrimmedBeforeMs) != s.TrimmedBeforeMs {
+	previousMs, previous := shared.trimmedMs.Swap(s.TrimmedBeforeMs), shared.lastTrim.Swap(s.LastTrim)
+	if previousMs != s.TrimmedBeforeMs || previous != s.LastTrim {
 		wait.Wake(h.wakeTrims)
 	}
 	if s.MaxBytes == 0 && shared.shardBytes.Load() == 0 {
@@ -54,6 +57,33 @@ func (h *Host) applyTrim(s *hosted) {
 	if ms := s.stream.trimmedMs.Load(); ms != 0 {
 		s.TrimBefore(min(ms, h.cutoff(s)), ^stream.Offset(0)) // a corrected clock may have lowered the time since
 	}
+	h.freeTrimmed(s)
+}
+
+// freeTrimmed removes the batches from a leader's log whose records a trim by offsets has all deleted.
+func (h *Host) freeTrimmed(s *hosted) {
+	deletable := metadata.DeletableEnd(h.metadataOf(s))
+	start := stream.Offset(deletable)
+	if start <= s.log.Start() || deletable == s.freedTo.Load() {
+		return
+	}
+	r, err := s.Read(start, 0, 1, 1)
+	if err != nil || r.HighWatermark < start {
+		return // expire tries again
+	}
+	if len(r.Batches) > 0 {
+		start = min(start, r.Batches[0].Base())
+	}
+	s.TrimBefore(math.MaxInt64, start)
+	if s.log.Start() >= start {
+		s.freedTo.Store(deletable)
+	}
+}
+
+// isCopierRead reports whether a read has the form in which gateways ask for a mirror's last copied record. They must get
+// it even if it is trimmed, or the mirror would copy its records again (M1). No flag marks it, because older gateways would send none.
+func isCopierRead(req *pb.ReadRequest, sh *pb.Shard) bool {
+	return req.ForQueue && req.MaxRecords == 1 && req.MaxBytes == 1 && req.Offset == metadata.DeletableEnd(sh)
 }
 
 // checkNotTrimmed refuses a put whose records would count as trimmed, because the clock has gone back since the trim (I32).
@@ -64,7 +94,7 @@ func (h *Host) checkNotTrimmed(s *pb.Stream, arrivalMs int64) error {
 	return nil
 }
 
-// bytesSince measures shards for a size limit. After maxWeighTime, it counts only their logs.
+// bytesSince measures shards for a size limit. After maxWeighTime, it counts only what needs no bucket.
 func (h *Host) bytesSince(ctx context.Context, queries []*pb.ProgressQuery) []*pb.ShardProgress {
 	const maxWeighTime, shardsAtOnce = 2 * time.Second, 32
 	ctx, cancel := context.WithTimeout(ctx, maxWeighTime)
@@ -74,11 +104,29 @@ func (h *Host) bytesSince(ctx context.Context, queries []*pb.ProgressQuery) []*p
 		all[i] = &pb.ShardProgress{}
 		s, err := h.reading(shardOf(q.Shard))
 		if err == nil {
-			all[i].BytesSince, err = h.Archive.BytesSince(ctx, h.whole(s), q.BytesSinceMs)
+			all[i].BytesSince, err = h.shardBytesSince(ctx, s, q.BytesSinceMs)
 		}
 		if err != nil {
 			all[i].Problem = err.Error()
 		}
 	})
 	return all
+}
+
+// shardBytesSince returns a lower bound of the size that a trim at a time would leave, also after an error.
+func (h *Host) shardBytesSince(ctx context.Context, s *hosted, ms int64) (uint64, error) {
+	left, memo := h.whole(s), h.memoOf(s)
+	var findErr error
+	switch sh := h.metadataOf(s); {
+	case !metadata.CopiesReach(sh, ms):
+		left.Cutoff = max(left.Cutoff, ms)
+	case ms > sh.CreatedMs-metadata.MaxSourceSkewMs:
+		var from stream.Offset
+		if from, findErr = h.findTime(ctx, s, ms); findErr != nil {
+			_, from = memo.landmarks.narrow(ms, 0, s.log.End())
+		}
+		left.Trimmed = max(left.Trimmed, from)
+	}
+	bytes, err := h.Archive.LimitBytes(ctx, left, &memo.pending)
+	return bytes, cmp.Or(findErr, err)
 }

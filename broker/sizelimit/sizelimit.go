@@ -25,6 +25,8 @@ const (
 	timeout       = 3 * time.Second
 	searchTimeout = 10 * timeout
 	streamsAtOnce = 4
+	// logEvery is the least time between two log lines about the trims of one stream.
+	logEvery = 10 * time.Minute
 )
 
 // A Keeper trims the streams that exceed their limits, while its node is the raft leader.
@@ -39,7 +41,10 @@ type Keeper struct {
 	warnings rate.Sometimes
 }
 
-type sizeRange struct{ limit, from, to int64 }
+type sizeRange struct {
+	limit, from, to int64
+	trimLog         rate.Sometimes // a busy stream is trimmed every second
+}
 
 // Run checks the streams until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
@@ -67,10 +72,10 @@ func (k *Keeper) check(ctx context.Context, ids []uint64) {
 	cluster := k.Cluster()
 	var streams []*metadata.Stream
 	for _, id := range ids {
-		if s := cluster.Meta.Stream(id); s != nil && s.MaxBytes > 0 && s.Mirror == nil { // a mirror has its limit for after its promotion
+		if s := cluster.Meta.Stream(id); s != nil && metadata.SizeLimit(s.Stream) > 0 {
 			streams = append(streams, s)
 			if k.within[id] == nil {
-				k.within[id] = &sizeRange{limit: s.MaxBytes}
+				k.within[id] = &sizeRange{limit: s.MaxBytes, trimLog: rate.Sometimes{Interval: logEvery}}
 			}
 		}
 	}
@@ -88,7 +93,7 @@ func (k *Keeper) check(ctx context.Context, ids []uint64) {
 func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.Stream, rough int64) {
 	searching, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	complete := true
+	known, complete := k.within[s.Id], true
 	sizeFrom := func(ms int64) int64 {
 		probing, cancel := context.WithTimeout(searching, timeout)
 		defer cancel()
@@ -102,11 +107,11 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 		return bytes
 	}
 	nowMs := k.Control.Clock.ClusterMs()
-	fromMs := max(s.CreatedMs-metadata.TrimLag.Milliseconds(), metadata.ExpiredBefore(cluster.Meta.Cluster, s.Stream, nowMs))
+	fromMs := oldestMs(cluster.Meta, s, nowMs)
 	size := sizeFrom(fromMs)
 	if size <= s.MaxBytes {
 		if complete {
-			*k.within[s.Id] = sizeRange{s.MaxBytes, rough, rough + s.MaxBytes - size}
+			known.from, known.to = rough, rough+s.MaxBytes-size
 		}
 		return
 	}
@@ -114,11 +119,32 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 	if beforeMs <= fromMs {
 		return
 	}
-	*k.within[s.Id] = sizeRange{limit: s.MaxBytes}
-	proposing, cancel := context.WithTimeout(ctx, timeout)
+	known.from, known.to = 0, 0
+	k.trim(ctx, s, beforeMs, size)
+}
+
+// oldestMs returns an arrival time before which a stream has no record that a trim can delete.
+func oldestMs(m *metadata.View, s *metadata.Stream, nowMs int64) int64 {
+	ms := max(s.CreatedMs-metadata.TrimLag.Milliseconds(), metadata.ExpiredBefore(m.Cluster, s.Stream, nowMs))
+	if metadata.NeedsTrimOffsets(s.Shards, ms) && metadata.Lacking(m.Brokers, metadata.FeatureMirrorTrims) == nil {
+		return s.CreatedMs - 2*metadata.MaxSourceSkewMs // a copy can be older than the retention period and the last trim
+	}
+	return ms
+}
+
+func (k *Keeper) trim(ctx context.Context, s *metadata.Stream, beforeMs, size int64) {
+	proposing, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
 	trim := &pb.TrimStream{StreamId: s.Id, BeforeMs: beforeMs, ForMaxBytes: s.MaxBytes}
-	if _, err := k.Control.Here.Propose(proposing, &pb.Command{Op: &pb.Command_TrimStream{TrimStream: trim}}); err != nil && ctx.Err() == nil {
+	result, err := k.Control.Here.Propose(proposing, &pb.Command{Op: &pb.Command_TrimStream{TrimStream: trim}})
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
 		k.Logger.Warn("can't trim a stream to its size limit yet; the node tries again", "stream", s.Name, "error", err)
+	case result.Error == pb.ErrorKind_ERROR_KIND_NONE && beforeMs > metadata.TrimmedBefore(s.Stream):
+		k.within[s.Id].trimLog.Do(func() {
+			k.Logger.Info("a stream has exceeded its size limit, so its oldest records were trimmed",
+				"stream", s.Name, "limit", s.MaxBytes, "bytes", size, "before", time.UnixMilli(beforeMs).UTC())
+		})
 	}
 }

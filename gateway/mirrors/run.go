@@ -74,6 +74,7 @@ func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stre
 		if end = stream.Offset(r.GetOffset()); err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE || end == 0 {
 			return r.GetError(), r.GetDetail(), err
 		}
+		// The leader recognizes exactly this request, and returns the record even if it is trimmed.
 		request := shardread.Request{Shard: t.ID(), From: uint64(end - 1), Records: 1, Bytes: 1, Large: large}
 		if answer, err = shardread.Read(ctx, data, request); err == nil {
 			err = answer.Reaches(uint64(end - 1))

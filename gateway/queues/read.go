@@ -45,6 +45,9 @@ func (r *reader) find(d *pb.Delivery) (_ record, goneTo stream.Offset, _ error) 
 	if s == nil || s.State == pb.ShardState_SHARD_STATE_EXPIRED {
 		return record{}, max(o+1, stream.Offset(s.GetFinalOffset())), nil
 	}
+	if start := stream.Offset(metadata.TrimmedOffset(s)); o < start { // the cache has whole batches
+		return record{}, start, nil
+	}
 	key := cacheKey{r.ledger, s}
 	found, ok := r.cached(key, o)
 	if !ok {

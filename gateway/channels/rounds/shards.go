@@ -146,7 +146,7 @@ func (a *attempt) records(ctx context.Context, r *pb.ChannelRange) iter.Seq2[del
 			a.steps.Add(1)
 			for _, b := range p.Batches {
 				for at, record := range b.Records() {
-					if o := uint64(at); o >= next && o < p.End && !yield(delivery.Record{Offset: o, Origin: b.Origin(at), Data: record.Data}, nil) {
+					if o := uint64(at); o >= p.From && o < p.End && !yield(delivery.Record{Offset: o, Origin: b.Origin(at), Data: record.Data}, nil) {
 						return
 					}
 				}

@@ -194,7 +194,7 @@ func (s *step) foreignSequence() *kinesis.Error {
 }
 
 func (s *step) expiredSequence() *kinesis.Error {
-	if s.stream.TrimmedBeforeMs != 0 {
+	if metadata.TrimmedBefore(s.stream.Stream) != 0 {
 		return notFound("The record with this sequence number has expired, or a trim of stream %s has deleted it.", s.stream.Name)
 	}
 	return notFound("The record with this sequence number has expired. Stream %s keeps records for %d hours.",

@@ -151,6 +151,7 @@ func (s *shard) readAhead() uint64 {
 // add adds a page to a step until that is full. It caches the batches that this step or the next one needs.
 func (s *shard) add(ctx context.Context, st *step, p shardread.Page) (full bool, err error) {
 	var scratch []byte
+	st.skipTo(p.From)
 	for _, b := range p.Batches {
 		from, entries := st.end.offset, len(st.entries)
 		if !full {
@@ -299,7 +300,7 @@ func (s *shard) load(ctx context.Context, entries []entry, use func(entry, strea
 		err = s.read(ctx, left[0].offset, left[len(left)-1].offset+1-left[0].offset, 0, func(p shardread.Page, sh *pb.Shard) error {
 			for _, b := range p.Batches {
 				for o, record := range b.Records() {
-					for len(left) > 0 && left[0].offset < uint64(o) {
+					for len(left) > 0 && left[0].offset < max(uint64(o), p.From) {
 						left = left[1:]
 					}
 					if len(left) == 0 {
@@ -357,7 +358,7 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 	case hasExpired(sh), metadata.EndsAt(sh, from):
 		return use(shardread.Page{End: max(from, sh.FinalOffset)}, sh)
 	}
-	if p, ok := s.cache.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok {
+	if p, ok := s.cache.page(from, records, metadata.ExpiredBefore(m.Cluster, v.Stream, s.cfg.NowMs())); ok && from >= metadata.TrimmedOffset(sh) {
 		return use(p, sh)
 	}
 	var loan rpc.Loan

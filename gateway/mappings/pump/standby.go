@@ -21,10 +21,7 @@ func (j *job) tooOld(s *pb.MappingSettings, entries []entry, nowMs int64) int {
 func (s *shard) oldestFrom(ctx context.Context, start uint64) (oldest uint64, err error) {
 	err = s.retry(ctx, "read the shard", func() error {
 		return s.read(ctx, start, 1, 0, func(p shardread.Page, _ *pb.Shard) error {
-			oldest = p.End
-			if len(p.Batches) > 0 {
-				oldest = uint64(p.Batches[0].Base())
-			}
+			oldest = p.First()
 			return nil
 		})
 	})

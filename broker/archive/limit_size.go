@@ -1,0 +1,120 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// This file measures a shard for its stream's size limit. Chunks compress much better than single batches. So the
+// records of an archived stream count with the size of their chunks wherever they are stored: also before their
+// upload, and after a restore has written them to the log.
+
+// LimitBytes returns the size of a shard's visible records. A caller raises the shard's Cutoff or Trimmed to learn what a
+// trim would leave. The result is a lower bound, also after an error. It omits a partly visible chunk, and so loads none.
+func (a *Archive) LimitBytes(ctx context.Context, s Shard, pending *PendingChunks) (uint64, error) {
+	sh := a.shardOf(s.Key().Shard)
+	local, localErr := a.logBytes(ctx, s, sh, pending)
+	archived, archiveErr := a.chunkBytes(ctx, s, sh)
+	return local + archived, errors.Join(localErr, archiveErr)
+}
+
+// logBytes measures the visible records after the measured chunks.
+func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, pending *PendingChunks) (uint64, error) {
+	from, err := s.Replica.FindTime(s.Cutoff, s.Cutoff)
+	if err != nil {
+		return 0, err
+	}
+	unarchived := max(s.Log.Start(), stream.Offset(archivedSize(sh).GetEnd()))
+	from = max(from, s.Trimmed, unarchived)
+	bytes := uint64(s.Log.BytesFrom(from))
+	if sh.GetMirrored() && bytes > 0 {
+		bytes -= min(bytes, bytesInBatchBefore(s, from))
+	}
+	if metadata.RestoredSize(sh) != nil {
+		return min(bytes, restoredSizeFrom(sh, uint64(from)).GetBytes()), nil
+	}
+	if bytes > 0 && a.Uploads(a.control.Meta.State().Stream(sh.GetStreamId())) {
+		return a.pendingBytes(ctx, s, pending, unarchived, bytes)
+	}
+	return bytes, nil
+}
+
+// bytesInBatchBefore returns the share of a batch's stored size that belongs to its records before an offset.
+func bytesInBatchBefore(s Shard, o stream.Offset) uint64 {
+	batches, _ := s.Log.Read(o, s.Log.End(), 1) // BytesFrom omits an unreadable batch too
+	if len(batches) == 0 || batches[0].Base() >= o {
+		return 0
+	}
+	b := batches[0]
+	before, all := int(o-b.Base()), b.Count()
+	if !b.Encrypted() {
+		_, after := b.Fit(o, math.MaxInt, math.MaxInt, true)
+		before, all = before+b.DataBytes()-after, all+b.DataBytes()
+	}
+	return uint64(len(b)) * uint64(before) / uint64(all)
+}
+
+// restoredSizeFrom returns the share of metadata.RestoredSize that belongs to the records from an offset on, or nil.
+func restoredSizeFrom(sh *pb.Shard, from uint64) *pb.ArchiveSize {
+	size := metadata.RestoredSize(sh)
+	if from >= size.GetEnd() {
+		return nil
+	}
+	share := min(1, float64(size.End-from)/float64(size.End-sh.Archive.Start))
+	return &pb.ArchiveSize{End: size.End, Bytes: uint64(share * float64(size.Bytes))}
+}
+
+// chunkBytes measures the chunks whose records are all visible.
+func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard) (uint64, error) {
+	size, from := archivedSize(sh), uint64(s.Trimmed)
+	if size.GetBytes() == 0 || s.Cutoff > metadata.ArchivedMs(sh) || from >= size.End {
+		return 0, nil
+	}
+	if err := a.usable(); err != nil {
+		return 0, err
+	}
+	// Only a restore leaves FirstMs unknown. It has turned the visible part of the oldest chunk into a whole chunk.
+	if sh.Archive.FirstMs == 0 && sh.Archive.Start > 0 {
+		from = max(from, sh.Archive.Start+1)
+	}
+	older, err := a.bytesBefore(ctx, sh, from, s.Cutoff)
+	if err != nil {
+		return 0, err
+	}
+	return size.Bytes - min(size.Bytes, older), nil
+}
+
+// bytesBefore adds up the chunks from the archive's start on that begin before an offset or an arrival time.
+func (a *Archive) bytesBefore(ctx context.Context, sh *pb.Shard, from uint64, ms int64) (bytes uint64, _ error) {
+	for o := sh.Archive.Start; (ms > sh.Archive.FirstMs || o < from) && o < metadata.ArchivedEnd(sh); {
+		span, _ := spanAt(sh, o)
+		chunks, sizes, err := a.listSizes(ctx, dirOf(span.ClusterId, metadata.ShardID(sh), span.Era), o)
+		if err != nil {
+			return 0, err
+		}
+		if len(chunks) == 0 {
+			if !isGivenUp(sh, o, span.End) {
+				return 0, errUnlisted
+			}
+			o = span.End
+		}
+		for _, c := range chunks {
+			if !isGivenUp(sh, o, c.From) {
+				return 0, errUnlisted
+			}
+			if c.firstMs >= ms && o >= from {
+				return bytes, nil
+			}
+			bytes, o = bytes+uint64(sizes[c.key]), min(c.To, span.End)
+		}
+	}
+	return bytes, nil
+}
+
+// errUnlisted keeps missing chunks from counting as newer records, for which a size limit would trim intact ones.
+var errUnlisted = errors.New("the archive does not list all its chunks")

@@ -1,0 +1,74 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// A size limit counts an archived stream's records with the size of their chunks. In a restored log, they can be many times
+// larger. So a restore saves the size with which they count, which is about that of the backup's chunks (metadata.RestoredSize).
+
+// restoredShare is the most of its limit that a restored stream counts as. The limit had omitted each shard's oldest chunk.
+const restoredShare = 0.96
+
+// keepLimitSizes adds the sizes for the shards that need one to the archives of a restore.
+func (k *Backup) keepLimitSizes(ctx context.Context, archives map[stream.ShardID]*pb.ShardArchive) error {
+	limited := make(map[*pb.Stream][]*part)
+	for _, p := range k.parts {
+		if s := k.state.Stream(uint64(p.Shard.Stream)); s.GetMaxBytes() > 0 && p.Start < p.End {
+			limited[s] = append(limited[s], p)
+		}
+	}
+	for s, parts := range limited {
+		inChunks, inLogs := k.sizes(parts...)
+		wasArchived := slices.ContainsFunc(parts, func(p *part) bool { return shardOf(k.view, p.Shard).GetArchive().GetSize() != nil })
+		awaitedUpload := k.view.Cluster.GetArchive() != nil && inLogs > float64(s.MaxBytes)
+		if !wasArchived && !awaitedUpload {
+			continue
+		}
+		scale := min(1, restoredShare*float64(s.MaxBytes)/max(inChunks, 1))
+		for _, p := range slices.DeleteFunc(parts, k.goesToArchive) {
+			start, err := k.logStart(ctx, p)
+			if err != nil {
+				return err
+			}
+			bytes, _ := k.sizes(p)
+			archives[p.Shard] = &pb.ShardArchive{Start: start, Size: &pb.ArchiveSize{End: p.End, Bytes: uint64(scale * bytes)}}
+		}
+	}
+	return nil
+}
+
+// sizes returns about how many bytes some parts have in the backup, and as the batches that the backup has read.
+func (k *Backup) sizes(parts ...*part) (inChunks, inBatches float64) {
+	for _, p := range parts {
+		next := p.Start
+		for _, c := range k.chunks[p] {
+			if end := min(c.To, p.End); next < end {
+				share := float64(end-next) / float64(c.To-c.From)
+				inChunks += share * float64(c.Size)
+				inBatches += share * float64(cmp.Or(int64(c.BatchBytes), c.Size))
+				next = end
+			}
+		}
+	}
+	return inChunks, inBatches
+}
+
+// logStart returns a part's start, or the beginning of its first batch if a trim has ended inside that batch.
+func (k *Backup) logStart(ctx context.Context, p *part) (uint64, error) {
+	if !shardOf(k.view, p.Shard).GetMirrored() {
+		return p.Start, nil
+	}
+	batches, err := k.chunks[p][0].read(ctx, k.bucket)
+	for _, b := range batches {
+		if uint64(b.End()) > p.Start {
+			return min(p.Start, uint64(b.Base())), nil
+		}
+	}
+	return p.Start, err
+}

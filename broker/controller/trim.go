@@ -1,0 +1,152 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"shardstream/internal/parallel"
+	"shardstream/internal/shardread"
+	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+const (
+	// locateTimeout limits the search for a trim's offsets. Shard leaders remember how far they have come.
+	locateTimeout = 20 * time.Second
+	locatePause   = 200 * time.Millisecond
+	locatesAtOnce = 16
+)
+
+// prepareTrim waits for a trim's time, and sets its offsets if it needs any. It returns a result if there is nothing to propose.
+func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.CommandResult, error) {
+	trim.Offsets = nil // whatever the caller has asked for
+	if err := s.awaitTrimTime(ctx, trim); err != nil {
+		return nil, err
+	}
+	state := s.Control.Meta.State()
+	shards := slices.DeleteFunc(slices.Clone(state.Shards(trim.StreamId)), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
+	isForLimit := trim.ForMaxBytes != 0
+	switch {
+	case !metadata.NeedsTrimOffsets(shards, trim.BeforeMs), !s.Control.Meta.IsLeader():
+		return nil, nil
+	case trim.BeforeMs > s.Control.Clock.AgreedMs(), !isForLimit && state.TrimObstacle(state.Stream(trim.StreamId)) != "":
+		return nil, nil // the metadata refuses it
+	case isForLimit && !state.AllHave(metadata.FeatureMirrorTrims):
+		return nil, nil // the time of the copy selects too few records, and a later trim takes the others
+	}
+
+	timeout := locateTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)*2/3) // leaves time for the proposal
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	offsets, err := s.locateTrim(ctx, shards, trim.BeforeMs)
+	moves := func(sh *pb.Shard) bool { return offsets[sh.Number].GetOffset() > metadata.TrimmedOffset(sh) }
+	switch {
+	case isForLimit && !slices.ContainsFunc(shards, moves):
+		return &pb.CommandResult{StreamId: trim.StreamId}, err
+	case !isForLimit && err != nil: // a limit trims the other shards, and comes back for this one
+		return refuseTrim(err), nil
+	case !state.AllHave(metadata.FeatureMirrorTrims):
+		return s.checkCopyTimes(ctx, shards, offsets, trim.BeforeMs), nil
+	}
+	trim.Offsets = offsets
+	return nil, nil
+}
+
+func refuseTrim(why error) *pb.CommandResult {
+	return &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: why.Error()}
+}
+
+// awaitTrimTime lets a trim up to the present wait until the metadata accepts it. It does not wait for a time in the future,
+// beyond the usual difference of two clocks.
+func (s *Service) awaitTrimTime(ctx context.Context, trim *pb.TrimStream) error {
+	lagMs, nowMs := metadata.TrimLag.Milliseconds(), s.Control.Clock.AgreedMs()
+	if trim.BeforeMs <= nowMs-lagMs || trim.BeforeMs > nowMs+lagMs {
+		return nil
+	}
+	const marginMs = 50 // the agreed time can step back a little
+	return wait.For(ctx, time.Duration(trim.BeforeMs+lagMs+marginMs-nowMs)*time.Millisecond)
+}
+
+// locateTrim returns the offset of a time in each shard. After an error, some shards are missing.
+func (s *Service) locateTrim(ctx context.Context, shards []*pb.Shard, ms int64) (map[uint32]*pb.TrimOffset, error) {
+	offsets := make(map[uint32]*pb.TrimOffset)
+	for {
+		found, errs := make([]uint64, len(shards)), make([]error, len(shards))
+		parallel.Each(shards, locatesAtOnce, func(i int, sh *pb.Shard) { found[i], errs[i] = s.locateTime(ctx, sh, ms) })
+		var left []*pb.Shard
+		for i, sh := range shards {
+			if errs[i] != nil {
+				left = append(left, sh)
+			} else {
+				offsets[sh.Number] = &pb.TrimOffset{Offset: found[i], Recoveries: uint32(len(sh.Recoveries))}
+			}
+		}
+		if len(left) == 0 {
+			return offsets, nil
+		}
+		if wait.For(ctx, locatePause) != nil {
+			// A restricted caller gets this text, so it must not name nodes or buckets.
+			return offsets, fmt.Errorf("the leader or the archive of %s has not found the time among the copied records yet: "+
+				"check 'shardstream cluster status', and try again", stream.ShardName(left[0].Number))
+		}
+		shards = left
+	}
+}
+
+func (s *Service) locateTime(ctx context.Context, sh *pb.Shard, ms int64) (uint64, error) {
+	if metadata.IsClosedEmpty(sh) {
+		return 0, nil
+	}
+	data, ref, err := s.shardLeader(ctx, sh)
+	if err != nil {
+		return 0, err
+	}
+	r, err := data.Locate(ctx, &pb.LocateRequest{Shard: ref, Position: pb.Position_POSITION_AT_TIME, TimeMs: ms})
+	if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
+		err = errors.New(r.Detail)
+	}
+	return r.GetOffset(), err
+}
+
+// shardLeader returns a client of a shard's present leader.
+func (s *Service) shardLeader(ctx context.Context, sh *pb.Shard) (pb.DataClient, *pb.ShardRef, error) {
+	node := metadata.LeaderNode(s.Control.Meta.State().Shard(sh.StreamId, sh.Number))
+	if node == "" {
+		return nil, nil, errors.New("the shard is offline")
+	}
+	data, err := s.Data(ctx, node)
+	return data, &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, err
+}
+
+// checkCopyTimes refuses a trim below FeatureMirrorTrims unless the records before its offsets were also copied before its time.
+func (s *Service) checkCopyTimes(ctx context.Context, shards []*pb.Shard, offsets map[uint32]*pb.TrimOffset, ms int64) *pb.CommandResult {
+	for _, sh := range shards {
+		end := offsets[sh.Number].Offset
+		if sh.Mirrored && end > 0 && !s.isCopiedBefore(ctx, sh, end-1, ms) {
+			return refuseTrim(errors.New("a mirror has copied older records after that time, and a trim can't select them " + metadata.UntilUpdated))
+		}
+	}
+	return nil
+}
+
+// isCopiedBefore reports whether the record at an offset is known to be gone, or to be stored since before a time.
+func (s *Service) isCopiedBefore(ctx context.Context, sh *pb.Shard, offset uint64, ms int64) bool {
+	data, _, err := s.shardLeader(ctx, sh)
+	if err != nil {
+		return false
+	}
+	r, err := shardread.Read(ctx, data, shardread.Request{Shard: metadata.ShardID(sh), From: offset, Records: 1, Bytes: 1})
+	if err != nil || len(r.RawBatches) == 0 {
+		return err == nil
+	}
+	b, err := stream.CheckBatch(r.RawBatches[0])
+	return err == nil && (uint64(b.Base()) > offset || b.Arrival() < ms)
+}

@@ -49,3 +49,15 @@ func TestTrimsAndSizeLimits_I32(t *testing.T) {
 		t.Error("a broker of 1.1.0 would get a command that it does not know")
 	}
 }
+
+func TestTrimmedOffsetSparesTheRecordsAfterARecovery_I32(t *testing.T) {
+	earlier, later := &pb.Recovery{Start: 3, BehindEnd: true}, &pb.Recovery{Start: 7, BehindEnd: true}
+	sh := &pb.Shard{Trimmed: &pb.TrimOffset{Offset: 10, Recoveries: 1}, Recoveries: []*pb.Recovery{earlier}}
+	if got := TrimmedOffset(sh); got != 10 {
+		t.Errorf("got %d", got)
+	}
+	sh.Recoveries = append(sh.Recoveries, later)
+	if got := TrimmedOffset(sh); got != 7 {
+		t.Errorf("new records begin at 7, and the trim ends at %d", got)
+	}
+}

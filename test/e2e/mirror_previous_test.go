@@ -114,9 +114,9 @@ func TestPreviousReleaseAndMirrors(t *testing.T) {
 
 // TestPreviousReleaseAndKeptShards_M6 checks that a gateway of 1.1.0 gives no client a wrong number of a promoted shard.
 func TestPreviousReleaseAndKeptShards_M6(t *testing.T) {
-	before := os.Getenv("SHARDSTREAM_BEFORE")
+	before := os.Getenv("SHARDSTREAM_110")
 	if before == "" {
-		t.Skip("`make test ONLY=upgrade` runs it with the previous release")
+		t.Skip("`make test ONLY=upgrade` runs it with release 1.1.0")
 	}
 	source := startSite(t, "--stream", "orders")
 	m := startMirrorSite(t, source.Endpoint())

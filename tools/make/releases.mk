@@ -11,6 +11,11 @@ UNKNOWN  := $(shell for c in $(RELEASES); do git cat-file -e "$$c^{commit}" 2>/d
 PREVIOUS    := $(lastword $(NAMES))
 OLDEST_HELD := 254df38
 
+# A test of one release's behaviour finds its binary in one of these environment variables.
+HELD_RELEASES := SHARDSTREAM_100=$(RELEASED)/shardstream-254df38 SHARDSTREAM_110=$(RELEASED)/shardstream-fd6a31d \
+  SHARDSTREAM_120=$(RELEASED)/shardstream-9e2d626
+HELD_BINARIES := $(filter $(BINARIES),$(subst =, ,$(HELD_RELEASES)))
+
 .PRECIOUS: $(RELEASED)/tree-% $(RELEASED)/shardstream-%
 $(RELEASED)/tree-%:
 	@rm -rf $@.part && mkdir -p $@.part

@@ -138,8 +138,8 @@ test.releases: $(BINARIES) $(NAMES:%=$(RELEASED)/tree-%) | build $(GOTESTSUM)
 
 UPGRADES := TestUpdateAndRollback|TestTwoReleases|TestPreviousRelease.*
 ## On request and in CI: run the previous release and this one in one cluster under load, forwards and back.
-test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(RELEASED)/shardstream-$(OLDEST_HELD) | build $(GOTESTSUM)
-	SHARDSTREAM_BEFORE=$< SHARDSTREAM_100=$(lastword $^) $(GOTEST_EACH) -count=1 -run '^($(UPGRADES))$$' ./test/cluster ./test/e2e
+test.upgrade: $(RELEASED)/shardstream-$(PREVIOUS) $(HELD_BINARIES) | build $(GOTESTSUM)
+	SHARDSTREAM_BEFORE=$< $(HELD_RELEASES) $(GOTEST_EACH) -count=1 -run '^($(UPGRADES))$$' ./test/cluster ./test/e2e
 else
 test.releases test.upgrade:
 	@$(call skip,needs the commits of the releases (git fetch --unshallow))

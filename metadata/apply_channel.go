@@ -203,7 +203,7 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 // continuesAt reports whether a channel's next range of a shard may begin at an offset.
 func continuesAt(ch *pb.Channel, sh *pb.Shard, offset uint64) bool {
 	start := ChannelStart(ch, sh)
-	return offset == start || offset > start && ChannelStartsAtOldest(ch, sh.GetNumber())
+	return offset == start || offset > start && hasNotBegun(ch, sh)
 }
 
 func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
@@ -268,7 +268,7 @@ func (d *draft) expireCursors(id uint64, expired []*pb.Shard) {
 		for _, sh := range expired {
 			cursor := ch.GetCursors()[sh.GetNumber()]
 			start := surviving(sh, cursor.GetOffset(), cursor.GetRecoveries())
-			if start < sh.GetFinalOffset() && !ChannelStartsAtOldest(ch, sh.GetNumber()) {
+			if start < sh.GetFinalOffset() && !ChannelStartsAtOldest(ch, sh) {
 				d.addTotals(ch, &pb.ChannelTotals{Expired: sh.GetFinalOffset() - start})
 			}
 			delete(ch.Cursors, sh.GetNumber())

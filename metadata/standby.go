@@ -92,18 +92,6 @@ type standbyState interface {
 // BeganAsStandby reports whether a mapping, a queue or a channel is a standby, or was one until a promotion.
 func BeganAsStandby(c standbyState) bool { return c.GetStandby() || c.GetActivatedMs() != 0 }
 
-// MappingStartsAtOldest reports whether a mapping has waited as a standby, and has not begun in a shard of that time. The
-// records that the shard no longer has are then no loss, because they were its counterpart's work. c may be nil.
-func MappingStartsAtOldest(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) bool {
-	return m.GetStandby() || c.GetCursor() == nil && m.GetActivatedMs() != 0 && sh.GetMirrored()
-}
-
-// ChannelStartsAtOldest is MappingStartsAtOldest for a channel.
-func ChannelStartsAtOldest(c *pb.Channel, shard uint32) bool {
-	_, unread := slices.BinarySearch(c.GetUnreadShards(), shard)
-	return unread || c.GetStandby()
-}
-
 // checkStandby refuses a new standby consumer of a stream that is no mirror, because nothing would ever start it.
 func checkStandby(s *pb.Stream, c standbyState) *pb.CommandResult {
 	if c.GetStandby() && s.GetMirror() == nil {
@@ -121,6 +109,7 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 	next = proto.CloneOf(next)
 	next.Standby, next.Starts = old.GetStandby(), old.GetStarts()
 	next.Generation, next.ActivatedMs = old.GetGeneration(), old.GetActivatedMs()
+	next.Followed = old.GetFollowed()
 	return next
 }
 
@@ -195,7 +184,7 @@ func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.
 	d.editStandbys(edited, standbyEdits{
 		mapping: func(m *pb.Mapping) {
 			if moved, ok := cursors[m.GetId()]; ok {
-				m.Starts = moved
+				m.Starts, m.Followed = moved, d.AllHave(FeatureMirrorTrims)
 			}
 		},
 		channel: func(ch *pb.Channel) {
@@ -217,6 +206,7 @@ func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.
 
 // activateStandbys lets the standby consumers of a stream begin.
 func (d *draft) activateStandbys(id uint64) {
+	d.skipTrimmed(id)
 	var listed []uint32
 	for _, sh := range d.Shards(id) {
 		if IsListed(sh) {
@@ -235,7 +225,7 @@ func (d *draft) activateStandbys(id uint64) {
 func (d *draft) carryAsStandbys(old, mirror *pb.Stream) {
 	for _, mapping := range old.GetMappings() {
 		m := proto.CloneOf(mapping)
-		m.Standby, m.Starts = true, nil
+		m.Standby, m.Starts, m.Followed = true, nil, false
 		m.Generation++
 		m.Version++
 		mirror.Mappings = append(mirror.Mappings, m)

@@ -97,11 +97,18 @@ func LivedUntil(c *pb.ClusterInfo, fromMs int64, lived time.Duration, nowMs int6
 	return until
 }
 
-// RetentionUsed returns the share of its stream's retention that a record has used up. ageMs is the
+// PeriodUsed returns the share of its stream's retention period that a record has used up. ageMs is the
 // time from the record's arrival to nowMs, including gaps.
+func PeriodUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
+	return Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
+}
+
+// RetentionUsed is like PeriodUsed, but allows for a size limit that is already trimming the stream. Only a measurement
+// of sizes can foresee the limit's first trim.
 func RetentionUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
-	used := Lived(c, nowMs-ageMs, nowMs).Hours() / float64(s.GetRetentionHours())
-	if keptMs := nowMs - s.GetTrimmedBeforeMs(); s.GetMaxBytes() > 0 && keptMs > 0 && s.GetTrimmedBeforeMs() > 0 {
+	used := PeriodUsed(c, s, ageMs, nowMs)
+	byLimit := SizeLimit(s) > 0 && (s.GetLastTrim() == nil || s.GetLastTrim().GetForMaxBytes() >= SizeLimit(s))
+	if keptMs := nowMs - TrimmedBefore(s); byLimit && keptMs > 0 && TrimmedBefore(s) > 0 {
 		used = max(used, float64(ageMs)/float64(keptMs)) // the size limit ends records earlier
 	}
 	return used

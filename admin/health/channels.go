@@ -14,7 +14,7 @@ func (x *examiner) channels() {
 	measured, warnings := x.measuredChannels(), 0
 	for _, name := range x.v.Meta.StreamNames() {
 		for _, c := range x.v.Meta.StreamByName(name).Channels {
-			troubles := slices.Concat(measured[c.Name], lag.StoredTroubles(c, x.v.Meta.Cluster.GetNowMs()))
+			troubles := slices.Concat(measured[c.Name], lag.StoredTroubles(x.v.Meta, x.v.Meta.StreamByName(name), c, x.v.Meta.Cluster.GetNowMs()))
 			for i, t := range troubles {
 				if !slices.ContainsFunc(troubles[:i], func(other lag.Trouble) bool { return other.Reason == t.Reason }) {
 					x.trouble(lag.ChannelKind, c.Name, name, t)

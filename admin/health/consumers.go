@@ -26,7 +26,7 @@ type Consumer struct {
 // ConsumersInTrouble reports whether a consumer loses records or stands still. A filter may be meant to let nothing pass.
 func (h *Report) ConsumersInTrouble() bool {
 	return slices.ContainsFunc(h.Findings, func(f Finding) bool {
-		return f.Consumer != nil && f.Consumer.Reason != lag.FiltersAll && f.Consumer.Reason != Unmeasured
+		return f.Consumer != nil && !slices.Contains([]lag.Reason{lag.FiltersAll, lag.AtRisk, Unmeasured}, f.Consumer.Reason)
 	})
 }
 
@@ -35,19 +35,24 @@ func (h *Report) ConsumersUnknown() bool {
 	return slices.ContainsFunc(h.Findings, func(f Finding) bool { return f.Consumer != nil && f.Consumer.Reason == Unmeasured })
 }
 
-// consumers reports the troubles of mappings and queues.
+// consumers reports the troubles of consumers, and warns of those that are close to a loss.
 func (x *examiner) consumers() {
 	list, measured := x.v.Consumers, x.v.Consumers != nil
 	var problem string
+	var atRisk []*lag.Consumer
 	for _, name := range sortedKeys(x.v.Nodes) {
-		if totals := x.v.Nodes[name].Status.GetLag(); !measured && totals.GetHasTroubles() {
+		totals := x.v.Nodes[name].Status.GetLag()
+		if len(atRisk) == 0 {
+			atRisk = lag.RisksFromTotals(totals)
+		}
+		if !measured && totals.GetHasTroubles() {
 			list, measured, problem = lag.FromTotals(totals), true, totals.Problem
 		}
 	}
 	if !measured {
 		problem = "the leader of the metadata has not measured them"
 	}
-	for _, n := range list {
+	for _, n := range slices.Concat(list, atRisk) {
 		for _, t := range n.Troubles {
 			x.trouble(n.Kind, n.Name, n.Stream, t)
 		}

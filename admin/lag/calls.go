@@ -186,6 +186,11 @@ func (p *probe) lag(r *pb.ReaderProgress, afterMs int64) *Lag {
 	return &Lag{records, float64(max(0, p.nowMs-max(r.ArrivalMs, afterMs))) / 1000, r.Estimated}
 }
 
+// missed returns the number of removed records from a reader's offset on.
+func (p *probe) missed(r *pb.ReaderProgress) uint64 {
+	return metadata.RecordsIn(p.shard, r.Offset, p.answer.Start)
+}
+
 // contradicts reports whether the record at a sample's checkpoint arrived in another second than
 // the checkpoint says.
 func (p *probe) contradicts(sample *Shard) bool {
@@ -234,7 +239,8 @@ func (c Cluster) ask(ctx context.Context, all probes, consumer string) {
 
 type queue struct {
 	*Consumer
-	ledger uint64
+	ledger  uint64
+	removal Removal
 }
 
 // measureQueues sets the shards of queues. It does not call a node again after a failure.
@@ -268,7 +274,7 @@ func (q queue) setBacklog(r *pb.BacklogResponse) {
 	if q.Problem = r.Detail; r.Backlog.GetTotal().GetIncomplete() {
 		q.Problem = "some shards are unreadable"
 	}
-	q.Troubles = QueueTroubles(q.Name, r.Backlog)
+	q.Troubles = QueueTroubles(q.Name, r.Backlog, q.removal)
 	q.DeadLetters = r.Backlog.GetTotal().GetDeadVisible() + r.Backlog.GetTotal().GetDeadInFlight()
 	q.Shards = QueueShards(r.Backlog)
 }
@@ -277,6 +283,7 @@ func (q queue) setBacklog(r *pb.BacklogResponse) {
 func QueueShards(b *pb.Backlog) (rows []Shard) {
 	for _, shard := range b.GetShards() {
 		row := Shard{Number: shard.Shard, State: Started, OldestSequence: shard.OldestSequence}
+		row.next, row.oldestDead = shard.GetOldestOffset(), shard.OldestDeadOffset
 		if f := shard.Figures; !f.GetIncomplete() {
 			row.Lag = &Lag{Records: f.GetVisible() + f.GetInFlight(), Seconds: float64(f.GetOldestAgeMs()) / 1000}
 		}

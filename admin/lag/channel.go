@@ -60,7 +60,7 @@ func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, ch *pb.
 	probes := make(probes)
 	r := probes.addChannel(s, ch)
 	c.ask(ctx, probes, "")
-	p := r.progress(nowMs)
+	p := r.progress(c.Meta, nowMs)
 	p.ExpiresInSeconds = SecondsToExpiry(c.Meta, s, &p.Lag, nowMs)
 	if p.Failures > 0 || len(p.Troubles) > 0 {
 		c.nameUndeliveredRecords(ctx, s, p)
@@ -89,7 +89,7 @@ func (p probes) addChannel(s *metadata.Stream, ch *pb.Channel) channelReader {
 }
 
 // progress evaluates the answers of the probes.
-func (r channelReader) progress(nowMs int64) *Channel {
+func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 	ch := r.channel
 	t, e := ch.GetTotals(), ch.GetError()
 	n := &Channel{
@@ -103,7 +103,7 @@ func (r channelReader) progress(nowMs int64) *Channel {
 		cursor := p.query.Offsets[r.readers[i]]
 		row := ChannelShard{Number: p.shard.Number, Next: max(cursor, p.answer.Start), End: p.answer.HighWatermark, Problem: p.answer.Problem}
 		if row.Problem == "" {
-			if !running && !metadata.ChannelStartsAtOldest(ch, row.Number) {
+			if !running && !metadata.ChannelStartsAtOldest(ch, p.shard) {
 				n.Expired += row.Next - cursor
 			}
 			lag := p.lag(p.answer.Readers[r.readers[i]], 0)
@@ -123,6 +123,25 @@ func (r channelReader) progress(nowMs int64) *Channel {
 	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
 		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.Delivers(ch) && !ch.Standby && (overdue || ch.Round != nil))
-	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), nowMs)
+	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), LastRemoval(m, r.stream), nowMs)
+	return n
+}
+
+// AsConsumer returns the progress of a channel in the form of the other consumers. p may be nil.
+func (p *Channel) AsConsumer(name, stream string) *Consumer {
+	n := &Consumer{Name: name, Kind: ChannelKind, Stream: stream}
+	if p == nil {
+		return n
+	}
+	n.Lag, n.Troubles, n.Standby = &p.Lag, p.Troubles, p.Standby
+	for _, shard := range p.Shards {
+		row := Shard{Number: shard.Number, State: Started, next: shard.Next}
+		if shard.Problem == "" {
+			row.Lag = &Lag{Records: shard.End - shard.Next, Seconds: shard.Seconds}
+		} else {
+			n.UnknownShards++
+		}
+		n.Shards = append(n.Shards, row)
+	}
 	return n
 }

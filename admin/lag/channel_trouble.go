@@ -2,6 +2,7 @@ package lag
 
 import (
 	"context"
+	"slices"
 
 	words "shardstream/internal/text"
 	"shardstream/metadata"
@@ -16,10 +17,16 @@ const failuresToReport = 3
 
 // TroubledChannels measures all channels, and returns those with troubles. The result is not nil.
 func (c Cluster) TroubledChannels(ctx context.Context) []*Consumer {
+	return slices.DeleteFunc(c.measureChannels(ctx, Filter{}), func(n *Consumer) bool { return n.Troubles == nil })
+}
+
+func (c Cluster) measureChannels(ctx context.Context, f Filter) []*Consumer {
 	probes, list := make(probes), []*Consumer{}
 	var all []channelReader
 	for s, ch := range c.Meta.Channels {
-		all = append(all, probes.addChannel(s, ch))
+		if f.matches(ch.Name, s.Name) && !metadata.IsDeleted(s.Stream) {
+			all = append(all, probes.addChannel(s, ch))
+		}
 	}
 	c.ask(ctx, probes, "")
 	nowMs := c.Meta.Cluster.GetNowMs() // that of the last command
@@ -27,20 +34,18 @@ func (c Cluster) TroubledChannels(ctx context.Context) []*Consumer {
 		nowMs = max(nowMs, p.nowMs)
 	}
 	for _, r := range all {
-		if troubles := r.progress(nowMs).Troubles; troubles != nil && !metadata.IsDeleted(r.stream.Stream) {
-			list = append(list, &Consumer{Name: r.channel.Name, Kind: ChannelKind, Stream: r.stream.Name, Troubles: troubles})
-		}
+		list = append(list, r.progress(c.Meta, nowMs).AsConsumer(r.channel.Name, r.stream.Name))
 	}
 	return list
 }
 
 // StoredTroubles returns the troubles of a channel that the metadata alone shows.
-func StoredTroubles(ch *pb.Channel, nowMs int64) []Trouble {
-	return channelReader{channel: ch}.progress(nowMs).Troubles
+func StoredTroubles(m *metadata.View, s *metadata.Stream, ch *pb.Channel, nowMs int64) []Trouble {
+	return channelReader{stream: s, channel: ch}.progress(m, nowMs).Troubles
 }
 
 // troubles returns the losses and the standstill of a channel. missed means that records are gone which no round has counted.
-func (p *Channel) troubles(ch *pb.Channel, missed bool, nowMs int64) []Trouble {
+func (p *Channel) troubles(ch *pb.Channel, missed bool, removal Removal, nowMs int64) []Trouble {
 	var n Consumer
 	status := "'shardstream channel status " + ch.Name + "'"
 	switch {
@@ -57,8 +62,7 @@ func (p *Channel) troubles(ch *pb.Channel, missed bool, nowMs int64) []Trouble {
 		n.trouble(Stalled, "see "+status, "can't read some shards")
 	}
 	if missed || isRecent(ch.ExpiredMs, nowMs) {
-		n.trouble(Expired, "to prevent further loss, let the channel catch up, or raise the stream's retention",
-			"has lost %s that expired or became unreadable before delivery", words.Plural(p.Expired, "record"))
+		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", "let the channel catch up"))
 	}
 	if isRecent(ch.DeadLetterMs, nowMs) {
 		n.trouble(Discarded, status+" shows why; read the records from the stream before they expire",

@@ -63,7 +63,7 @@ func TestTroublesOfAChannel(t *testing.T) {
 		r := probes.addChannel(w.Meta.StreamByName("left"), ch)
 		w.ask(t.Context(), probes, "")
 		r.probes[0].answer.Start = c.start
-		if got := r.progress(4_000_000); listReasons(got.Troubles) != c.want || got.Expired != c.expired {
+		if got := r.progress(w.Meta, 4_000_000); listReasons(got.Troubles) != c.want || got.Expired != c.expired {
 			t.Errorf("%s: got %+v", c.channel, got)
 		}
 	}

@@ -80,6 +80,8 @@ type Consumer struct {
 	lost string
 	// failedLast means that the last attempt of a mapping has failed in some shard, even if the mapping is paused now.
 	failedLast bool
+	// expired has an application's leases of shards that are no longer listed.
+	expired []Shard
 }
 
 // Shard is the state of a consumer in one shard.
@@ -97,12 +99,16 @@ type Shard struct {
 	FailingBatches []FailingBatch `json:"failingBatches,omitempty"` // of a mapping
 
 	next    uint64 // the offset of the first unfinished record
-	missed  uint64 // of a mapping: the records from next on that are gone
+	missed  uint64 // the records from next on that are gone
+	skipped uint64 // of a fan-out consumer: the removed records that it has passed, if it has done so recently
 	afterMs int64  // that record did not arrive before this time
 	reader  int    // index in the shard's ProgressQuery.Offsets
 	lost    bool   // see shardLease.isLost
 	// byNumber means that next is unknown, because the shard is mirrored. Its leader must find the Checkpoint.
 	byNumber bool
+	// positioned means that the consumer continues at a certain record, and not at whichever is the oldest.
+	positioned bool
+	oldestDead *uint64 // of a queue: the offset of the oldest dead letter
 }
 
 // State is what is known about a consumer's position in a shard.
@@ -169,14 +175,17 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 				if n, fits := add(ledger.Queue.GetName(), Queue, s); fits {
 					n.Standby = ledger.Queue.GetStandby()
 					node := metadata.LeaderNode(ledger.Shard(0))
-					queues[node] = append(queues[node], queue{n, id})
+					queues[node] = append(queues[node], queue{n, id, LastRemoval(c.Meta, s)})
 				}
 			}
 		}
 	}
 	c.measureReaders(ctx, append(readers, locateMappings(ctx, c.OwnStore(), mappings, len(mappings) == 1)...), f.Name)
 	for _, n := range mappings {
-		n.account()
+		n.account(c.Meta)
+	}
+	for _, n := range readers {
+		n.reportLoss(c.Meta)
 	}
 	c.measureQueues(ctx, queues)
 	for _, n := range list {
@@ -193,7 +202,13 @@ func (c Cluster) Measure(ctx context.Context, f Filter) ([]*Consumer, error) {
 
 // locate sets the shards and the sample from an application's leases.
 func (n *Consumer) locate(a *application) {
-	n.Shards = complete(a.stream, a.rows(), true)
+	rows := a.rows()
+	n.Shards = complete(a.stream, rows, true)
+	for _, row := range rows {
+		if a.stream.Shard(row.Number).GetState() == pb.ShardState_SHARD_STATE_EXPIRED {
+			n.expired = append(n.expired, row)
+		}
+	}
 	if i := slices.IndexFunc(n.Shards, func(s Shard) bool { return s.next > 0 && s.afterMs > 0 }); i >= 0 && a.inferred {
 		n.sample = &n.Shards[i]
 	}
@@ -245,7 +260,10 @@ func (c Cluster) measureReaders(ctx context.Context, readers []*Consumer, only s
 			p := probes[shard]
 			for _, r := range p.answer.Subscriptions {
 				row := Shard{Number: shard.Number, State: Started, RenewedMs: r.SubscribedMs, Active: r.Running, Lag: p.lag(r, 0)}
-				row.next = r.Offset
+				row.next, row.missed, row.positioned = r.Offset, p.missed(r), true
+				if isRecent(r.SkippedMs, p.nowMs) {
+					row.skipped = r.Skipped
+				}
 				if isEnd(shard, r.Offset) {
 					row.State = Finished
 				}
@@ -284,14 +302,16 @@ func (n *Consumer) setLag(row *Shard, shard *pb.Shard, p *probe) {
 		}
 	case row.State == Foreign || row.next > p.answer.HighWatermark || row == n.sample && p.contradicts(row):
 		row.State, n.Problem = Foreign, foreignProblem(row.Number, n.Stream)
-	case p.answer.Start == p.answer.HighWatermark:
+	case p.answer.HighWatermark == 0 || row.State == Unknown && p.answer.Start == p.answer.HighWatermark:
 		row.Lag = &Lag{}
 	case row.State == Unknown:
-	case n.Kind == FanOut:
-		row.Lag = p.lag(p.answer.Readers[len(p.answer.Readers)-1], 0)
 	default:
-		row.Lag = p.lag(p.answer.Readers[row.reader], row.afterMs)
-		row.next = p.answer.Readers[row.reader].Offset // differs only with byNumber
+		if n.Kind == FanOut {
+			row.reader = len(p.answer.Readers) - 1
+		}
+		r := p.answer.Readers[row.reader]
+		row.Lag, row.missed = p.lag(r, row.afterMs), p.missed(r)
+		row.next = r.Offset // differs only with byNumber
 	}
 }
 

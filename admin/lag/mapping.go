@@ -124,7 +124,7 @@ func (c Cluster) LastResults(ctx context.Context, store ownstore.Store, some []S
 	}
 	c.measureReaders(ctx, locateMappings(ctx, store, list, true), "")
 	for _, n := range list {
-		n.account()
+		n.account(c.Meta)
 		results = append(results, n.LastResult())
 	}
 	return results

@@ -34,7 +34,7 @@ type evidence struct {
 }
 
 // account completes the progress of a mapping whose shards have their lag.
-func (n *mapping) account() {
+func (n *mapping) account(m *metadata.View) {
 	p := n.Mapping.Progress
 	if p == nil {
 		return
@@ -47,7 +47,7 @@ func (n *mapping) account() {
 	if metadata.MappingRuns(n.stream.Stream, n.stored) {
 		n.findStandstill(p)
 	}
-	n.findLosses(p, missed)
+	n.findLosses(p, missed, LastRemoval(m, n.stream))
 	n.blameQuota()
 }
 
@@ -148,14 +148,13 @@ func (n *mapping) stalls() (shards int, longest time.Duration) {
 	return shards, longest
 }
 
-func (n *mapping) findLosses(p *MappingProgress, missed uint64) {
+func (n *mapping) findLosses(p *MappingProgress, missed uint64, removal Removal) {
 	if missed > 0 || isRecent(p.ExpiredMs, n.nowMs) {
-		do := "let the mapping catch up, or raise the stream's retention"
+		do := "let the mapping catch up"
 		if !n.stored.Enabled {
-			do = "run " + n.command("resume") + ", or delete the mapping"
+			do = "run " + n.command("resume") + " or delete the mapping"
 		}
-		n.trouble(Expired, "they can't be delivered; to prevent further loss, "+do,
-			"has lost %s that expired or became unreadable before delivery", words.Plural(p.Expired, "record"))
+		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", do))
 	}
 	if isRecent(p.DiscardedMs, n.nowMs) {
 		what := words.Plural(p.Discarded, "record")

@@ -30,11 +30,15 @@ var (
 	labels      = []string{"consumer", "stream", "kind"}
 	descSeconds = prometheus.NewDesc("shardstream_consumer_lag_seconds", "Age of the oldest record that the consumer has not finished; 0 if there is none.", labels, nil)
 	descRecords = prometheus.NewDesc("shardstream_consumer_lag_records", "Records that the consumer has not finished.", labels, nil)
-	descUsed    = prometheus.NewDesc("shardstream_consumer_retention_used_ratio", "Share of the retention that the oldest unfinished record has used. The record expires at 1.", labels, nil)
+	descUsed    = prometheus.NewDesc("shardstream_consumer_retention_used_ratio", "Share of the retention period or size limit that the oldest unfinished record has used. It is gone at 1.", labels, nil)
 	descUnknown = prometheus.NewDesc("shardstream_consumer_unknown_shards", "Shards in which the consumer's lag is unknown.", labels, nil)
 	descPartial = prometheus.NewDesc("shardstream_consumer_list_incomplete", "1 if consumers are missing, because the lease store did not respond or because there are too many.", nil, nil)
 	descTrouble = prometheus.NewDesc("shardstream_consumer_trouble",
 		"1 while the consumer is stalled, and for an hour after a loss; absent otherwise.", append(labels, "reason"), nil)
+	descCause = prometheus.NewDesc("shardstream_consumer_loss_cause",
+		"1 for what has last removed records from the stream of a consumer that has lost some.", append(labels, "reason", "cause"), nil)
+	descLimitUsed = prometheus.NewDesc("shardstream_consumer_size_limit_used_ratio",
+		"Share of the stream's size limit that the records from the oldest unfinished one on take. A loss can begin at 0.9.", labels, nil)
 
 	shardLabels      = []string{"consumer", "stream", "kind", "shard"}
 	descShardSeconds = prometheus.NewDesc("shardstream_consumer_shard_lag_seconds", "Age of the oldest unfinished record, in the shards in which the consumer is furthest behind.", shardLabels, nil)
@@ -71,6 +75,8 @@ type measurement struct {
 	totals   []*pb.ConsumerLag
 	channels []*pb.ConsumerLag // the channels and mirrors with troubles
 	problem  string            // why consumers are missing
+	atRisk   []*pb.ConsumerLag
+	limits   map[uint64]limitUse // by stream id
 }
 
 // Run measures the lag while this process leads, until ctx ends.
@@ -102,6 +108,7 @@ func (e *Exporter) measure(ctx context.Context) {
 	}
 	add(descPartial, partial)
 	var behind []shardLag
+	var exported []*Consumer
 	for i, n := range list[:min(len(list), maxExported)] {
 		m.pause += time.Duration(len(n.Shards)) * pausePerRow
 		if i > 0 && compare(list[i-1], n) == 0 {
@@ -113,15 +120,11 @@ func (e *Exporter) measure(ctx context.Context) {
 		}
 		labels := []string{n.Name, n.Stream, string(n.Kind)}
 		add(descUnknown, float64(n.UnknownShards), labels...)
-		for _, t := range n.Troubles {
-			add(descTrouble, 1, append(labels, string(t.Reason))...)
-		}
+		m.addTroubles(cluster.Meta, n)
+		exported = append(exported, n)
 		if n.Lag != nil {
 			add(descSeconds, n.Lag.Seconds, labels...)
 			add(descRecords, float64(n.Lag.Records), labels...)
-			if s := cluster.Meta.StreamByName(n.Stream); s != nil {
-				add(descUsed, metadata.RetentionUsed(cluster.Meta.Cluster, s.Stream, int64(n.Lag.Seconds*1000), time.Now().UnixMilli()), labels...)
-			}
 			behind = append(behind, worst(shardLags(n), maxShardsEach)...)
 		}
 		if n.Mapping != nil && n.Mapping.Progress != nil {
@@ -141,12 +144,14 @@ func (e *Exporter) measure(ctx context.Context) {
 			add(descStalled, p.StalledSeconds, labels...)
 		}
 	}
-	for _, n := range cluster.TroubledChannels(ctx) {
-		m.channels = append(m.channels, n.message())
-		for _, t := range n.Troubles {
-			add(descTrouble, 1, n.Name, n.Stream, string(n.Kind), string(t.Reason))
+	for _, n := range cluster.measureChannels(ctx, Filter{}) {
+		exported = append(exported, n)
+		if n.Troubles != nil {
+			m.channels = append(m.channels, n.message())
+			m.addTroubles(cluster.Meta, n)
 		}
 	}
+	m.addRisks(ctx, cluster, exported, e.last.Load())
 	for _, mirror := range <-mirrors {
 		m.addMirror(mirror, cluster.Meta.StreamByName(mirror.Stream).Mirror.Id)
 	}
@@ -160,6 +165,16 @@ func (e *Exporter) measure(ctx context.Context) {
 	}
 	m.pause = max(m.pause, minPause)
 	e.last.Store(m)
+}
+
+func (m *measurement) addTroubles(meta *metadata.View, n *Consumer) {
+	for _, t := range n.Troubles {
+		m.gauge(descTrouble, 1, n.Name, n.Stream, string(n.Kind), string(t.Reason))
+		if t.Reason == Expired {
+			cause := LastRemoval(meta, meta.StreamByName(n.Stream)).cause
+			m.gauge(descCause, 1, n.Name, n.Stream, string(n.Kind), string(t.Reason), string(cause))
+		}
+	}
 }
 
 func (m *measurement) add(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
@@ -205,6 +220,7 @@ func (e *Exporter) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descSeconds, descRecords, descUsed, descUnknown, descPartial, descShardSeconds, descShardRecords, descUnattended, descFailing, descDiscarded, descExpired,
 		descTrouble, descHandled, descFiltered, descNotJSON, descSkipped, descStalled, descMirrorLag, descMirrorGaps, descMirrorBroken, descLeaseAge,
+		descCause, descLimitUsed,
 	} {
 		out <- d
 	}

@@ -103,6 +103,7 @@ func (a *application) rows() []Shard {
 				row.afterMs = l.sequence.Arrival * 1000
 			}
 		}
+		row.positioned = l.sequence.Counter > 0 && row.State != Foreign
 		rows[i] = row
 	}
 	return rows

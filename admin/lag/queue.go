@@ -12,7 +12,7 @@ import (
 const queuePatience = 5 * time.Minute
 
 // QueueTroubles returns the losses and the standstill that a queue's backlog shows. b may be nil.
-func QueueTroubles(name string, b *pb.Backlog) []Trouble {
+func QueueTroubles(name string, b *pb.Backlog, removal Removal) []Trouble {
 	if b.GetStandby() {
 		return nil
 	}
@@ -22,8 +22,8 @@ func QueueTroubles(name string, b *pb.Backlog) []Trouble {
 		return ms > 0 && min(a.NowMs-ms, t.GetOldestAgeMs()) > queuePatience.Milliseconds()
 	}
 	if lost := b.GetLosses(); isRecent(lost.GetExpiredMs(), a.GetNowMs()) {
-		n.trouble(Expired, "to prevent further loss, add workers, restore dead letters sooner, or raise the stream's retention",
-			"has lost %s that expired or became unreadable without an acknowledgement", words.Plural(lost.Expired, "record"))
+		const catchUp = "add workers and restore dead letters sooner"
+		n.Troubles = append(n.Troubles, removal.loss(words.Plural(lost.Expired, "record"), "without an acknowledgement", catchUp))
 	}
 	switch {
 	case b.GetHeldBack():

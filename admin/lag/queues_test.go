@@ -31,7 +31,7 @@ func TestQueuesShareCalls(t *testing.T) {
 	for more, calls := range map[int]int{0: 1000, 2: 334, 1000: 5} { // older brokers answer for no further queue
 		leader, queues := &queueLeader{more: more}, make([]queue, 1000)
 		for i := range queues {
-			queues[i] = queue{&Consumer{}, uint64(i + 1)}
+			queues[i] = queue{Consumer: &Consumer{}, ledger: uint64(i + 1)}
 		}
 		Cluster{Data: func(context.Context, string) (pb.DataClient, error) { return leader, nil }}.measureQueues(t.Context(), map[string][]queue{"n": queues})
 		if leader.calls != calls {

@@ -59,7 +59,7 @@ func TestStandbyQueueNeedsNoWorker(t *testing.T) {
 		b := &pb.Backlog{
 			Standby: standby, Total: &pb.BacklogFigures{Visible: 1, OldestAgeMs: hourMs}, Activity: &pb.QueueActivity{NowMs: hourMs, CalledMs: 1},
 		}
-		if troubles := QueueTroubles("q", b); (troubles == nil) != standby {
+		if troubles := QueueTroubles("q", b, Removal{}); (troubles == nil) != standby {
 			t.Errorf("standby %t: %v", standby, troubles)
 		}
 	}

@@ -16,6 +16,7 @@ func (e *Exporter) Totals() *pb.LagTotals {
 	}
 	return &pb.LagTotals{
 		AgeMs: time.Since(m.began).Milliseconds(), Problem: m.problem, Consumers: m.totals, HasTroubles: true, Channels: m.channels,
+		AtRisk: m.atRisk,
 	}
 }
 
@@ -72,4 +73,9 @@ func NameFunctions(m *metadata.View, list []*Consumer) {
 // ChannelsFromTotals returns the channels in which a measurement has found troubles. totals may be nil.
 func ChannelsFromTotals(totals *pb.LagTotals) []*Consumer {
 	return slices.DeleteFunc(FromTotals(&pb.LagTotals{Consumers: totals.GetChannels()}), func(n *Consumer) bool { return n.Kind == MirrorKind })
+}
+
+// RisksFromTotals returns the consumers and channels that are close to a loss, each with only that warning. totals may be nil.
+func RisksFromTotals(totals *pb.LagTotals) []*Consumer {
+	return FromTotals(&pb.LagTotals{Consumers: totals.GetAtRisk()})
 }

@@ -14,7 +14,8 @@ const (
 	Stalled    Reason = "stalled"    // records wait, and it reports neither progress nor a failure
 	Throttled  Reason = "throttled"  // it is behind, and waits for a tenant's quota
 	Discarded  Reason = "discarded"  // it has given up records within LossShown
-	Expired    Reason = "expired"    // records have expired before it got to them, within LossShown
+	Expired    Reason = "expired"    // records were removed before it got to them; see Cause
+	AtRisk     Reason = "at-risk"    // a warning before Expired; it is never among the Troubles that Measure returns
 	FiltersAll Reason = "filters-all"
 	Broken     Reason = "broken" // a mirror has stopped for good
 	Behind     Reason = "behind" // a mirror lags by more than its polls explain

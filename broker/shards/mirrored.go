@@ -3,7 +3,6 @@ package shards
 import (
 	"context"
 	"sort"
-	"sync/atomic"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -133,25 +132,4 @@ func (h *Host) endOfCopy(ctx context.Context, s *hosted) (end stream.Offset, num
 		return end, "", err
 	}
 	return end, b.Origin(end-1).Sequence(sh.GetNumber(), metadata.CreatedSecond(sh)).String(), nil
-}
-
-// checkpointHints has the last offsets of a shard's readers, by their index in a query. A wrong hint costs only time.
-type checkpointHints [8]atomic.Uint64
-
-// findCheckpoints sets the offsets of the readers that a query names by their sequence numbers.
-func (h *Host) findCheckpoints(ctx context.Context, s *hosted, q *pb.ProgressQuery, readers []*pb.ReaderProgress) error {
-	for i, number := range q.Checkpoints {
-		if int(i) >= len(readers) {
-			return stream.Errorf(stream.Invalid, "broker.Progress", "there is no reader %d", i)
-		}
-		s.hints.CompareAndSwap(nil, new(checkpointHints))
-		hint := &s.hints.Load()[int(i)%len(checkpointHints{})]
-		o, err := h.findNumber(ctx, s, number, true, stream.Offset(hint.Load()-1)) // the end, at first
-		if err != nil {
-			return err
-		}
-		readers[i].Offset = uint64(o)
-		hint.Store(uint64(o))
-	}
-	return nil
 }

@@ -79,7 +79,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	for _, o := range q.Offsets {
 		p.Readers = append(p.Readers, &pb.ReaderProgress{Offset: o})
 	}
-	if err = c.host.findCheckpoints(ctx, h, q, p.Readers); err == nil && q.StartNumber {
+	if err = c.host.findCheckpoints(ctx, h, q, p); err == nil && q.StartNumber {
 		p.StartNumber, err = c.host.numberBefore(ctx, h, start)
 	}
 	if err != nil {
@@ -103,7 +103,7 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 			continue
 		}
 		if q.Sequences {
-			r.Sequence = c.sequenceFrom(ctx, h, o)
+			c.identify(ctx, h, r, o)
 		}
 		if o < log.Start() {
 			c.archived(ctx, h, r, o, q)
@@ -125,18 +125,19 @@ func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int
 	return p, nil
 }
 
-// sequenceFrom returns the sequence number of the first visible record from o on, or "" if it can't read that in time.
-func (c *progressCall) sequenceFrom(ctx context.Context, h *hosted, o stream.Offset) string {
+// identify sets a reader's Sequence and OriginMs from the first visible record from o on, if it can read that in time.
+func (c *progressCall) identify(ctx context.Context, h *hosted, r *pb.ReaderProgress, o stream.Offset) {
 	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
 	defer cancel()
 	if ctx.Err() != nil {
-		return ""
+		return
 	}
 	b, err := c.host.batchFrom(ctx, h, o)
 	if err != nil || b == nil {
-		return ""
+		return
 	}
-	return b.SequenceFrom(o, metadata.CreatedSecond(c.host.metadataOf(h))).String()
+	r.OriginMs = b.Origin(max(o, b.Base())).ArrivalMs
+	r.Sequence = b.SequenceFrom(o, metadata.CreatedSecond(c.host.metadataOf(h))).String()
 }
 
 // span measures the span of a reader at o.
@@ -164,10 +165,13 @@ func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuer
 			return 0, end, err
 		}
 	}
-	if q.FromMs != 0 {
-		start, err = c.host.findTime(ctx, h, q.FromMs)
-	} else {
+	switch {
+	case q.FromMs == 0:
 		start, err = c.host.Archive.Start(c.host.whole(h))
+	case q.ByCopyTime:
+		start, err = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
+	default:
+		start, err = c.host.findTime(ctx, h, q.FromMs)
 	}
 	end, endErr := h.Latest()
 	return start, end, cmp.Or(err, endErr)
@@ -208,6 +212,7 @@ func (s *subscriptions) positions(registered map[consumerID]bool, name string, e
 		} else if h := cmp.Or(t.running, t.ended); h != nil && h.epoch.Load() == epoch && (name == "" || name == id.name) {
 			list = append(list, &pb.ReaderProgress{
 				Offset: h.next.Load(), Consumer: id.name, Running: t.running != nil, SubscribedMs: zeroMs + t.startedAt.Milliseconds(),
+				Skipped: t.skipped, SkippedMs: t.skippedMs,
 			})
 		}
 	}

@@ -278,8 +278,12 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 	e.Ended = t.ended
 	t.lastEvent = time.Now()
 	if t.subscription != nil {
-		t.subscription.next.Store(uint64(t.from))
-		t.subscription.epoch.Store(t.host.meta.State().Shard(uint64(t.shard.Stream), t.shard.Number).GetEpoch())
+		epoch := t.host.metadataOf(h).GetEpoch()
+		if q.from < r.Start {
+			t.subscriptions.countSkipped(t.sub, q.from, r.Start, epoch, t.host.clock.ArrivalMs())
+		}
+		t.subscription.next.Store(uint64(max(t.from, r.Start)))
+		t.subscription.epoch.Store(epoch)
 	}
 	return e, nil
 }

@@ -52,6 +52,9 @@ type consumerState struct {
 	pushed    *pushed
 	startedAt time.Duration // by a monotonic clock
 	burstAt   time.Duration // when a full burst of calls is allowed again
+
+	skipped   uint64 // the records that were removed before they could be sent
+	skippedMs int64  // when that count last rose, Unix ms
 }
 
 type subscription struct {
@@ -90,6 +93,9 @@ func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscri
 	}
 	if t.running != nil {
 		close(t.running.replaced)
+		if t.running.epoch.Load() != 0 {
+			t.ended = t.running
+		}
 	}
 	if t.pushed == nil || t.id != id {
 		t.pushed = new(pushed)
@@ -142,5 +148,25 @@ func (s *subscriptions) end(sub *pb.Subscription, h *subscription, served bool) 
 	}
 	if !served {
 		t.succeeded = false
+	}
+}
+
+// countSkipped notes that a subscription has asked for an offset below the shard's start. Only the records after the
+// consumer's last position are a loss. A consumer without a position in this epoch merely begins at the start.
+func (s *subscriptions) countSkipped(sub *pb.Subscription, from, start stream.Offset, epoch uint32, nowMs int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.byConsumer[consumerID{sub.Consumer, sub.ConsumerCreatedS}]
+	if t == nil {
+		return
+	}
+	for _, h := range []*subscription{t.running, t.ended} {
+		if h == nil || h.epoch.Load() != epoch {
+			continue
+		}
+		if next := max(from, stream.Offset(h.next.Load())); next < start {
+			t.skipped, t.skippedMs = t.skipped+uint64(start-next), nowMs
+		}
+		return
 	}
 }

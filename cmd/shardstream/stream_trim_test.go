@@ -41,3 +41,16 @@ func TestTrimAndLimitRefuseSlips(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionPreviewShowsOnlyWhatTheKeyMaySee(t *testing.T) {
+	keys := nodeKeys + "- {access-key: NOLEASES, secret-key: s, streams: [orders]}\n"
+	n := startNode(t, append(withKeys(t, keys), "--stream", "orders:1")...)
+	n.fill()
+	const preview, all = "POST streams/orders/deletion-preview", `{"beforeMs":9000000000000}`
+	n.expect("VIEWER", preview, all, `"deleted":{"records":3`, `"name":"billing","kind":"kcl","records":3`)
+	n.expect("NOLEASES", preview, all, `"deleted":{"records":3`, `"consumers":[]`)
+	n.expect("ELSEWHERE", preview, all, "403")
+	for _, body := range []string{`{}`, `{"maxBytes":-1}`, `{"maxBytes":1,"beforeMs":1}`, `{"retentionHours":9000}`} {
+		n.expect("ADMIN", preview, body, "400")
+	}
+}

@@ -67,3 +67,28 @@ tests:
           - {labels: '{alertname="ShardstreamConsumerLagUnknown", consumer="one-shard"}', value: 1}
           - {labels: '{alertname="ShardstreamConsumerLagUnknown", consumer="no-total"}', value: 1}
           - {labels: '{alertname="ShardstreamConsumersMissing"}', value: 1}
+
+  - name: a size limit pages before the loss, and both alerts name it
+    interval: 2m
+    input_series:
+      - {series: 'shardstream_consumer_size_limit_used_ratio{stream="s", consumer="billing", kind="kcl"}', values: 0.5 0.8 1x10}
+      - {series: 'shardstream_consumer_retention_used_ratio{stream="s", consumer="billing", kind="kcl"}', values: 0.5 0.8 1x10}
+      - {series: 'shardstream_consumer_trouble{stream="s", consumer="billing", kind="kcl", reason="expired"}', values: _ _ 1x10}
+      - series: shardstream_consumer_loss_cause{stream="s", consumer="billing", kind="kcl", reason="expired", cause="size-limit"}
+        values: _ _ 1x10
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ShardstreamConsumerNearSizeLimit
+        exp_alerts:
+          - exp_labels: {severity: page, stream: s, consumer: billing, kind: kcl}
+            exp_annotations:
+              summary: Consumer billing is behind by 80% of the size limit of stream s.
+              runbook_url: docs/alerts.md#shardstreamconsumernearsizelimit
+      - eval_time: 4m
+        alertname: ShardstreamConsumerLosesRecords
+        exp_alerts:
+          - exp_labels: {severity: ticket, stream: s, consumer: billing, kind: kcl, reason: expired, cause: size-limit}
+            exp_annotations:
+              summary: "The kcl billing of stream s has lost records: size-limit."
+              runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
+      - {eval_time: 20m, alertname: ShardstreamConsumerRecordsAboutToExpire, exp_alerts: []}

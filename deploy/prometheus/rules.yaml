@@ -334,21 +334,33 @@ groups:
           runbook_url: docs/alerts.md#shardstreamconsumerbehind
 
       - alert: ShardstreamConsumerRecordsAboutToExpire
-        expr: max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_retention_used_ratio{kind!="queue"}[5m])) > 0.75
+        expr: >-
+          max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_retention_used_ratio{kind!="queue"}[5m])) > 0.75
+          unless max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_size_limit_used_ratio[5m])) > 0.75
         for: 10m
         labels: {severity: page}
         annotations:
           summary: "The oldest unfinished record of consumer {{ $labels.consumer }} has reached {{ $value | humanizePercentage }} of the retention of stream {{ $labels.stream }}."
           runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
 
+      - alert: ShardstreamConsumerNearSizeLimit
+        # It covers queues and channels too. It does not wait, because a burst can fill the rest of a limit within minutes.
+        expr: max by (job, stream, consumer, kind) (max_over_time(shardstream_consumer_size_limit_used_ratio[5m])) > 0.75
+        labels: {severity: page}
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} is behind by {{ $value | humanizePercentage }} of the size limit of stream {{ $labels.stream }}."
+          runbook_url: docs/alerts.md#shardstreamconsumernearsizelimit
+
       - alert: ShardstreamConsumerLosesRecords
         # Mirrors, and the dead letters of queues and channels, have their own alerts.
         expr: >-
+          max by (job, stream, consumer, kind, reason, cause) (max_over_time(shardstream_consumer_loss_cause[5m])) > 0
+          or ignoring (cause)
           max by (job, stream, consumer, kind, reason) (max_over_time(shardstream_consumer_trouble{kind!="mirror", reason="expired"}[5m])
           or max_over_time(shardstream_consumer_trouble{kind="mapping", reason="discarded"}[5m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} has lost records: {{ $labels.reason }}."
+          summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} has lost records: {{ or $labels.cause $labels.reason }}."
           runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
 
       - alert: ShardstreamConsumerStandsStill

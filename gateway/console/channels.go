@@ -33,7 +33,7 @@ func visibleChannels(c *operation.Call, stream string) []shownChannel {
 		arn := address.ChannelARN(c.Region(), m.Cluster.GetAccountId(), ch.Id)
 		if c.Allows(kinesis.DescribeChannel, permission.FromARN(m, arn), m) {
 			status := strings.TrimPrefix(ch.Status.String(), "CHANNEL_STATUS_")
-			list = append(list, shownChannel{ch.Name, source.Name, arn, status, lag.StoredTroubles(ch, c.Clock.NowMs())})
+			list = append(list, shownChannel{ch.Name, source.Name, arn, status, lag.StoredTroubles(m, source, ch, c.Clock.NowMs())})
 		}
 	}
 	slices.SortFunc(list, func(a, b shownChannel) int { return cmp.Compare(a.Name, b.Name) })

@@ -15,6 +15,7 @@ func (s *Console) routes() []route {
 		{pattern: "GET streams", name: "ListStreams", serve: listStreams, needs: toSeeStreams},
 		{pattern: "GET streams/{stream}", name: "GetStreamMap", serve: getStreamMap, needs: toSeeShards},
 		{pattern: "GET stream-sizes", name: "ListStreamSizes", serve: s.listStreamSizes, needs: toSeeStreams},
+		{pattern: "POST streams/{stream}/deletion-preview", name: "PreviewDeletion", serve: s.previewDeletion, needs: toSeeShards, readOnly: true},
 		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
 		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
 		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: setFence, needs: operator},

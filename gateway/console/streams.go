@@ -32,6 +32,7 @@ type streamSummary struct {
 	Tags           map[string]string `json:"tags,omitzero"` // only on request
 	streamCompression
 	streamBounds
+	MaxBytesWaits bool `json:"maxBytesWaits,omitempty"` // a mirror's size limit is not in force before the promotion
 }
 
 type streamMap struct {
@@ -182,7 +183,7 @@ func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) st
 		Name: v.Name, Status: operation.StatusName(v.Status), OnDemand: v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND,
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected, FencedMs: v.FencedMs,
 		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
-		streamBounds: streamBounds{v.MaxBytes, v.TrimmedBeforeMs},
+		streamBounds: streamBounds{v.MaxBytes, metadata.TrimmedBefore(v.Stream)}, MaxBytesWaits: v.MaxBytes != metadata.SizeLimit(v.Stream),
 	}
 	for _, s := range v.Shards {
 		if metadata.IsOffline(s) {

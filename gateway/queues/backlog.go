@@ -40,7 +40,9 @@ func withBacklog(c *operation.Call, q operation.Queue, out *kinesis.DescribeQueu
 		c.Log.Debug("can't get the backlog of a queue", "queue", q.Ledger.Queue.Name, "error", err)
 		return out, nil
 	}
-	troubles, _ := json.Marshal(lag.QueueTroubles(q.Ledger.Queue.Name, response.Backlog)) // strings always encode
+	m := c.Metacache.Load()
+	removal := lag.LastRemoval(m, m.Stream(q.Ledger.Queue.StreamId))
+	troubles, _ := json.Marshal(lag.QueueTroubles(q.Ledger.Queue.Name, response.Backlog, removal)) // strings always encode
 	if failure := c.Reserve(len(backlog) + len(troubles)); failure != nil {
 		return nil, failure
 	}

@@ -28,10 +28,10 @@ func (l *Leader) countLost(h *shard, from, to uint64) {
 	}
 }
 
-// countTrimmed counts the unfinished records before a shard's start. A queue from the trim horizon has no stored
-// start, so the first mark sets it. The same goes for a former standby, whose counterpart had the older records.
+// countTrimmed counts the unfinished records before a shard's start. If the queue starts at the oldest record, the
+// first mark only sets its start.
 func (l *Leader) countTrimmed(h *shard, start uint64) {
-	if h.tracked || l.cfg.Queue.Position != "TRIM_HORIZON" && !metadata.BeganAsStandby(l.cfg.Queue) {
+	if h.tracked || !metadata.QueueStartsAtOldest(l.cfg.Queue, h.meta) {
 		l.countLost(h, 0, start)
 	}
 }

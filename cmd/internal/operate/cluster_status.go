@@ -23,7 +23,7 @@ type clusterStatusCmd struct {
 	Watch    bool          `help:"Repeat until Ctrl-C."`
 	Interval time.Duration `default:"1s" want:"more than 0" help:"Time between two checks with --watch (${default})."`
 
-	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a mapping, queue, channel or mirror loses records or is stalled."`
+	Consumers bool `env:"-" help:"Measure the consumers now, and exit with 1 if a consumer, channel or mirror loses records or is stalled."`
 }
 
 func (clusterStatusCmd) Help() string {

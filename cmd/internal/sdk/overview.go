@@ -63,6 +63,7 @@ type StreamOverview struct {
 	OpenShards, AllShards, OfflineShards int
 	RetentionHours                       uint32
 	CreatedMs, MaxBytes, TrimmedBeforeMs int64
+	MaxBytesWaits                        bool
 	FencedMs                             int64
 	Tags                                 map[string]string // nil if the key may not list them
 	Shards                               []struct {
@@ -195,6 +196,15 @@ func (s *Stream) SetCompression(ctx context.Context, setting string) error {
 	route := "streams/" + url.PathEscape(*s.StreamName) + "/compression"
 	return CallConsole(ctx, s.client, http.MethodPut, route, map[string]string{"compression": setting}, new(struct{}))
 }
+
+// PreviewDeletion returns what a trim, a size limit or a shorter retention period would delete now.
+func (s *Stream) PreviewDeletion(ctx context.Context, d lag.Deletion) (*lag.Preview, error) {
+	p := new(lag.Preview)
+	return p, CallConsole(ctx, s.client, http.MethodPost, "streams/"+url.PathEscape(*s.StreamName)+"/deletion-preview", d, p)
+}
+
+// Client returns the client that has found the stream.
+func (s *Stream) Client() *kinesis.Client { return s.client }
 
 // Trim deletes a stream's records that arrived before a time. Unless id is 0, it fails if another stream has taken the name.
 func Trim(ctx context.Context, client *kinesis.Client, name string, id uint64, before time.Time) error {

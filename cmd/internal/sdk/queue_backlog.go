@@ -8,19 +8,29 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"shardstream/admin/lag"
 	pb "shardstream/proto/shardstream/v1"
 )
 
 // QueueBacklog returns a queue's backlog, or nil if the endpoint does not report it. Only Shardstream
 // does, in a member of DescribeQueue's answer that the SDK does not know.
 func QueueBacklog(ctx context.Context, client *kinesis.Client, arn string) *pb.Backlog {
+	backlog, _ := QueueState(ctx, client, arn)
+	return backlog
+}
+
+// QueueState is like QueueBacklog, but adds the troubles that the gateway reports.
+func QueueState(ctx context.Context, client *kinesis.Client, arn string) (*pb.Backlog, []lag.Trouble) {
 	_, body, err := CallExtended(ctx, client.DescribeQueue, &kinesis.DescribeQueueInput{QueueARN: &arn}, "Shardstream-Backlog")
-	var answer struct{ ShardstreamBacklog json.RawMessage }
+	var answer struct {
+		ShardstreamBacklog  json.RawMessage
+		ShardstreamTroubles []lag.Trouble
+	}
 	backlog, lenient := &pb.Backlog{}, protojson.UnmarshalOptions{DiscardUnknown: true}
 	if err != nil || json.Unmarshal(body, &answer) != nil || lenient.Unmarshal(answer.ShardstreamBacklog, backlog) != nil {
-		return nil
+		return nil, nil
 	}
-	return backlog
+	return backlog, answer.ShardstreamTroubles
 }
 
 // CheckReadable returns an error if the endpoint reports that the queue can't deliver all its records. A

@@ -72,14 +72,17 @@ func addBacklogs(ctx context.Context, f connect.EndpointFlags, rows ...*queueRow
 	if err != nil {
 		return err
 	}
-	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(sdk.QueueBacklog(ctx, client, r.ARN)) })
+	parallel.Each(rows, askedAtOnce, func(_ int, r *queueRow) { r.setBacklog(sdk.QueueState(ctx, client, r.ARN)) })
 	return ctx.Err()
 }
 
-func (r *queueRow) setBacklog(backlog *pb.Backlog) {
+func (r *queueRow) setBacklog(backlog *pb.Backlog, troubles []lag.Trouble) {
+	if troubles == nil { // an older gateway sends none
+		troubles = lag.QueueTroubles(r.Name, backlog, lag.Removal{})
+	}
 	r.Standby = backlog.GetStandby()
 	r.FurthestBehind = lag.FurthestBehind(lag.QueueShards(backlog))
-	r.Backlog, r.Troubles = backlogOf(backlog), lag.QueueTroubles(r.Name, backlog)
+	r.Backlog, r.Troubles = backlogOf(backlog), troubles
 	switch b := r.Backlog; {
 	case len(r.Troubles) == 0:
 	case r.Troubles[0].Reason == lag.Discarded && b.Visible+b.InFlight == 0:

@@ -93,7 +93,8 @@ func rowOf(s *metadata.Stream) streamRow {
 		Shards:  new(int(metadata.NextNumber(s.Shards))),
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
-		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, TrimmedBeforeMs: s.TrimmedBeforeMs, FencedMs: s.FencedMs,
+		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, FencedMs: s.FencedMs,
+		TrimmedBeforeMs: metadata.TrimmedBefore(s.Stream),
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -247,6 +248,9 @@ func (c *streamDescribeCmd) Run(e *cli.Env) error {
 	keys := dataKeyRows(v.Meta.Cluster, s.Stream, time.Now())
 	row, limits := rowsWithSizes(e.Ctx, v, s)[0], streamLimits{s.FindDataKey(s.DataKey).GetKeyId(), int64(s.MaxRecordKib) << 10}
 	row.MirrorOf = s.Mirror.GetSource()
+	if s.MaxBytes != metadata.SizeLimit(s.Stream) {
+		noteWaitingLimit(e, s.Name, s.MaxBytes)
+	}
 	return cli.JSONFlag{JSON: c.JSON}.Print(e, struct {
 		streamRow
 		streamLimits

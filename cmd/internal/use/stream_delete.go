@@ -61,7 +61,7 @@ func (c *streamDeleteCmd) Run(e *cli.Env) error {
 	if !c.Yes {
 		sizes, _ := sdk.StreamSizes(e.Ctx, client, name) // the question works without a size
 		if size, ok := sizes[name]; ok && !size.Partial {
-			records = fmt.Sprintf("%s (%s)", text.Plural(size.Records, "record"), text.Bytes(size.Bytes))
+			records = amountText(size)
 		}
 	}
 	var mappings string

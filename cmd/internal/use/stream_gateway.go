@@ -120,6 +120,9 @@ func (c *streamDescribeCmd) askGateway(e *cli.Env, client *kinesis.Client) error
 	} else {
 		row = rowOfOverview(o)
 		addNodes(shardList, o)
+		if o.MaxBytesWaits {
+			noteWaitingLimit(e, o.Name, o.MaxBytes)
+		}
 		if m, err := (sdk.Mirror{Client: client, Name: o.Name}).Status(e.Ctx); err == nil {
 			row.MirrorOf = m.Source
 		}

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/text"
 	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -77,6 +79,9 @@ func (c *streamRetentionCmd) Run(e *cli.Env) error {
 		}
 	}
 	overview, _ := s.Overview(e.Ctx) // AWS and gateways without a console report no size limit
+	if overview.MaxBytesWaits {
+		noteWaitingLimit(e, overview.Name, overview.MaxBytes)
+	}
 	row := struct {
 		settingsRow
 		MaxBytes int64 `json:"maxBytes,omitempty"`
@@ -88,6 +93,10 @@ func (c *streamRetentionCmd) setHours(e *cli.Env, s *sdk.Stream, hours int32) er
 	if hours < *s.RetentionPeriodHours {
 		loss := fmt.Sprintf("Stream %s at %s keeps records for %s. This deletes those older than %s permanently",
 			*s.StreamName, c.Endpoint, retentionText(int(*s.RetentionPeriodHours)), retentionText(int(hours)))
+		if target := c.targetOf(e, s); target.id != 0 { // AWS and gateways without a console report neither sizes nor consumers
+			amounts, _ := target.preview(e, lag.Deletion{RetentionHours: hours})
+			loss += amounts
+		}
 		if err := c.ask(e, loss, "yes"); err != nil {
 			return err
 		}
@@ -113,13 +122,19 @@ func (c *streamRetentionCmd) setMaxSize(e *cli.Env, limit int64) (row retentionR
 		return row, err
 	}
 	if metadata.Tightens(s.MaxBytes, limit) {
-		s.warnOfUnread(e, time.Now(), "loses unread records beyond the limit")
+		amounts, _ := s.preview(e, lag.Deletion{MaxBytes: limit})
 		loss := fmt.Sprintf("Whenever stream %s at %s exceeds %s, this permanently deletes its oldest records, even unread ones",
-			s.Name, s.place, values.FormatSize(limit))
-		if err := c.ask(e, loss, "yes"); err != nil {
+			s.Name, s.place, text.Bytes(limit))
+		if err := c.ask(e, loss+amounts, "yes"); err != nil {
 			return row, err
 		}
 	}
 	set := &pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: s.id, MaxBytes: limit}}}
 	return retentionRow{s.Name, s.Hours, limit}, s.change(e, set, func() error { return sdk.SetMaxSize(e.Ctx, s.client, s.Name, s.id, limit) })
+}
+
+// noteWaitingLimit explains a size limit that a mirror shows, but does not enforce.
+func noteWaitingLimit(e *cli.Env, name string, limit int64) {
+	fmt.Fprintf(e.Stderr, "note: this mirror's size limit waits for the promotion; to enforce it now, run "+
+		"'shardstream stream retention %s --max-size %s'\n", name, values.FormatSize(limit))
 }

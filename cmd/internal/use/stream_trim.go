@@ -1,12 +1,9 @@
 package use
 
 import (
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/health"
@@ -28,7 +25,8 @@ type streamTrimCmd struct {
 
 func (streamTrimCmd) Help() string {
 	return `Deletes the older records of all shards permanently, also from the archive. Readers treat them as expired. The command
-names the consumers that would lose unread records, and asks first. It needs the permission DeleteStream, or access to the brokers.
+says how much it would delete, names the consumers that would lose unread records, and asks first. It needs the permission
+DeleteStream, or access to the brokers.
 
 Examples:
   shardstream stream trim clicks --before 6h
@@ -49,9 +47,10 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	losers, ms := s.warnOfUnread(e, before, "loses unread records"), before.UnixMilli()
+	ms := before.UnixMilli()
+	amounts, losers := s.preview(e, lag.Deletion{BeforeMs: ms})
 	loss := fmt.Sprintf("This permanently deletes the records of stream %s at %s that arrived before %s", s.Name, s.place, text.Time(ms))
-	if err := c.ask(e, loss, s.Name); err != nil {
+	if err := c.ask(e, loss+amounts, s.Name); err != nil {
 		return err
 	}
 	trim := &pb.Command{Op: &pb.Command_TrimStream{TrimStream: &pb.TrimStream{StreamId: s.id, BeforeMs: ms}}}
@@ -64,9 +63,9 @@ func (c *streamTrimCmd) Run(e *cli.Env) error {
 
 // A trimTarget is a stream whose owner gives up records. It has either view and brokers, or client and stream.
 type trimTarget struct {
-	retentionRow
-	id    uint64
-	place string // for questions
+	retentionRow // with the size limit that is in force
+	id           uint64
+	place        string // for questions
 
 	view    *health.View
 	brokers *connect.BrokerFlags
@@ -87,16 +86,23 @@ func (f *streamFlags) findToTrim(e *cli.Env) (*trimTarget, error) {
 		if metadata.Lacking(v.Meta.Brokers, metadata.FeatureDiskSpace) != nil {
 			return nil, fmt.Errorf("trims and size limits are not available %s", metadata.UntilUpdated)
 		}
-		row := retentionRow{s.Name, s.RetentionHours, s.MaxBytes}
+		row := retentionRow{s.Name, s.RetentionHours, metadata.SizeLimit(s.Stream)}
 		return &trimTarget{retentionRow: row, id: s.Id, place: "broker " + v.AskedAt, view: v, brokers: f.Brokers()}, nil
 	}
 	s, err := f.findAt(e, client)
 	if err != nil {
 		return nil, err
 	}
+	return f.targetOf(e, s), nil
+}
+
+func (f *streamFlags) targetOf(e *cli.Env, s *sdk.Stream) *trimTarget {
 	overview, _ := s.Overview(e.Ctx) // it needs a permission that the change does not
+	if overview.MaxBytesWaits {
+		overview.MaxBytes = 0
+	}
 	row := retentionRow{*s.StreamName, uint32(*s.RetentionPeriodHours), overview.MaxBytes}
-	return &trimTarget{retentionRow: row, id: overview.ID, place: f.Endpoint, client: client, stream: s}, nil
+	return &trimTarget{retentionRow: row, id: overview.ID, place: f.Endpoint, client: s.Client(), stream: s}
 }
 
 func (s *trimTarget) change(e *cli.Env, atBrokers *pb.Command, atGateway func() error) (err error) {
@@ -109,74 +115,4 @@ func (s *trimTarget) change(e *cli.Env, atBrokers *pb.Command, atGateway func() 
 		return fmt.Errorf("interrupted; 'shardstream stream describe %s' shows whether the change was made", s.Name)
 	}
 	return err
-}
-
-// warnOfUnread warns about each consumer that has not finished the records before a time, and returns their names.
-func (s *trimTarget) warnOfUnread(e *cli.Env, before time.Time, fate string) []string {
-	consumers, err := s.consumers(e)
-	if err != nil {
-		fmt.Fprintf(e.Stderr, "warning: can't check all consumers: %v\n", err)
-	}
-	if s.client != nil && sdk.IsRestricted(e.Ctx, s.client) {
-		fmt.Fprintln(e.Stderr, "warning: your access key may not see all consumers of this stream")
-	}
-	names := []string{}
-	for _, n := range consumers {
-		var losses []string
-		if n.Lag != nil && n.Lag.Records > 0 && n.Lag.Seconds >= time.Since(before).Seconds()-lagSlack.Seconds() {
-			losses = append(losses, fmt.Sprintf("%s: it is %s behind", fate, text.Plural(n.Lag.Records, "record")))
-		} else if n.Lag == nil || n.UnknownShards > 0 {
-			losses = append(losses, "may lose unread records: its position is unknown")
-		}
-		if n.DeadLetters > 0 {
-			losses = append(losses, "may lose "+text.Plural(n.DeadLetters, "dead letter"))
-		}
-		if len(losses) > 0 {
-			names = append(names, n.Name)
-			fmt.Fprintf(e.Stderr, "warning: %s (%s) %s\n", text.Printable([]byte(n.Name)), n.Kind, strings.Join(losses, ", and "))
-		}
-	}
-	return names
-}
-
-// lagSlack covers the age of a measurement, so that a doubt counts as a loss.
-const lagSlack = 2 * time.Second
-
-// consumers returns the stream's consumers and channels. After an error, the list is incomplete.
-func (s *trimTarget) consumers(e *cli.Env) (list []*lag.Consumer, err error) {
-	addChannel := func(name string, progress *lag.Channel) {
-		n := &lag.Consumer{Name: name, Kind: "channel"}
-		if progress != nil {
-			n.Lag = &progress.Lag
-			for _, shard := range progress.Shards {
-				if shard.Problem != "" {
-					n.UnknownShards++
-				}
-			}
-		}
-		list = append(list, n)
-	}
-	if s.view != nil {
-		data, disconnect := s.view.DataClients()
-		defer disconnect()
-		cluster, stream := lag.Cluster{Meta: s.view.Meta, Data: data}, s.view.Meta.Stream(s.id)
-		list, err = cluster.Measure(e.Ctx, lag.Filter{Stream: s.Name})
-		for _, ch := range stream.Channels {
-			addChannel(ch.Name, cluster.MeasureChannel(e.Ctx, stream, ch, time.Now().UnixMilli()))
-		}
-		return list, err
-	}
-	list, _, err = sdk.ListConsumers(e.Ctx, s.client, s.Name)
-	_, channels, _ := s.stream.Dependants(e.Ctx)
-	if len(channels) < int(aws.ToInt32(s.stream.ChannelCount)) {
-		err = errors.Join(err, errors.New("the stream has channels that the gateway does not list for you"))
-	}
-	for _, name := range channels {
-		if ch, failed := sdk.FindChannel(e.Ctx, s.client, name); failed == nil {
-			addChannel(name, ch.Progress)
-		} else {
-			err = errors.Join(err, failed)
-		}
-	}
-	return list, err
 }

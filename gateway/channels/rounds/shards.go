@@ -58,7 +58,7 @@ type questions map[cursor][]func(backlog)
 func (q questions) add(v *metadata.Stream, c *pb.Channel, found func(backlog)) {
 	for _, sh := range v.Shards {
 		if metadata.LeaderNode(sh) != "" && metadata.IsListed(sh) && !metadata.ChannelDone(c, sh) {
-			at := cursor{sh, metadata.ChannelStart(c, sh), metadata.ChannelStartsAtOldest(c, sh.Number)}
+			at := cursor{sh, metadata.ChannelStart(c, sh), metadata.ChannelStartsAtOldest(c, sh)}
 			q[at] = append(q[at], found)
 		}
 	}

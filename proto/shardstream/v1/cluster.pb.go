@@ -1059,6 +1059,7 @@ type LagTotals struct {
 	Consumers     []*ConsumerLag         `protobuf:"bytes,3,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	HasTroubles   bool                   `protobuf:"varint,4,opt,name=has_troubles,json=hasTroubles,proto3" json:"has_troubles,omitempty"` // the node's release looks for the consumers' troubles
 	Channels      []*ConsumerLag         `protobuf:"bytes,5,rep,name=channels,proto3" json:"channels,omitempty"`                           // only those with troubles, and likewise mirrors, by their ids
+	AtRisk        []*ConsumerLag         `protobuf:"bytes,6,rep,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`                 // the consumers and channels that are close to a loss, with only that warning
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1124,6 +1125,13 @@ func (x *LagTotals) GetHasTroubles() bool {
 func (x *LagTotals) GetChannels() []*ConsumerLag {
 	if x != nil {
 		return x.Channels
+	}
+	return nil
+}
+
+func (x *LagTotals) GetAtRisk() []*ConsumerLag {
+	if x != nil {
+		return x.AtRisk
 	}
 	return nil
 }
@@ -2352,13 +2360,14 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x12repeated_downloads\x18\b \x01(\rR\x11repeatedDownloads\x12$\n" +
 	"\x0ereader_wait_ms\x18\t \x01(\x03R\freaderWaitMs\x12*\n" +
 	"\x11reader_wait_shard\x18\n" +
-	" \x01(\tR\x0freaderWaitShard\"\xd3\x01\n" +
+	" \x01(\tR\x0freaderWaitShard\"\x89\x02\n" +
 	"\tLagTotals\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x129\n" +
 	"\tconsumers\x18\x03 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\tconsumers\x12!\n" +
 	"\fhas_troubles\x18\x04 \x01(\bR\vhasTroubles\x127\n" +
-	"\bchannels\x18\x05 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\bchannels\"\xda\x02\n" +
+	"\bchannels\x18\x05 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\bchannels\x124\n" +
+	"\aat_risk\x18\x06 \x03(\v2\x1b.shardstream.v1.ConsumerLagR\x06atRisk\"\xda\x02\n" +
 	"\vConsumerLag\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -2559,36 +2568,37 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	9,  // 19: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
 	12, // 20: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
 	12, // 21: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 22: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 23: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	39, // 24: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 25: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 26: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	40, // 27: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 28: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	39, // 29: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 30: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 31: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	39, // 32: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 33: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 34: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 35: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 36: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 37: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 38: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 39: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 40: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 41: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 42: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 43: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 44: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 45: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 46: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	40, // [40:47] is the sub-list for method output_type
-	33, // [33:40] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	12, // 22: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
+	13, // 23: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	15, // 24: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	39, // 25: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 26: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	18, // 27: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	40, // 28: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	21, // 29: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	39, // 30: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	21, // 31: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	21, // 32: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	39, // 33: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 34: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 35: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 36: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 37: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	19, // 38: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	22, // 39: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	25, // 40: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 41: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 42: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 43: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 44: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	20, // 45: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	23, // 46: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	26, // 47: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	41, // [41:48] is the sub-list for method output_type
+	34, // [34:41] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

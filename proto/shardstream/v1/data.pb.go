@@ -1745,10 +1745,13 @@ type ProgressQuery struct {
 	Stored bool `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`
 	// In a mirrored shard: the sequence number after which a reader continues, by its index in offsets. The
 	// answer has the reader's offset.
-	Checkpoints   map[uint32]string `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	StartNumber   bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`      // in a mirrored shard: the answer has start_number
-	BytesSinceMs  int64             `protobuf:"varint,9,opt,name=bytes_since_ms,json=bytesSinceMs,proto3" json:"bytes_since_ms,omitempty"` // if all queries set it, the response has only bytes_since for this arrival time, Unix ms
-	Sequences     bool              `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"`                            // the readers in the response have sequence numbers. Older brokers ignore this field.
+	Checkpoints  map[uint32]string `protobuf:"bytes,7,rep,name=checkpoints,proto3" json:"checkpoints,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	StartNumber  bool              `protobuf:"varint,8,opt,name=start_number,json=startNumber,proto3" json:"start_number,omitempty"`      // in a mirrored shard: the answer has start_number
+	BytesSinceMs int64             `protobuf:"varint,9,opt,name=bytes_since_ms,json=bytesSinceMs,proto3" json:"bytes_since_ms,omitempty"` // if all queries set it, the response has only bytes_since for this arrival time, Unix ms
+	Sequences    bool              `protobuf:"varint,10,opt,name=sequences,proto3" json:"sequences,omitempty"`                            // the readers in the response have sequence numbers. Older brokers ignore this field.
+	// If set, from_ms applies to the time at which a mirror copied a record, as the retention period does. Older brokers
+	// ignore this field.
+	ByCopyTime    bool `protobuf:"varint,20,opt,name=by_copy_time,json=byCopyTime,proto3" json:"by_copy_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1849,6 +1852,13 @@ func (x *ProgressQuery) GetBytesSinceMs() int64 {
 func (x *ProgressQuery) GetSequences() bool {
 	if x != nil {
 		return x.Sequences
+	}
+	return false
+}
+
+func (x *ProgressQuery) GetByCopyTime() bool {
+	if x != nil {
+		return x.ByCopyTime
 	}
 	return false
 }
@@ -2024,11 +2034,14 @@ type ReaderProgress struct {
 	// at the latest. Its size is an estimate. Feature level 10.
 	SpanEnd   uint64 `protobuf:"varint,7,opt,name=span_end,json=spanEnd,proto3" json:"span_end,omitempty"`
 	SpanBytes uint64 `protobuf:"varint,8,opt,name=span_bytes,json=spanBytes,proto3" json:"span_bytes,omitempty"`
-	Sequence  string `protobuf:"bytes,9,opt,name=sequence,proto3" json:"sequence,omitempty"` // of the first visible record from the offset on; empty if that was not read in time
+	Sequence  string `protobuf:"bytes,9,opt,name=sequence,proto3" json:"sequence,omitempty"`                   // of the first visible record from the offset on; empty if that was not read in time
+	OriginMs  int64  `protobuf:"varint,10,opt,name=origin_ms,json=originMs,proto3" json:"origin_ms,omitempty"` // set with sequence: the arrival time of that record as readers see it
 	// Only subscriptions have the other fields.
 	Consumer      string `protobuf:"bytes,4,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Running       bool   `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
 	SubscribedMs  int64  `protobuf:"varint,6,opt,name=subscribed_ms,json=subscribedMs,proto3" json:"subscribed_ms,omitempty"`
+	Skipped       uint64 `protobuf:"varint,11,opt,name=skipped,proto3" json:"skipped,omitempty"`                      // the records that were removed before this leader could send them
+	SkippedMs     int64  `protobuf:"varint,12,opt,name=skipped_ms,json=skippedMs,proto3" json:"skipped_ms,omitempty"` // when that count last rose
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2105,6 +2118,13 @@ func (x *ReaderProgress) GetSequence() string {
 	return ""
 }
 
+func (x *ReaderProgress) GetOriginMs() int64 {
+	if x != nil {
+		return x.OriginMs
+	}
+	return 0
+}
+
 func (x *ReaderProgress) GetConsumer() string {
 	if x != nil {
 		return x.Consumer
@@ -2122,6 +2142,20 @@ func (x *ReaderProgress) GetRunning() bool {
 func (x *ReaderProgress) GetSubscribedMs() int64 {
 	if x != nil {
 		return x.SubscribedMs
+	}
+	return 0
+}
+
+func (x *ReaderProgress) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *ReaderProgress) GetSkippedMs() int64 {
+	if x != nil {
+		return x.SkippedMs
 	}
 	return 0
 }
@@ -2506,7 +2540,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2\x1d.shardstream.v1.ProgressQueryR\x06shards\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
 	"\n" +
-	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xc8\x03\n" +
+	"lazy_start\x18\x03 \x01(\bR\tlazyStart\"\xea\x03\n" +
 	"\rProgressQuery\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12$\n" +
@@ -2519,7 +2553,9 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\fstart_number\x18\b \x01(\bR\vstartNumber\x12$\n" +
 	"\x0ebytes_since_ms\x18\t \x01(\x03R\fbytesSinceMs\x12\x1c\n" +
 	"\tsequences\x18\n" +
-	" \x01(\bR\tsequences\x1a>\n" +
+	" \x01(\bR\tsequences\x12 \n" +
+	"\fby_copy_time\x18\x14 \x01(\bR\n" +
+	"byCopyTime\x1a>\n" +
 	"\x10CheckpointsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
@@ -2537,7 +2573,7 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"savedBytes\x12!\n" +
 	"\fstart_number\x18\b \x01(\tR\vstartNumber\x12\x1f\n" +
 	"\vbytes_since\x18\t \x01(\x04R\n" +
-	"bytesSince\"\x96\x02\n" +
+	"bytesSince\"\xec\x02\n" +
 	"\x0eReaderProgress\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -2546,10 +2582,15 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\bspan_end\x18\a \x01(\x04R\aspanEnd\x12\x1d\n" +
 	"\n" +
 	"span_bytes\x18\b \x01(\x04R\tspanBytes\x12\x1a\n" +
-	"\bsequence\x18\t \x01(\tR\bsequence\x12\x1a\n" +
+	"\bsequence\x18\t \x01(\tR\bsequence\x12\x1b\n" +
+	"\torigin_ms\x18\n" +
+	" \x01(\x03R\boriginMs\x12\x1a\n" +
 	"\bconsumer\x18\x04 \x01(\tR\bconsumer\x12\x18\n" +
 	"\arunning\x18\x05 \x01(\bR\arunning\x12#\n" +
-	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs\"$\n" +
+	"\rsubscribed_ms\x18\x06 \x01(\x03R\fsubscribedMs\x12\x18\n" +
+	"\askipped\x18\v \x01(\x04R\askipped\x12\x1d\n" +
+	"\n" +
+	"skipped_ms\x18\f \x01(\x03R\tskippedMs\"$\n" +
 	"\x10FindStampRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\"I\n" +
 	"\x11FindStampResponse\x12\x1a\n" +

@@ -99,6 +99,7 @@ type Mapping struct {
 	Standby       bool                      `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`                            // it does nothing until its stream, a mirror, is promoted. Feature level 13.
 	Generation    uint32                    `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"`                      // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	ActivatedMs   int64                     `protobuf:"varint,12,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"` // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
+	Followed      bool                      `protobuf:"varint,13,opt,name=followed,proto3" json:"followed,omitempty"`                          // starts has the position of its counterpart at the mirror's source. Feature level 14.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +216,13 @@ func (x *Mapping) GetActivatedMs() int64 {
 		return x.ActivatedMs
 	}
 	return 0
+}
+
+func (x *Mapping) GetFollowed() bool {
+	if x != nil {
+		return x.Followed
+	}
+	return false
 }
 
 // MappingSettings has the API's members, with all defaults filled in.
@@ -912,7 +920,7 @@ var File_shardstream_v1_mapping_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\x82\x05\n" +
+	"\x1cshardstream/v1/mapping.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/channel.proto\"\x9e\x05\n" +
 	"\aMapping\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x18\n" +
@@ -931,7 +939,8 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\v \x01(\rR\n" +
 	"generation\x12!\n" +
-	"\factivated_ms\x18\f \x01(\x03R\vactivatedMs\x1a7\n" +
+	"\factivated_ms\x18\f \x01(\x03R\vactivatedMs\x12\x1a\n" +
+	"\bfollowed\x18\r \x01(\bR\bfollowed\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aX\n" +

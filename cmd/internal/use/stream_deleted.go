@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
@@ -220,7 +221,7 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := c.ConfirmIfInteractive(e, func() string { return purgeLoss(found) }); err != nil {
+	if err := c.ConfirmIfInteractive(e, func() string { return purgeLoss(found) + c.amounts(e, found) }); err != nil {
 		return err
 	}
 	for _, s := range found {
@@ -232,4 +233,21 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 		}
 	}
 	return nil
+}
+
+// amounts returns a sentence with the size of the streams, to append to the question, or "" if the size is unknown.
+func (c *streamPurgeCmd) amounts(e *cli.Env, streams []*metadata.Stream) string {
+	v, err := c.Brokers().Look(e.Ctx)
+	if err != nil || slices.ContainsFunc(streams, func(s *metadata.Stream) bool { return v.Meta.Stream(s.Id) == nil }) {
+		return ""
+	}
+	var total lag.Size
+	for _, row := range rowsWithSizes(e.Ctx, v, streams...) {
+		if row.Size == nil || row.Partial {
+			return ""
+		}
+		total.Records += row.Records
+		total.Bytes += row.Bytes
+	}
+	return ". This erases " + amountText(total)
 }

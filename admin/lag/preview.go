@@ -81,7 +81,7 @@ func (c Cluster) Preview(ctx context.Context, s *metadata.Stream, d Deletion, no
 // findDeepestTrim returns the latest cutoff that a size limit may choose, and the stream's bytes before and after that
 // trim. The cutoff is 0 if the stream is within the limit.
 func (c Cluster) findDeepestTrim(ctx context.Context, s *metadata.Stream, limit, nowMs int64) (cutoffMs, size, kept int64, complete bool) {
-	const least, closeEnough = 0.90, 0.91 // of the limit, which keeps at least nine tenths of itself
+	const least, closeEnough = 0.90, 0.91                     // of the limit, which keeps at least nine tenths of itself
 	cutoffMs = max(1, s.CreatedMs-2*metadata.MaxSourceSkewMs) // before all records, also copied ones
 	size, problem := c.BytesSince(ctx, s, cutoffMs)
 	if kept = size; size <= limit {

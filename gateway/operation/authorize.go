@@ -33,12 +33,18 @@ func (c *Call) Authorize(action kinesis.Op, r permission.ResourceRef, m *metadat
 
 // Require refuses the call unless the caller may use op on a stream, by its lists and the stream's
 // policy. The stream need not exist. For an operation on the account, streamName is "".
+//
+// Whatever destroys a stream's records requires DeleteStream, and then passes all checks of that operation.
 func (c *Call) Require(op kinesis.Op, streamName string) *kinesis.Error {
 	c.AuditStream(streamName)
-	return c.authorizeCached(op, streamName)
+	denied := c.authorizeCached(op, streamName)
+	if denied != nil || op != kinesis.DeleteStream || c.who == nil {
+		return denied
+	}
+	return c.authorizeAll(op, []permission.ResourceRef{permission.Stream(streamName)}, c.Metacache.Load())
 }
 
-// May reports whether Require would pass. Use it to filter lists.
+// May reports whether the cached metadata lets the caller use op on a stream. Use it to filter lists.
 func (c *Call) May(op kinesis.Op, streamName string) bool {
 	return c.authorizeCached(op, streamName) == nil
 }
@@ -84,7 +90,7 @@ func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 		return failure
 	}
 	var space [2]permission.ResourceRef
-	return c.authorizeAll(permission.AppendStreams(space[:0], name, arn), m)
+	return c.authorizeAll(c.Op, permission.AppendStreams(space[:0], name, arn), m)
 }
 
 // authorizeInput authorizes a call by its decoded input. failure is the decoder's
@@ -106,14 +112,14 @@ func (c *Call) authorizeInput(in any, failure *kinesis.Error) *kinesis.Error {
 		}
 		all = c.resourcesOf(in, m)
 	}
-	if denied := c.authorizeAll(all, m); denied != nil {
+	if denied := c.authorizeAll(c.Op, all, m); denied != nil {
 		return denied
 	}
 	return failure
 }
 
-func (c *Call) authorizeAll(all []permission.ResourceRef, m *metadata.View) *kinesis.Error {
-	return c.Permissions.CheckAll(c.PermissionQuery(c.Op, permission.ResourceRef{}, m), all, c.Linearizable)
+func (c *Call) authorizeAll(op kinesis.Op, all []permission.ResourceRef, m *metadata.View) *kinesis.Error {
+	return c.Permissions.CheckAll(c.PermissionQuery(op, permission.ResourceRef{}, m), all, c.Linearizable)
 }
 
 // namingOps are operations whose inputs together have all fields that name a resource.

@@ -48,6 +48,7 @@ type accessCheckResult struct {
 	Changes  []credentials.Change `json:"changes,omitzero"` // nil without --against
 
 	WeakSecrets []string `json:"weakSecrets,omitempty"` // not in Warnings, on which scripts may fail
+	MayTrim     []string `json:"mayTrim,omitempty"`     // keys and roles
 }
 
 // read returns a file's content, or its mistakes. Relative paths of both files begin beside the
@@ -99,6 +100,10 @@ func (c *accessCheckCmd) Run(e *cli.Env) error {
 			return fmt.Errorf("--against %s: %s; compare with the last valid file", *c.Against, strings.Join(mistakes, "; "))
 		}
 		r.Changes = s.ChangesSince(old)
+	}
+	r.MayTrim = s.Holders("kinesis:DeleteStream")
+	if len(r.MayTrim) > 0 && !c.JSON {
+		fmt.Fprintf(e.Stderr, "note: %s These keys and roles have that permission: %s\n", permission.TrimNote, strings.Join(r.MayTrim, ", "))
 	}
 	return c.Print(e, r, func(w io.Writer) { r.show(w, c.File, c.Policy, len(ofPolicy)) })
 }

@@ -60,6 +60,17 @@ func (s *Set) ChangesSince(old *Set) []Change {
 	return changes
 }
 
+// Holders returns the sorted keys and roles whose lists allow an action on some resource.
+func (s *Set) Holders(action string) (holders []string) {
+	for who, rights := range s.beyond(&Set{}) {
+		if slices.ContainsFunc(rights, func(r Right) bool { return slices.Contains(r.Actions, action) }) {
+			holders = append(holders, who)
+		}
+	}
+	slices.Sort(holders)
+	return holders
+}
+
 type rightList []Right
 
 func (l *rightList) addIf(gained bool, format string, args ...any) {

@@ -42,6 +42,9 @@ const (
 	Depends = "depends" // on the request
 )
 
+// TrimNote tells an operator what else the permission to delete a stream grants.
+const TrimNote = "DeleteStream also allows trims and size limits. Unlike a deletion, a trim cannot be undone."
+
 // Subject is the key, the role or the session whose permissions Explain lists.
 type Subject struct {
 	name       string
@@ -102,6 +105,9 @@ func (a *Authorizer) Explain(ctx context.Context, asker Query, subject Subject) 
 		if r.scope()&(OnChannel|OnMapping) != 0 && x.action(kinesis.GetRecords, whole).Answer != Allowed {
 			out.Notes = append(out.Notes, r.label()+" delivers records whatever rights its creator has now.")
 		}
+	}
+	if x.operation(kinesis.DeleteStream, whole).Answer != Denied {
+		out.Notes = append(out.Notes, TrimNote)
 	}
 	return out, nil
 }

@@ -18,27 +18,27 @@ type NotYet struct{ error }
 // NotFound is the refusal of a command that names something that the cluster does not have.
 type NotFound struct{ error }
 
-// Propose sends cmd through the first broker that answers, and returns the metadata index at which cmd
-// took effect. Commands are idempotent, so Propose can safely try the next broker after a failure.
-func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb.Command) (index uint64, err error) {
+// Propose sends cmd through the first broker that answers, and returns its result. A refusal is an error.
+// Commands are idempotent, so Propose can safely try the next broker after a failure.
+func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb.Command) (*pb.CommandResult, error) {
 	var errs []error
 	for _, address := range addresses {
 		result, err := proposeAt(ctx, id, address, cmd)
 		switch {
 		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_UNAVAILABLE:
-			return 0, NotYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
+			return nil, NotYet{fmt.Errorf("%s; nothing was changed yet", result.GetDetail())}
 		case err == nil && result.GetError() == pb.ErrorKind_ERROR_KIND_NOT_FOUND:
-			return 0, NotFound{fmt.Errorf("%s; nothing was changed", result.GetDetail())}
+			return nil, NotFound{fmt.Errorf("%s; nothing was changed", result.GetDetail())}
 		case err == nil && result.GetError() != pb.ErrorKind_ERROR_KIND_NONE:
-			return 0, fmt.Errorf("%s; nothing was changed", result.GetDetail())
+			return nil, fmt.Errorf("%s; nothing was changed", result.GetDetail())
 		case err == nil:
-			return result.GetIndex(), nil
+			return result, nil
 		case ctx.Err() != nil:
-			return 0, ctx.Err()
+			return nil, ctx.Err()
 		}
 		errs = append(errs, BrokerError(address, err))
 	}
-	return 0, OneLine(errs...)
+	return nil, OneLine(errs...)
 }
 
 func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.Command) (*pb.CommandResult, error) {

@@ -31,6 +31,7 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recall"
 	"shardstream/broker/recordlog"
+	"shardstream/broker/replaced"
 	"shardstream/broker/shards"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -63,6 +64,7 @@ type Broker struct {
 	leases     *leases.Service
 	cluster    *clusterService
 	controller *controller.Service
+	replaced   *replaced.Keeper
 	push       *shards.Replication
 	probes     gray.Service
 	recovery   *recoveryService

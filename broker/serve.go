@@ -68,6 +68,7 @@ func (b *Broker) startStorageTasks(running context.Context) {
 // startLeaderTasks starts the work that decides for the cluster. It needs metadata that can be trusted.
 func (b *Broker) startLeaderTasks(trusted context.Context) {
 	b.running.Go(func() { b.sweepMappings(trusted) })
+	b.running.Go(func() { b.replaced.Run(trusted) })
 	limits := &sizelimit.Keeper{Control: b.control, Cluster: b.lagCluster(), Logger: b.logger}
 	b.running.Go(func() { limits.Run(trusted) })
 	controls := controller.Config{

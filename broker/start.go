@@ -21,6 +21,7 @@ import (
 	"shardstream/broker/queues"
 	"shardstream/broker/recall"
 	"shardstream/broker/recordlog"
+	"shardstream/broker/replaced"
 	"shardstream/broker/shards"
 	"shardstream/internal/openfiles"
 	pb "shardstream/proto/shardstream/v1"
@@ -234,6 +235,8 @@ func (b *Broker) awaitMetadata(ctx, running context.Context) error {
 		Address: b.grpcAddressOf, Here: b.controller,
 	}
 	b.controller.Control = b.control
+	b.replaced = &replaced.Keeper{Meta: b.meta, Cluster: b.lagCluster(), Propose: b.controller.Propose, KeepDeleted: b.cfg.KeepDeleted, Logger: b.logger}
+	b.controller.RestoreTables = b.replaced.RestoreTables
 	if b.group != nil {
 		b.controller.Servers = b.meta
 		b.running.Go(func() { b.endWhenRemoved(running, b.group) })

@@ -67,13 +67,14 @@ func KeptUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 // Only streams that lived for less than their keep time count. The others all existed at the same
 // moment, so the quotas have limited them. The streams that lived longest stay, and the first of
 // them always does. So a loop pushes out its own streams, and not a stream that somebody misses.
+// Replaced streams never count, because only an operator can replace a stream.
 func (s *State) KeptOverLimit() (over []*pb.Stream) {
 	lifetime := func(e *entry) int64 {
 		return Lived(s.cluster, e.stream.GetCreatedMs(), e.stream.GetDeletion().GetAtMs()).Milliseconds()
 	}
 	var short []*entry
 	s.each(func(e *entry) {
-		if IsKept(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
+		if IsKept(e.stream) && !MayBeReplaced(e.stream) && lifetime(e) < e.stream.GetDeletion().GetKeepMs() {
 			short = append(short, e)
 		}
 	})
@@ -165,8 +166,15 @@ func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 		return refuse(stream.Invalid, "the stream's data keys work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
 	case renames && hasPolicy(s):
 		return refuse(stream.Invalid, "the stream's resource policies work only under the name %s: undelete it without --as", s.GetDeletion().GetName())
+	case holder != nil && holder == d.ReplacementOf(s) && !renames:
+		if refusal := d.deleteReplacement(holder, c); refusal != nil {
+			return refusal
+		}
 	case holder != nil && holder != s:
 		return refuse(stream.AlreadyExists, "another stream has the name %s: delete that stream first, or choose a free name with --as", name)
+	}
+	if !renames {
+		d.returnConsumers(s)
 	}
 	d.rename(s.GetId(), name).Deletion = nil
 	d.recount(d.entry(s.GetId()))
@@ -183,6 +191,9 @@ func (d *draft) purgeStream(c *pb.PurgeStream) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	if s != nil && !IsDeleted(s) {
 		return refuse(stream.WrongState, "stream %s is not deleted", s.GetName())
+	}
+	if mirror := c.GetCaughtUpMirror(); mirror != "" && mirror == AwaitedMirror(s) {
+		s = d.noteCaughtUp(s.GetId(), c.GetKeepMs())
 	}
 	if IsKept(s) && (!c.GetIfDue() || KeptUntil(d.cluster, s, d.now) <= d.now) {
 		s = d.editStream(s.GetId())

@@ -192,7 +192,7 @@ func streamSize(s *pb.Stream) int {
 	size += 10 * (len(s.GetModeChangesMs()) + len(s.GetCountChangesMs()) + len(s.GetEncryptionStartsMs()) + len(s.GetEncryptionStopsMs()))
 	size += 32*len(s.GetDemandPeaks()) + 10*len(s.GetLedgers())
 	if del := s.GetDeletion(); del != nil {
-		size += 48 + len(del.GetName())
+		size += 48 + len(del.GetName()) + replacementSize(del.GetReplacement())
 	}
 	if q := s.GetQueue(); q != nil {
 		size += 64 + standbySize(q) + len(q.GetName()) + 32*len(q.GetStarts())

@@ -2,6 +2,9 @@ package metadata
 
 import (
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -60,20 +63,115 @@ func (d *draft) checkReplacement(c *pb.CreateStream) *pb.CommandResult {
 func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 	old := d.Stream(n.GetReplaces())
 	mirror.Tags, mirror.Policy, mirror.ShardMetrics = old.GetTags(), old.GetPolicy(), old.GetShardMetrics()
-	mirror.Consumers, mirror.NextConsumerMs = old.GetConsumers(), old.GetNextConsumerMs()
 	mirror.Compression, mirror.MaxBytes = old.GetCompression(), old.GetMaxBytes()
+	if old.GetMaxBytes() > 0 && d.AllHave(FeatureMirrorTrims) {
+		mirror.Mirror.SizeLimited = true
+	}
 	mirror.RetentionHours = max(mirror.GetRetentionHours(), old.GetRetentionHours())
 	isCurrent := func(k *pb.DataKey) bool { return k.GetId() == old.GetDataKey() }
 	if i := slices.IndexFunc(old.GetDataKeys(), isCurrent); i >= 0 && mirror.GetDataKey() == 0 {
 		mirror.DataKey, mirror.DataKeys = old.GetDataKey(), []*pb.DataKey{old.GetDataKeys()[i]}
 	}
-	d.carryAsStandbys(old, mirror)
+	d.moveConsumers(old.GetId(), mirror)
 
-	deleted := d.rename(old.GetId(), hiddenName(old))
-	deleted.Consumers, deleted.Mappings, deleted.Channels, deleted.Ledgers = nil, nil, nil, nil
-	deleted.Deletion = &pb.Deletion{Name: old.GetName(), AtMs: d.now, KeepMs: n.GetKeepMs()}
-	if n.GetKeepMs() == 0 {
+	var r *pb.Replacement
+	if d.AllHave(FeatureUndoReplace) {
+		r = &pb.Replacement{StreamId: mirror.GetId(), AwaitedMirror: mirror.GetMirror().GetId(), Positions: d.cursorsAt(old, n.GetPositions())}
+		if mayGrow(old, replacementSize(r)) != nil {
+			r.Positions = nil // after an undo, the consumers start at the oldest record
+		}
+	}
+	d.deleteReplaced(old.GetId(), n.GetKeepMs(), r)
+}
+
+// moveConsumers gives the consumers of one stream to another, which has none, and which the caller may change.
+func (d *draft) moveConsumers(fromID uint64, to *pb.Stream) {
+	from := d.editStream(fromID)
+	to.Consumers, to.NextConsumerMs = from.GetConsumers(), from.GetNextConsumerMs()
+	d.carryAsStandbys(from, to)
+	from.Consumers, from.Mappings, from.Channels, from.Ledgers = nil, nil, nil, nil
+}
+
+// deleteReplaced deletes a stream, and frees its name at once.
+func (d *draft) deleteReplaced(id uint64, keepMs int64, r *pb.Replacement) {
+	deletion := &pb.Deletion{Name: d.Stream(id).GetName(), AtMs: d.now, KeepMs: keepMs, Replacement: r}
+	deleted := d.rename(id, hiddenName(d.Stream(id)))
+	deleted.Deletion = deletion
+	if keepMs == 0 { // only release 1.2.0 proposes that
 		deleted.Status = pb.StreamStatus_STREAM_STATUS_DELETING
 	}
-	d.recount(d.entry(old.GetId()))
+	d.recount(d.entry(id))
+}
+
+// KeepReplaced returns how long the cluster keeps a replaced stream unless its mirror catches up. The stream may have the
+// only copy of its records, so it stays until they have all expired (M10).
+func KeepReplaced(s *pb.Stream, keepDeleted time.Duration) time.Duration {
+	return max(keepDeleted, time.Duration(s.GetRetentionHours())*time.Hour)
+}
+
+// AwaitedMirror returns the id of the mirror that has replaced a kept stream and has yet to catch up, or "".
+func AwaitedMirror(s *pb.Stream) string {
+	if !IsKept(s) {
+		return ""
+	}
+	return s.GetDeletion().GetReplacement().GetAwaitedMirror()
+}
+
+// MayBeReplaced reports whether s is a kept stream that another one may have replaced. Below FeatureUndoReplace, only its
+// fence shows that.
+func MayBeReplaced(s *pb.Stream) bool {
+	return IsKept(s) && (s.GetFencedMs() != 0 || s.GetDeletion().GetReplacement() != nil)
+}
+
+// noteCaughtUp gives a replaced stream the keep time of any deleted stream, and returns the changed stream.
+func (d *draft) noteCaughtUp(id uint64, keepMs int64) *pb.Stream {
+	s := d.editStream(id)
+	s.Deletion = proto.CloneOf(s.GetDeletion())
+	s.Deletion.KeepMs, s.Deletion.Replacement.AwaitedMirror = keepMs, ""
+	return s
+}
+
+// ReplacementOf returns the stream that has replaced a kept stream, or nil. It may be promoted or deleted by now.
+func (s *State) ReplacementOf(replaced *pb.Stream) *pb.Stream {
+	return s.Stream(replaced.GetDeletion().GetReplacement().GetStreamId())
+}
+
+// deleteReplacement makes room for the return of the stream that s has replaced.
+func (d *draft) deleteReplacement(s *pb.Stream, c *pb.UndeleteStream) *pb.CommandResult {
+	switch name := s.GetName(); {
+	case !c.GetUndoReplace():
+		return refuse(stream.AlreadyExists, "the stream's replacement has the name %s: add --undo-replace, or choose a free name with --as", name)
+	case comesOrGoes(s):
+		return refuse(stream.Invalid, "stream %s is being created or deleted: try again in a moment", name)
+	case s.GetMirror() == nil && s.GetFencedMs() == 0:
+		return refuse(stream.Invalid, "stream %s was promoted, and takes puts: first run 'shardstream stream fence %[1]s'", name)
+	case s.GetProtected():
+		return refuse(stream.Invalid, "stream %s is protected: first run 'shardstream stream unprotect %[1]s'", name)
+	}
+	d.deleteReplaced(s.GetId(), c.GetKeepMs(), &pb.Replacement{})
+	return nil
+}
+
+// returnConsumers gives a replaced stream the consumers of its replacement, if that is deleted. They resume where they were
+// in the replaced stream.
+func (d *draft) returnConsumers(replaced *pb.Stream) {
+	replacement := d.ReplacementOf(replaced)
+	if !IsDeleted(replacement) {
+		return
+	}
+	s := d.editStream(replaced.GetId())
+	d.moveConsumers(replacement.GetId(), s)
+	d.setStandbyStarts(s, s.GetDeletion().GetReplacement().GetPositions())
+	d.activateStandbys(s.GetId())
+}
+
+func replacementSize(r *pb.Replacement) int {
+	if r == nil {
+		return 0
+	}
+	size := 32 + len(r.GetAwaitedMirror())
+	for id, cursors := range r.GetPositions() {
+		size += 16 + len(id) + 32*len(cursors.GetShards())
+	}
+	return size
 }

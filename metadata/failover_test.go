@@ -110,3 +110,27 @@ func TestFailoverNeedsItsFeatureLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedStreamWaitsForItsOwnMirror_M10(t *testing.T) {
+	w, old := mirrorWorld(t, 20)
+	w.must(follow(&pb.FollowSource{StreamId: old, Promote: true}))
+	upgrade := rejoin("a", "disk-a", 1)
+	upgrade.GetRegisterBroker().Broker.FeatureLevel = FeatureUndoReplace
+	w.must(upgrade)
+	w.must(&pb.Command{Op: &pb.Command_SetMaxSize{SetMaxSize: &pb.SetMaxSize{StreamId: old, MaxBytes: MinMaxBytes}}})
+	w.must(fenceStream("m", true))
+	id := w.must(replaceWithMirror(old, MaxKeep.Milliseconds())).StreamId
+	w.s = decode(t, encode(t, w.s))
+	if got := SizeLimit(w.s.Stream(id)); got != MinMaxBytes {
+		t.Errorf("the mirror has the size limit %d", got)
+	}
+	for _, mirror := range []string{"", "another", w.s.Stream(id).Mirror.Id} {
+		if !IsKept(w.s.Stream(old)) {
+			t.Fatalf("the stream was purged before the report of mirror %q", mirror)
+		}
+		w.must(&pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: &pb.PurgeStream{StreamId: old, IfDue: true, CaughtUpMirror: mirror}}})
+	}
+	if IsKept(w.s.Stream(old)) {
+		t.Error("the stream is still kept")
+	}
+}

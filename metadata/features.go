@@ -64,6 +64,8 @@ const (
 	FeatureFailover = FeatureBackupLevels
 	// FeatureMirrorTrims is the feature level that adds trims by offsets, and with them the trims and size limits of mirrors.
 	FeatureMirrorTrims = 14
+	// FeatureUndoReplace is the feature level from which a replaced stream remembers its mirror and its consumers' positions.
+	FeatureUndoReplace = FeatureMirrorTrims
 )
 
 // FeatureLevel is the feature level of this release.
@@ -153,6 +155,8 @@ func levelOfFields(c *pb.Command) uint32 {
 	switch {
 	case len(c.GetTrimStream().GetOffsets()) > 0:
 		return FeatureMirrorTrims
+	case len(create.GetNewMirror().GetPositions()) > 0, c.GetUndeleteStream().GetUndoReplace(), c.GetPurgeStream().GetCaughtUpMirror() != "":
+		return FeatureUndoReplace
 	case hasFailoverFields(c):
 		return FeatureFailover
 	case len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0:

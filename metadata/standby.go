@@ -170,38 +170,49 @@ func (d *draft) editStandbys(s *pb.Stream, edit standbyEdits) {
 
 // moveStandbys replaces the starting offsets of standby consumers. It ignores other consumers, and unknown shards.
 func (d *draft) moveStandbys(s *pb.Stream, positions []*pb.StandbyPosition) *pb.CommandResult {
-	cursors := make(map[string]map[uint32]*pb.ChannelCursor)
-	for _, p := range positions {
-		cursors[p.GetId()] = make(map[uint32]*pb.ChannelCursor)
-		for number, offset := range p.GetOffsets() {
-			if sh := d.Shard(s.GetId(), number); sh != nil && IsListed(sh) && offset > 0 {
-				cursors[p.GetId()][number] = &pb.ChannelCursor{Offset: offset, Recoveries: uint32(len(sh.GetRecoveries()))}
-			}
-		}
-	}
 	sizeBefore := streamSize(s)
 	edited := d.editStream(s.GetId())
-	d.editStandbys(edited, standbyEdits{
+	d.setStandbyStarts(edited, d.cursorsAt(s, positions))
+	return mayGrow(s, streamSize(edited)-sizeBefore)
+}
+
+// cursorsAt returns the cursors for positions in a stream's listed shards, by the consumer's id.
+func (d *draft) cursorsAt(s *pb.Stream, positions []*pb.StandbyPosition) map[string]*pb.ShardCursors {
+	cursors := make(map[string]*pb.ShardCursors)
+	for _, p := range positions {
+		shards := make(map[uint32]*pb.ChannelCursor)
+		for number, offset := range p.GetOffsets() {
+			if sh := d.Shard(s.GetId(), number); sh != nil && IsListed(sh) && offset > 0 {
+				shards[number] = &pb.ChannelCursor{Offset: offset, Recoveries: uint32(len(sh.GetRecoveries()))}
+			}
+		}
+		cursors[p.GetId()] = &pb.ShardCursors{Shards: shards}
+	}
+	return cursors
+}
+
+// setStandbyStarts gives cursors to the standby consumers of a stream, which the caller may change.
+func (d *draft) setStandbyStarts(s *pb.Stream, cursors map[string]*pb.ShardCursors) {
+	d.editStandbys(s, standbyEdits{
 		mapping: func(m *pb.Mapping) {
 			if moved, ok := cursors[m.GetId()]; ok {
-				m.Starts, m.Followed = moved, d.AllHave(FeatureMirrorTrims)
+				m.Starts, m.Followed = moved.GetShards(), d.AllHave(FeatureMirrorTrims)
 			}
 		},
 		channel: func(ch *pb.Channel) {
 			if moved, ok := cursors[ch.GetId()]; ok {
-				ch.Cursors = moved
+				ch.Cursors = moved.GetShards()
 			}
 		},
 		queue: func(id string, q *pb.Queue) {
 			if moved, ok := cursors[id]; ok {
 				q.Starts = make(map[uint32]*pb.QueueStart)
-				for number, c := range moved {
+				for number, c := range moved.GetShards() {
 					q.Starts[number] = &pb.QueueStart{Offset: c.GetOffset(), Recoveries: c.GetRecoveries()}
 				}
 			}
 		},
 	})
-	return mayGrow(s, streamSize(edited)-sizeBefore)
 }
 
 // activateStandbys lets the standby consumers of a stream begin.
@@ -220,15 +231,15 @@ func (d *draft) activateStandbys(id uint64) {
 	})
 }
 
-// carryAsStandbys gives a mirror the mappings, queues and channels of the stream that it replaces. They keep their ids and
-// settings. They begin a new generation at offset 0, because the old stream's offsets mean nothing in the mirror.
-func (d *draft) carryAsStandbys(old, mirror *pb.Stream) {
+// carryAsStandbys gives a stream the mappings, queues and channels of the stream that it replaces. They keep their ids and
+// settings. They begin a new generation at offset 0, because the old stream's offsets mean nothing in another stream.
+func (d *draft) carryAsStandbys(old, next *pb.Stream) {
 	for _, mapping := range old.GetMappings() {
 		m := proto.CloneOf(mapping)
 		m.Standby, m.Starts, m.Followed = true, nil, false
 		m.Generation++
 		m.Version++
-		mirror.Mappings = append(mirror.Mappings, m)
+		next.Mappings = append(next.Mappings, m)
 	}
 	for _, channel := range old.GetChannels() {
 		ch := proto.CloneOf(channel)
@@ -239,14 +250,14 @@ func (d *draft) carryAsStandbys(old, mirror *pb.Stream) {
 		ch.Error = mended(ch.GetError())
 		ch.Generation++
 		ch.Rounds += roundsSkipped
-		mirror.Channels = append(mirror.Channels, ch)
+		next.Channels = append(next.Channels, ch)
 	}
 	for _, id := range old.GetLedgers() {
 		ledger := d.editStream(id)
 		q := proto.CloneOf(ledger.GetQueue())
-		q.StreamId, q.Standby, q.Starts = mirror.GetId(), true, nil
+		q.StreamId, q.Standby, q.Starts = next.GetId(), true, nil
 		q.Generation++
 		ledger.Queue = q
 	}
-	mirror.Ledgers = old.GetLedgers()
+	next.Ledgers = old.GetLedgers()
 }

@@ -65,6 +65,7 @@ var newFeatures = map[uint32][]string{
 	},
 	metadata.FeatureMirrorTrims: {
 		"trims and size limits of mirrors, and of the records that a promoted stream has copied",
+		"stream undelete --undo-replace, and the purge of a replaced stream once its mirror has caught up",
 	},
 }
 

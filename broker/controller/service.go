@@ -12,6 +12,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"shardstream/broker/link"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
 	"shardstream/stream"
@@ -50,6 +51,8 @@ type Service struct {
 	// KeepDeleted is how long the cluster keeps the streams that clients delete while this node is
 	// the raft leader.
 	KeepDeleted time.Duration
+	// RestoreTables restores the lease tables of a stream that was just undeleted, and returns a message for the operator.
+	RestoreTables func(ctx context.Context, streamID uint64) string
 
 	current   atomic.Pointer[controller] // nil unless this node is the raft leader
 	receivers sync.WaitGroup
@@ -195,6 +198,7 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if err := state.CheckFeature(cmd); err != nil {
 		return nil, err
 	}
+	s.setKeepTime(state, cmd)
 	if create := cmd.GetCreateStream(); create != nil {
 		if !s.Control.Meta.IsLeader() {
 			return nil, stream.Errorf(stream.NotLeader, "broker.CreateStream", "this node does not lead raft")
@@ -221,13 +225,10 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 			return result, err
 		}
 	}
-	if d := cmd.GetDeleteStream(); d != nil {
-		d.KeepMs = s.KeepDeleted.Milliseconds() // whatever the caller has asked for
-	}
-	if n := cmd.GetCreateStream().GetNewMirror(); n.GetReplaces() != 0 {
-		n.KeepMs = s.KeepDeleted.Milliseconds()
-	}
 	stampCommand(state, &s.loads, s.Control.Clock.AgreedMs(), cmd)
+	if metadata.MayBeReplaced(state.Stream(cmd.GetUndeleteStream().GetStreamId())) {
+		return s.proposeUndelete(ctx, cmd)
+	}
 	if r := cmd.GetRemoveBroker(); r == nil || r.Forget {
 		return s.Control.Meta.Propose(ctx, cmd)
 	}

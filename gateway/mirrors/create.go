@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/admin/lag"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/kms"
@@ -20,6 +19,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
+	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -29,6 +29,8 @@ const (
 	minPollMs, defaultPollMs, maxPollMs = 200, 1000, 60_000
 	// examineTimeout ends the calls to the source in time for a command, which waits for 30 s.
 	examineTimeout = 20 * time.Second
+	// sizeLimitTimeout is short, because the mirror exists by then, and only a warning depends on the response.
+	sizeLimitTimeout = 3 * time.Second
 
 	createTable kinesis.Op = "dynamodb:CreateTable"
 )
@@ -86,7 +88,7 @@ func (in Request) settings(name, account string, nowMs int64) (*pb.Mirror, *kine
 
 // Create creates a mirror. It first makes each kind of call that the copy needs, so that a mistake fails here.
 // The caller has checked the permission to create the stream.
-func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*lag.Mirror, *kinesis.Error) {
+func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request) (*Updated, *kinesis.Error) {
 	m, failure := c.Linearizable()
 	if failure != nil {
 		return nil, failure
@@ -122,8 +124,11 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		return nil, failure
 	}
 	command.Name = name
+	var replace replacing
 	if replaced != nil {
+		replace = replacing{tables: true, stream: replaced.Stream}
 		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
+		command.NewMirror.Positions = consumerPositions(c, m, replaced)
 	}
 	if in.KMSKey != "" {
 		wrapped, err := c.Keys.Generate(c.Context(), in.KMSKey, kms.Context{Cluster: metadata.OriginID(m.Cluster), Stream: name, First: !m.HasDataKeys()})
@@ -132,10 +137,29 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		}
 		command.NewMirror.Encryption = &pb.StartEncryption{KeyId: in.KMSKey, Wrapped: wrapped}
 	}
-	if failure := commit(c, command, tables, subject); failure != nil {
+	if failure := commit(c, command, tables, replace, subject); failure != nil {
 		return nil, failure
 	}
-	return Status(c, name)
+	status, failure := Status(c, name)
+	if failure != nil {
+		return nil, failure
+	}
+	return &Updated{status, sizeLimitWarnings(c.Client, from, name, replace.stream.GetMaxBytes())}, nil
+}
+
+// sizeLimitWarnings returns a warning if only the source has a size limit, because the mirror then outgrows its source.
+func sizeLimitWarnings(ctx context.Context, from *source.Stream, name string, maxBytes int64) []string {
+	if maxBytes > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sizeLimitTimeout)
+	defer cancel()
+	inventory, err := from.Inventory(ctx)
+	if err != nil || inventory.MaxBytes == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the source of %s has a size limit of %s, and the mirror has none: set one with 'shardstream stream retention %[1]s --max-size SIZE'",
+		name, text.Bytes(inventory.MaxBytes))}
 }
 
 // check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
@@ -239,8 +263,8 @@ func addSourceTables(ctx context.Context, from *source.Stream, mirror *pb.Mirror
 }
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
-func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, s operation.Subject) *kinesis.Error {
-	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, command.NewMirror.Replaces != 0)
+func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, replace replacing, s operation.Subject) *kinesis.Error {
+	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, replace)
 	if failure != nil {
 		return failure
 	}

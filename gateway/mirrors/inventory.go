@@ -37,6 +37,7 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		CreatedMs:       v.CreatedMs,
 		MirrorID:        v.Mirror.GetId(),
 		RecoveryAgeMs:   recoveryAgeMs(v, c.Clock.NowMs()),
+		MaxBytes:        metadata.SizeLimit(v.Stream),
 		FanOutConsumers: []string{},
 		HasPolicy:       v.Policy != "" && w.seesAll(lag.LackPolicy),
 		Hidden:          slices.DeleteFunc(lag.LackKinds(), w.seesAll),

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/admin/lag"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/gateway/kinesis"
@@ -27,6 +29,8 @@ const (
 	// compareTimeout ends a comparison in time for a command, which waits for two minutes.
 	compareTimeout = 80 * time.Second
 	compareWidth   = 16 // shards at a time
+	// maxPositionBytes leaves room for the mirror's shards in a command of 1 MiB.
+	maxPositionBytes = 256 << 10
 )
 
 // Compare returns what a mirror of a source would discard if it replaced a stream. It changes nothing.
@@ -47,8 +51,11 @@ func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Reques
 	return compare(c, t, from, mirror)
 }
 
-// checkReplacement refuses a replacement that would discard more than the caller has accepted.
+// checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards.
 func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, accepted uint64) *kinesis.Error {
+	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
+		return denied
+	}
 	discards, failure := compare(c, t, from, mirror)
 	if failure != nil {
 		return failure
@@ -179,6 +186,26 @@ func countDeadLetters(c *operation.Call, t leaders.Target) (count uint64, _ erro
 		count += n.DeadLetters
 	}
 	return count, err
+}
+
+// consumerPositions returns where the mappings, queues and channels of a stream resume if an operator undoes its replacement.
+// A consumer whose position is unreadable, or does not fit into the command, resumes at the oldest record.
+func consumerPositions(c *operation.Call, m *metadata.View, v *metadata.Stream) []*pb.StandbyPosition {
+	if metadata.Lacking(m.Brokers, metadata.FeatureUndoReplace) != nil {
+		return nil
+	}
+	ctx, cluster, deliveries := c.Context(), lagCluster(c, m), m.Deliveries(v)
+	positions := make([]*pb.StandbyPosition, len(deliveries))
+	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) {
+		positions[i] = &pb.StandbyPosition{Id: d.ID, Offsets: cluster.Positions(ctx, v, d)}
+	})
+	size := 0
+	for i, p := range positions {
+		if size += proto.Size(p); size > maxPositionBytes {
+			return positions[:i]
+		}
+	}
+	return positions
 }
 
 func lagCluster(c *operation.Call, m *metadata.View) lag.Cluster {

@@ -16,7 +16,6 @@ import (
 	"shardstream/gateway/mirrors/source"
 	"shardstream/gateway/operation"
 	"shardstream/internal/leasestore"
-	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/mirrorstate"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -50,13 +49,19 @@ func examineTables(ctx context.Context, from *source.Stream, names []string, lis
 	return tables, nil
 }
 
+// replacing says what a request replaces.
+type replacing struct {
+	tables bool
+	stream *pb.Stream // if not nil, the cluster keeps the replaced tables as long as this stream
+}
+
 // createCopies creates the locked tables of a mirror, before the command that names them. It removes from mirror.Tables
-// those that a mirror of the same role copies already. With replace, it replaces tables of clients, if the caller may
+// those that a mirror of the same role copies already. With replace.tables, it replaces tables of clients, if the caller may
 // delete them, and keeps their tags.
 //
 // The caller runs undo if its command is certain to have failed. That deletes the copies, and restores the replaced tables.
 // After a failure, createCopies has done so itself. It can wait for other requests, so it renews the call's deadline.
-func createCopies(c *operation.Call, mirror *pb.Mirror, streamName string, tables []*pb.Table, replace bool) (undo func(), _ *kinesis.Error) {
+func createCopies(c *operation.Call, mirror *pb.Mirror, streamName string, tables []*pb.Table, replace replacing) (undo func(), _ *kinesis.Error) {
 	var claims []*claim
 	undo = func() {
 		c.WaitAgain(context.WithoutCancel(c.Client))
@@ -91,10 +96,11 @@ type claim struct {
 	mirror     *pb.Mirror
 	streamName string
 	table      *pb.Table
-	replace    bool
+	replace    replacing
 
-	isShared bool                       // a mirror copies the table already
-	replaced *mirrorstate.ReplacedTable // nil unless the claim has deleted a table of clients
+	isShared bool                  // a mirror copies the table already
+	replaced *pb.TableSnapshot     // nil unless the claim has replaced a table
+	saved    *mirrorstate.Snapshot // nil unless the lease store holds replaced
 }
 
 func (cl *claim) run() *kinesis.Error {
@@ -144,11 +150,42 @@ func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 	if age := cl.c.Clock.NowMs() - old.CreatedMs; old.Items == 0 && max(age, -age) < cl.c.Config.RequestTimeout.Milliseconds() {
 		return false, nil
 	}
-	if err := cl.store.Copy(old.Mirror, name).Delete(ctx); err != nil {
-		return false, err
-	}
-	if cl.replace { // an interrupted replacement has moved the tags here
+	if cl.replace.tables { // an interrupted replacement has moved the tags here
 		cl.table.Tags = old.Tags
+	}
+	if cl.replace.stream != nil && old.Items > 0 {
+		if err := cl.preserve(ctx, old); err != nil {
+			return false, err
+		}
+	}
+	return cl.recreate(ctx, old)
+}
+
+// preserve reads a table for undo. For a replaced stream, it also saves the table in the lease store (M10).
+func (cl *claim) preserve(ctx context.Context, old *pb.Table) error {
+	content, err := cl.store.ReadTable(ctx, old)
+	if err != nil {
+		return err
+	}
+	// If a concurrent request has replaced the table meanwhile, the content may be partial, and that request has all of it.
+	if now, err := cl.store.Copy("", old.Name).Describe(ctx); err != nil || now == nil || now.Mirror != "" && now.Mirror != old.Mirror {
+		return err
+	}
+	if cl.replace.stream != nil {
+		saved, err := cl.store.SaveSnapshot(ctx, cl.replace.stream, content)
+		if err != nil {
+			return fmt.Errorf("cannot save its checkpoints: %w", err)
+		}
+		cl.saved = &saved
+	}
+	cl.replaced = content
+	return nil
+}
+
+// recreate deletes a table unless its owner has changed, and creates the mirror's copy.
+func (cl *claim) recreate(ctx context.Context, old *pb.Table) (done bool, _ error) {
+	if err := cl.store.Copy(old.Mirror, old.Name).Delete(ctx); err != nil {
+		return false, err
 	}
 	return cl.create(ctx)
 }
@@ -167,7 +204,7 @@ func (cl *claim) create(ctx context.Context) (done bool, _ error) {
 }
 
 func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, _ error) {
-	if !cl.replace {
+	if !cl.replace.tables {
 		return false, conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster. A mirror creates its tables, so leave that one out, or delete it.", old.Name)
 	}
 	if failure := mayUse(cl.c, cl.mirror, cl.c.Metacache.Load().Cluster.AccountId, deleteTable, old.Name); failure != nil {
@@ -179,12 +216,11 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	if err := cl.checkNotInUse(ctx); err != nil {
 		return false, err
 	}
-	replaced, err := cl.store.DeleteForCopy(ctx, old)
-	cl.replaced, cl.table.Tags = cmp.Or(replaced, cl.replaced), old.Tags
-	if err != nil && !errors.Is(err, ownstore.ErrNoTable) {
+	if err := cl.preserve(ctx, old); err != nil {
 		return false, err
 	}
-	return cl.create(ctx)
+	cl.table.Tags = old.Tags
+	return cl.recreate(ctx, old)
 }
 
 // checkNotInUse refuses to discard the checkpoints of a stream that takes puts. Its application only shares the table's name.
@@ -221,7 +257,11 @@ func (cl *claim) undo() {
 	if cl.replaced == nil {
 		return
 	}
-	if err := cl.replaced.Restore(ctx); err != nil {
+	if err := cl.store.RestoreTable(ctx, cl.table.Name, cl.replaced); err != nil {
 		cl.c.Log.Warn("cannot restore a table that a refused mirror has replaced", "table", cl.table.Name, "error", err)
+		return
+	}
+	if cl.saved != nil {
+		_ = cl.store.DeleteSnapshot(ctx, *cl.saved) // otherwise the raft leader does
 	}
 }

@@ -29,6 +29,9 @@ func TableOf(group string) string {
 	if group == AssignmentsGroup || group == MirrorsGroup {
 		return Prefix + AssignmentsGroup
 	}
+	if strings.HasPrefix(group, SnapshotsGroup) {
+		return Prefix + SnapshotsGroup
+	}
 	return Prefix + "checkpoints"
 }
 

@@ -3,7 +3,7 @@
 //
 // There are two tables, whose hash key is called the group. In one, the group is a mapping's id, with a checkpoint for
 // each shard. The other has AssignmentsGroup and MirrorsGroup. So one query shows who works on what, and too many
-// checkpoints can't keep a gateway from its beat.
+// checkpoints can't keep a gateway from its beat. A third table appears when a mirror first replaces a lease table.
 package ownstore
 
 import (
@@ -22,6 +22,8 @@ const (
 	AssignmentsGroup = "claims"
 	// MirrorsGroup has the status of each mirror.
 	MirrorsGroup = "mirrors"
+	// SnapshotsGroup lists the snapshots of replaced lease tables. It also begins the name of each group with a snapshot's content.
+	SnapshotsGroup = "snapshots"
 )
 
 var (
@@ -37,11 +39,16 @@ type Store func(context.Context, *pb.LeaseRequest) (*pb.LeaseResponse, error)
 
 // Create creates the tables, unless they exist. Until then, reads find nothing, and writes fail.
 func (s Store) Create(ctx context.Context) error {
-	key := []*pb.KeyPart{{Name: "group", Type: pb.Value_TYPE_S}, {Name: "name", Type: pb.Value_TYPE_S}}
-	for _, name := range []string{TableOf(""), TableOf(AssignmentsGroup)} {
-		if _, err := s.Call(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: name, Key: key}}}, "ResourceInUseException"); err != nil {
-			return err
-		}
+	if err := s.CreateTableOf(ctx, ""); err != nil {
+		return err
 	}
-	return nil
+	return s.CreateTableOf(ctx, AssignmentsGroup)
+}
+
+// CreateTableOf creates the table that has a group, unless it exists.
+func (s Store) CreateTableOf(ctx context.Context, group string) error {
+	key := []*pb.KeyPart{{Name: "group", Type: pb.Value_TYPE_S}, {Name: "name", Type: pb.Value_TYPE_S}}
+	create := &pb.LeaseRequest_CreateTable{CreateTable: &pb.Table{Name: TableOf(group), Key: key}}
+	_, err := s.Call(ctx, &pb.LeaseRequest{Call: create}, "ResourceInUseException")
+	return err
 }

@@ -68,11 +68,11 @@ type failoverSite struct {
 }
 
 // newFailoverSites returns two sites, each with a role for the other one.
-func newFailoverSites(t *testing.T) (a, b *failoverSite) {
+func newFailoverSites(t *testing.T, flags ...string) (a, b *failoverSite) {
 	var sites [2]*failoverSite
 	for i := range sites {
 		c := cluster.New(t, program)
-		n := c.Add(cluster.Dev, "dev", slices.Concat(cluster.SmallDisk, []string{"--transition-delay", "0s", "--queues-on-provisioned"})...)
+		n := c.Add(cluster.Dev, "dev", slices.Concat(cluster.SmallDisk, []string{"--transition-delay", "0s", "--queues-on-provisioned"}, flags)...)
 		s := &site{n, t, c, &cluster.Cluster{Program: program, Env: clientEnv()}, client(n.Endpoint(), wholeStreams)}
 		sites[i] = &failoverSite{site: s, handled: &handled{counts: map[string]int{}}, lake: t.TempDir()}
 		must(t, os.Mkdir(filepath.Join(sites[i].lake, "lake"), 0o700))

@@ -225,13 +225,13 @@ func (f *BrokerFlags) LookAround(ctx context.Context, replicas bool) (*health.Vi
 }
 
 // Propose proposes a command at the brokers of --broker; see admin.Propose.
-func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (index uint64, err error) {
+func (f *BrokerFlags) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResult, error) {
 	id, err := f.Identity()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if len(f.Broker) == 0 {
-		return 0, cli.Usagef("--broker: no broker is named")
+		return nil, cli.Usagef("--broker: no broker is named")
 	}
 	return admin.Propose(ctx, id, f.Broker, cmd)
 }

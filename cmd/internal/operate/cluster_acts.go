@@ -202,12 +202,12 @@ type moveWatch struct {
 
 // run proposes cmd, and checks until the movement is done, or once without --wait.
 func (w *moveWatch) run(e *cli.Env, cmd *pb.Command) error {
-	index, err := w.Propose(e.Ctx, cmd)
+	result, err := w.Propose(e.Ctx, cmd)
 	if err != nil {
 		return err
 	}
 	redraw := text.IsTerminal(e.Stdout) && !w.JSON
-	err = w.follow(e, w.waitFlags, index, true, func(v *health.View) (bool, error) {
+	err = w.follow(e, w.waitFlags, result.GetIndex(), true, func(v *health.View) (bool, error) {
 		m := w.movement(v)
 		m.Seconds = w.rate.SecondsLeft(time.Now(), m.Bytes)
 		return m.Done, w.show(e, m, redraw)

@@ -103,9 +103,9 @@ func (f *maintenanceFlags) propose(e *cli.Env, cmd *pb.Command) (index uint64, e
 			"and wait for a healthy 'shardstream cluster status' in between", b.NodeId)
 	}
 	for {
-		index, err := f.Propose(e.Ctx, cmd)
+		result, err := f.Propose(e.Ctx, cmd)
 		if _, later := errors.AsType[admin.NotYet](err); !later || !f.Wait {
-			return index, err
+			return result.GetIndex(), err
 		}
 		if err := cmp.Or(f.show(e, false, err.Error()), wait.For(e.Ctx, f.Interval)); err != nil {
 			return 0, err

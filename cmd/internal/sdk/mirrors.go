@@ -98,10 +98,14 @@ func (m Mirror) Status(ctx context.Context) (status *lag.Mirror, err error) {
 
 // Create creates the mirror, and waits until clients can read it. It never repeats the request, because the
 // gateway would refuse the second one.
-func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (*lag.Mirror, error) {
+func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (_ *lag.Mirror, warnings []string, _ error) {
 	made := new(lag.Mirror)
-	if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, made); err != nil {
-		return nil, err
+	response := struct {
+		*lag.Mirror
+		Warnings []string `json:"warnings"`
+	}{Mirror: made}
+	if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(""), settings, &response); err != nil {
+		return nil, nil, err
 	}
 	err := m.repeat(ctx, func() (bool, error) {
 		if made.State != lag.MirrorCreating {
@@ -117,7 +121,7 @@ func (m Mirror) Create(ctx context.Context, settings MirrorSettings) (*lag.Mirro
 	if CallCode(err) == "AccessDeniedException" { // the creation does not need the right to describe
 		err = nil
 	}
-	return made, err
+	return made, response.Warnings, err
 }
 
 // Compare returns what the mirror would discard if it replaced the stream of its name.

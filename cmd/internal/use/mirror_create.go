@@ -33,6 +33,7 @@ continues after the command has ended. Each poll counts towards the source's lim
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
 With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
+Until the mirror has caught up, and for --keep-deleted, 'stream undelete --undo-replace' brings the old stream back.
 
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
@@ -74,12 +75,14 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 			c.From)
 	}
 	var made mirrorRow
+	var warnings []string
 	if err := c.await(e, m, "is not known to exist", func(ctx context.Context, m sdk.Mirror) (err error) {
-		made.Mirror, err = m.Create(ctx, settings)
+		made.Mirror, warnings, err = m.Create(ctx, settings)
 		return err
 	}); err != nil {
 		return err
 	}
+	printMirrorWarnings(e, warnings)
 	if made.ShardRate != settings.ShardRate {
 		fmt.Fprintln(e.Stderr, "warning: the gateway is of an earlier release, and has ignored --rate")
 	}

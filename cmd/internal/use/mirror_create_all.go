@@ -30,7 +30,8 @@ type plannedMirror struct {
 	Stream   string        `json:"stream"`
 	Action   string        `json:"action"`
 	Discards *lag.Discards `json:"discards,omitempty"` // of a replacement
-	Tables   []string      `json:"tables,omitempty"`   // of a mirror that the command has created
+	warnings []string
+	Tables   []string `json:"tables,omitempty"` // of a mirror that the command has created
 }
 
 var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. After a failover, fence the stream and add --replace")
@@ -80,6 +81,9 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		})...)
 		plan = withoutFailed(plan, failures)
 	}
+	for _, p := range plan {
+		printMirrorWarnings(e, p.warnings)
+	}
 	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), "mirrored"))
 }
 
@@ -97,10 +101,11 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 	if settings.Replace {
 		settings.Discard = p.Discards.Total()
 	}
-	made, err := m.Create(ctx, settings)
+	made, warnings, err := m.Create(ctx, settings)
 	if err != nil {
 		return err
 	}
+	p.warnings = warnings
 	for _, t := range made.Tables {
 		p.Tables = append(p.Tables, t.Name)
 	}

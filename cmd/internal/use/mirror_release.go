@@ -42,7 +42,7 @@ func (c *mirrorReleaseCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	printTableWarnings(e, warnings)
+	printMirrorWarnings(e, warnings)
 	return c.Printf(e, map[string]any{"stream": m.Name, "released": []string{c.Table}},
 		"released table %s of mirror %s: clients can now write to it", cell(c.Table), m.Name)
 }
@@ -55,7 +55,7 @@ func (c *mirrorReleaseCmd) release(e *cli.Env, m sdk.Mirror, ifIdle bool) (warni
 	return warnings, err
 }
 
-func printTableWarnings(e *cli.Env, warnings []string) {
+func printMirrorWarnings(e *cli.Env, warnings []string) {
 	for _, warning := range warnings {
 		fmt.Fprintln(e.Stderr, "warning:", text.Printable([]byte(warning)))
 	}

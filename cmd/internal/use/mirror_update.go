@@ -56,7 +56,7 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 	}); err != nil {
 		return err
 	}
-	printTableWarnings(e, warnings)
+	printMirrorWarnings(e, warnings)
 	return c.Print(e, updated, func(w io.Writer) {
 		fmt.Fprintf(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
 	})

@@ -89,13 +89,15 @@ type deletedRow struct {
 	streamRow
 	Deleted   string `json:"deleted"`
 	KeptUntil string `json:"keptUntil"`
+	// AwaitsMirror means that a mirror has replaced the stream, and that KeptUntil can become earlier when it has caught up.
+	AwaitsMirror bool `json:"awaitsMirror,omitempty"`
 }
 
 func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 	rows := []deletedRow{}
 	for _, s := range keptStreams(m) {
 		until := metadata.LivedUntil(m.Cluster, s.Deletion.AtMs, time.Duration(s.Deletion.KeepMs)*time.Millisecond, time.Now().UnixMilli())
-		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until)}
+		r := deletedRow{rowOf(s), text.Time(s.Deletion.AtMs), text.Time(until), metadata.AwaitedMirror(s.Stream) != ""}
 		r.Name, r.Status = s.Deletion.Name, "DELETED"
 		rows = append(rows, r)
 	}
@@ -105,6 +107,9 @@ func (c *streamListCmd) printDeleted(e *cli.Env, m *metadata.View) error {
 	}
 	const header = "NAME\tID\tSHARDS\tRETENTION\tCREATED\tDELETED\tKEPT UNTIL"
 	return cli.PrintList(e, c.JSON, "streams", rows, header, func(w io.Writer, r deletedRow) {
+		if r.AwaitsMirror {
+			r.KeptUntil += " (its mirror has not caught up)"
+		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%dh\t%s\t%s\t%s\n", r.Name, *r.ID, r.Open, r.Retention, r.Created, r.Deleted, r.KeptUntil)
 	})
 }
@@ -148,6 +153,8 @@ type streamUndeleteCmd struct {
 	keptFlags
 	Name string `arg:"" optional:"" help:"The name that the stream had."`
 	As   string `env:"-" placeholder:"NAME" help:"Bring the stream back under this name. Not possible if it has data keys or resource policies."`
+
+	UndoReplace bool `env:"-" help:"Undo 'mirror create --replace': delete the mirror, and give its name and consumers back to the stream."`
 }
 
 func (streamUndeleteCmd) Help() string {
@@ -155,15 +162,22 @@ func (streamUndeleteCmd) Help() string {
 deleted stream for --keep-deleted (24 hours), and its records continue to expire meanwhile. If a new stream has taken the
 name, delete the new stream first, or use --as.
 
+A stream that a mirror has replaced comes back fenced, and with its lease tables. After --undo-replace, the brokers keep
+the mirror as a deleted stream.
+
 Examples:
   shardstream stream list --deleted
   shardstream stream undelete orders
-  shardstream stream undelete orders --id 7 --as orders-old`
+  shardstream stream undelete orders --id 7 --as orders-old
+  shardstream stream undelete orders --undo-replace`
 }
 
 func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if c.Name == "" && c.ID == 0 {
 		return cli.Usagef("name a deleted stream, or give its --id (see 'shardstream stream list --deleted')")
+	}
+	if c.UndoReplace && c.As != "" {
+		return cli.Usagef("--undo-replace brings the stream back under its own name, so it takes no --as")
 	}
 	given := cmp.Or(c.As, c.Name)
 	name, _ := parseStreamARN(given)
@@ -175,7 +189,11 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	name = cmp.Or(name, found[0].Deletion.Name)
-	cmd := &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: &pb.UndeleteStream{StreamId: found[0].Id, Name: name}}}
+	undelete := &pb.UndeleteStream{StreamId: found[0].Id, Name: name, UndoReplace: c.UndoReplace}
+	result, err := c.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_UndeleteStream{UndeleteStream: undelete}})
+	if err != nil {
+		return err
+	}
 	var functions []string
 	for _, m := range found[0].Mappings {
 		functions = append(functions, m.Settings.GetFunction())
@@ -184,7 +202,13 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 	if functions != nil {
 		back += ", with its records" + andMappings(functions)
 	}
-	return c.Brokers().Change(e, c.JSON, cmd, back+"; to prevent another deletion: shardstream stream protect "+name)
+	if tables := result.GetDetail(); tables != "" {
+		back += "; " + tables
+	}
+	if found[0].FencedMs != 0 {
+		fmt.Fprintf(e.Stderr, "the stream is fenced; to accept puts: shardstream stream unfence %s\n", name)
+	}
+	return cli.JSONFlag(c.doneFlag).PrintDone(e, back+"; to prevent another deletion: shardstream stream protect "+name)
 }
 
 type streamPurgeCmd struct {
@@ -209,6 +233,9 @@ func purgeLoss(streams []*metadata.Stream) string {
 	fmt.Fprintf(&loss, "This permanently erases all records of %s:\n", text.Plural(len(streams), "deleted stream"))
 	for _, s := range streams {
 		fmt.Fprintf(&loss, "  %s (id %d), deleted %s\n", s.Deletion.Name, s.Id, text.Time(s.Deletion.AtMs))
+		if metadata.AwaitedMirror(s.Stream) != "" {
+			loss.WriteString("    its mirror has not caught up, so this may be the only copy of its records and checkpoints\n")
+		}
 	}
 	return loss.String() + "You can't undelete a purged stream"
 }

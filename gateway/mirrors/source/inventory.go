@@ -20,6 +20,7 @@ import (
 type Inventory struct {
 	CreatedMs int64  `json:"createdMs"`          // of the stream
 	MirrorID  string `json:"mirrorId,omitempty"` // set if the stream is a mirror itself
+	MaxBytes  int64  `json:"maxBytes,omitempty"` // the stream's size limit
 	// RecoveryAgeMs is the time since the last recovery or restore of a shard, which may use sequence numbers again.
 	RecoveryAgeMs *int64 `json:"recoveryAgeMs,omitempty"`
 

@@ -2,6 +2,7 @@ package mirrorstate
 
 import (
 	"context"
+	"crypto/rand"
 
 	"google.golang.org/protobuf/proto"
 
@@ -9,34 +10,31 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// ReplacedTable is a table of clients that was deleted to make room for a mirror's copy.
-type ReplacedTable struct {
-	Definition *pb.Table
-	store      ownstore.Store
-	items      []ownstore.Item
-}
-
-// DeleteForCopy deletes a table unless it is a mirror's copy or protected, and returns what it held.
-func (s Store) DeleteForCopy(ctx context.Context, t *pb.Table) (*ReplacedTable, error) {
-	asClient := s.Copy("", t.Name)
-	items, err := asClient.store.Search(ctx, t.Name, nil)
-	if err != nil {
-		return nil, err
+// ReadTable returns a snapshot of a table.
+func (s Store) ReadTable(ctx context.Context, t *pb.Table) (*pb.TableSnapshot, error) {
+	items, err := ownstore.Store(s).Search(ctx, t.Name, nil)
+	snapshot := &pb.TableSnapshot{Table: t}
+	for _, it := range items {
+		snapshot.Items = append(snapshot.Items, it.Item)
 	}
-	return &ReplacedTable{t, asClient.store, items}, asClient.Delete(ctx)
+	return snapshot, err
 }
 
-// Restore creates the table again with its items. It fails if a table of that name exists.
-func (r *ReplacedTable) Restore(ctx context.Context) error {
-	create := &pb.LeaseRequest{Call: &pb.LeaseRequest_CreateTable{CreateTable: r.Definition}}
-	if _, err := r.store.Call(ctx, create, ""); err != nil {
+// RestoreTable creates a table of clients from a snapshot. It fails with ErrNotCopy if the name is taken. The table is locked
+// until it is complete, so an interruption leaves an abandoned copy, and not a table of clients with missing items.
+func (s Store) RestoreTable(ctx context.Context, name string, snapshot *pb.TableSnapshot) error {
+	c := s.Copy(rand.Text(), name)
+	if err := c.Create(ctx, snapshot.Table); err != nil {
 		return err
 	}
 	var writes []*pb.WriteItem
-	for _, it := range r.items {
-		writes = append(writes, &pb.WriteItem{Kind: pb.WriteItem_KIND_PUT, Table: r.Definition.Name, Item: it.Item})
+	for _, it := range snapshot.Items {
+		writes = append(writes, &pb.WriteItem{Kind: pb.WriteItem_KIND_PUT, Table: name, Item: it})
 	}
-	return writeInParts(ctx, r.store, writes)
+	if err := writeInParts(ctx, c.store, writes); err != nil {
+		return err
+	}
+	return c.Unlock(ctx)
 }
 
 // Tag adds tags to the table, if it is still the mirror's.

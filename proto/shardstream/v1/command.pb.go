@@ -1595,6 +1595,7 @@ type NewMirror struct {
 	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`                 // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
 	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // set by the raft leader: how long the cluster keeps the replaced stream
 	FencedMs        int64                  `protobuf:"varint,7,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"` // if not 0, the replaced stream must still have the fence of this time
+	Positions       []*StandbyPosition     `protobuf:"bytes,8,rep,name=positions,proto3" json:"positions,omitempty"`                // of the replaced stream's consumers, in that stream. Feature level 14.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1676,6 +1677,13 @@ func (x *NewMirror) GetFencedMs() int64 {
 		return x.FencedMs
 	}
 	return 0
+}
+
+func (x *NewMirror) GetPositions() []*StandbyPosition {
+	if x != nil {
+		return x.Positions
+	}
+	return nil
 }
 
 // SourceShard describes a shard of a mirror's source.
@@ -2728,9 +2736,12 @@ func (x *SetCompression) GetCompression() Compression {
 
 // UndeleteStream brings a kept stream back. Feature level 9.
 type UndeleteStream struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the stream's previous name, or another free name
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StreamId uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the stream's previous name, or another free name
+	// The fields below need feature level 14.
+	UndoReplace   bool  `protobuf:"varint,3,opt,name=undo_replace,json=undoReplace,proto3" json:"undo_replace,omitempty"` // delete the stream's replacement if that has the name
+	KeepMs        int64 `protobuf:"varint,4,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                // set by the raft leader: how long the cluster keeps that replacement
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2779,14 +2790,31 @@ func (x *UndeleteStream) GetName() string {
 	return ""
 }
 
+func (x *UndeleteStream) GetUndoReplace() bool {
+	if x != nil {
+		return x.UndoReplace
+	}
+	return false
+}
+
+func (x *UndeleteStream) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
 // PurgeStream makes a kept stream DELETING, so that brokers delete its replicas. Feature
 // level 9.
 type PurgeStream struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StreamId      uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
-	IfDue         bool                   `protobuf:"varint,2,opt,name=if_due,json=ifDue,proto3" json:"if_due,omitempty"` // change nothing unless the stream's keep_ms have passed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StreamId uint64                 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	IfDue    bool                   `protobuf:"varint,2,opt,name=if_due,json=ifDue,proto3" json:"if_due,omitempty"` // change nothing unless the stream's keep_ms have passed
+	// The fields below need feature level 14.
+	CaughtUpMirror string `protobuf:"bytes,3,opt,name=caught_up_mirror,json=caughtUpMirror,proto3" json:"caught_up_mirror,omitempty"` // if the stream waits for this mirror, it first gets the keep_ms below
+	KeepMs         int64  `protobuf:"varint,4,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PurgeStream) Reset() {
@@ -2831,6 +2859,20 @@ func (x *PurgeStream) GetIfDue() bool {
 		return x.IfDue
 	}
 	return false
+}
+
+func (x *PurgeStream) GetCaughtUpMirror() string {
+	if x != nil {
+		return x.CaughtUpMirror
+	}
+	return ""
+}
+
+func (x *PurgeStream) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
 }
 
 type SetRetention struct {
@@ -7340,7 +7382,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"new_mirror\x18\x0e \x01(\v2\x19.shardstream.v1.NewMirrorR\tnewMirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x02\n" +
 	"\tNewMirror\x12.\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11source_created_ms\x18\x02 \x01(\x03R\x0fsourceCreatedMs\x123\n" +
@@ -7350,7 +7392,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"encryption\x12\x1a\n" +
 	"\breplaces\x18\x05 \x01(\x04R\breplaces\x12\x17\n" +
 	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x1b\n" +
-	"\tfenced_ms\x18\a \x01(\x03R\bfencedMs\"\x8d\x01\n" +
+	"\tfenced_ms\x18\a \x01(\x03R\bfencedMs\x12=\n" +
+	"\tpositions\x18\b \x03(\v2\x1f.shardstream.v1.StandbyPositionR\tpositions\"\x8d\x01\n" +
 	"\vSourceShard\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +
@@ -7443,13 +7486,17 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x02 \x01(\x03R\bmaxBytes\"c\n" +
 	"\x0eSetCompression\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
-	"\vcompression\x18\x02 \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\"A\n" +
+	"\vcompression\x18\x02 \x01(\x0e2\x1b.shardstream.v1.CompressionR\vcompression\"}\n" +
 	"\x0eUndeleteStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"A\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
+	"\fundo_replace\x18\x03 \x01(\bR\vundoReplace\x12\x17\n" +
+	"\akeep_ms\x18\x04 \x01(\x03R\x06keepMs\"\x84\x01\n" +
 	"\vPurgeStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x15\n" +
-	"\x06if_due\x18\x02 \x01(\bR\x05ifDue\"\x8d\x01\n" +
+	"\x06if_due\x18\x02 \x01(\bR\x05ifDue\x12(\n" +
+	"\x10caught_up_mirror\x18\x03 \x01(\tR\x0ecaughtUpMirror\x12\x17\n" +
+	"\akeep_ms\x18\x04 \x01(\x03R\x06keepMs\"\x8d\x01\n" +
 	"\fSetRetention\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
 	"\x05hours\x18\x02 \x01(\rR\x05hours\x12\x1a\n" +
@@ -8040,72 +8087,73 @@ var file_shardstream_v1_command_proto_depIdxs = []int32{
 	103, // 69: shardstream.v1.NewMirror.mirror:type_name -> shardstream.v1.Mirror
 	7,   // 70: shardstream.v1.NewMirror.shards:type_name -> shardstream.v1.SourceShard
 	38,  // 71: shardstream.v1.NewMirror.encryption:type_name -> shardstream.v1.StartEncryption
-	104, // 72: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
-	102, // 73: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
-	7,   // 74: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
-	9,   // 75: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
-	10,  // 76: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
-	91,  // 77: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
-	105, // 78: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
-	14,  // 79: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
-	92,  // 80: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
-	106, // 81: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
-	93,  // 82: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
-	28,  // 83: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 84: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
-	94,  // 85: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
-	28,  // 86: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
-	28,  // 87: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
-	35,  // 88: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
-	34,  // 89: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
-	36,  // 90: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
-	37,  // 91: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
-	38,  // 92: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
-	39,  // 93: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
-	102, // 94: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
-	107, // 95: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
-	108, // 96: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
-	14,  // 97: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
-	45,  // 98: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
-	14,  // 99: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
-	49,  // 100: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
-	109, // 101: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
-	109, // 102: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
-	54,  // 103: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
-	56,  // 104: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
-	54,  // 105: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
-	60,  // 106: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
-	62,  // 107: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
-	0,   // 108: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
-	12,  // 109: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
-	64,  // 110: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
-	7,   // 111: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
-	95,  // 112: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
-	66,  // 113: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
-	110, // 114: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
-	69,  // 115: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
-	72,  // 116: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
-	111, // 117: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
-	112, // 118: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
-	75,  // 119: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
-	113, // 120: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
-	45,  // 121: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
-	114, // 122: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
-	115, // 123: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
-	114, // 124: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
-	1,   // 125: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
-	88,  // 126: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
-	116, // 127: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
-	117, // 128: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
-	101, // 129: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
-	89,  // 130: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
-	118, // 131: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
-	119, // 132: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
-	133, // [133:133] is the sub-list for method output_type
-	133, // [133:133] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	10,  // 72: shardstream.v1.NewMirror.positions:type_name -> shardstream.v1.StandbyPosition
+	104, // 73: shardstream.v1.SourceShard.range:type_name -> shardstream.v1.HashRange
+	102, // 74: shardstream.v1.FollowSource.mode:type_name -> shardstream.v1.StreamMode
+	7,   // 75: shardstream.v1.FollowSource.renewed:type_name -> shardstream.v1.SourceShard
+	9,   // 76: shardstream.v1.FollowSource.update:type_name -> shardstream.v1.MirrorUpdate
+	10,  // 77: shardstream.v1.FollowSource.standbys:type_name -> shardstream.v1.StandbyPosition
+	91,  // 78: shardstream.v1.StandbyPosition.offsets:type_name -> shardstream.v1.StandbyPosition.OffsetsEntry
+	105, // 79: shardstream.v1.NewQueue.queue:type_name -> shardstream.v1.Queue
+	14,  // 80: shardstream.v1.ReplicasCreated.replicas:type_name -> shardstream.v1.ReplicaRef
+	92,  // 81: shardstream.v1.TrimStream.offsets:type_name -> shardstream.v1.TrimStream.OffsetsEntry
+	106, // 82: shardstream.v1.SetCompression.compression:type_name -> shardstream.v1.Compression
+	93,  // 83: shardstream.v1.AddTags.tags:type_name -> shardstream.v1.AddTags.TagsEntry
+	28,  // 84: shardstream.v1.AddTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 85: shardstream.v1.RemoveTags.consumer:type_name -> shardstream.v1.ConsumerRef
+	94,  // 86: shardstream.v1.RegisterConsumer.tags:type_name -> shardstream.v1.RegisterConsumer.TagsEntry
+	28,  // 87: shardstream.v1.DeregisterConsumer.consumer:type_name -> shardstream.v1.ConsumerRef
+	28,  // 88: shardstream.v1.SetPolicy.consumer:type_name -> shardstream.v1.ConsumerRef
+	35,  // 89: shardstream.v1.UpdateStream.set_queue:type_name -> shardstream.v1.SetQueue
+	34,  // 90: shardstream.v1.UpdateStream.set_mode:type_name -> shardstream.v1.SetMode
+	36,  // 91: shardstream.v1.UpdateStream.set_warm:type_name -> shardstream.v1.SetWarm
+	37,  // 92: shardstream.v1.UpdateStream.shard_metrics:type_name -> shardstream.v1.ShardMetrics
+	38,  // 93: shardstream.v1.UpdateStream.start_encryption:type_name -> shardstream.v1.StartEncryption
+	39,  // 94: shardstream.v1.UpdateStream.stop_encryption:type_name -> shardstream.v1.StopEncryption
+	102, // 95: shardstream.v1.SetMode.mode:type_name -> shardstream.v1.StreamMode
+	107, // 96: shardstream.v1.ShardMetrics.metrics:type_name -> shardstream.v1.ShardMetric
+	108, // 97: shardstream.v1.SetQuotas.quotas:type_name -> shardstream.v1.Quota
+	14,  // 98: shardstream.v1.MarkSuspect.replicas:type_name -> shardstream.v1.ReplicaRef
+	45,  // 99: shardstream.v1.AcceptLoss.ranges:type_name -> shardstream.v1.LostRange
+	14,  // 100: shardstream.v1.LostRange.replica:type_name -> shardstream.v1.ReplicaRef
+	49,  // 101: shardstream.v1.AlterInSync.changes:type_name -> shardstream.v1.InSyncChange
+	109, // 102: shardstream.v1.InSyncChange.retire:type_name -> shardstream.v1.LastCopy
+	109, // 103: shardstream.v1.KeepCopy.copy:type_name -> shardstream.v1.LastCopy
+	54,  // 104: shardstream.v1.MoveLeaders.moves:type_name -> shardstream.v1.ReplicaChange
+	56,  // 105: shardstream.v1.AddReplicas.places:type_name -> shardstream.v1.ReplicaPlace
+	54,  // 106: shardstream.v1.DropReplicas.replicas:type_name -> shardstream.v1.ReplicaChange
+	60,  // 107: shardstream.v1.NoteFrames.notes:type_name -> shardstream.v1.FrameNote
+	62,  // 108: shardstream.v1.SetFactors.changes:type_name -> shardstream.v1.FactorChange
+	0,   // 109: shardstream.v1.Reshard.kind:type_name -> shardstream.v1.ReshardKind
+	12,  // 110: shardstream.v1.Reshard.placement:type_name -> shardstream.v1.ReplicaNodes
+	64,  // 111: shardstream.v1.Reshard.merges:type_name -> shardstream.v1.ShardPair
+	7,   // 112: shardstream.v1.Reshard.children:type_name -> shardstream.v1.SourceShard
+	95,  // 113: shardstream.v1.Reshard.source_ends:type_name -> shardstream.v1.Reshard.SourceEndsEntry
+	66,  // 114: shardstream.v1.NoteDemand.notes:type_name -> shardstream.v1.DemandNote
+	110, // 115: shardstream.v1.DemandNote.peak:type_name -> shardstream.v1.DemandPeak
+	69,  // 116: shardstream.v1.SealShards.seals:type_name -> shardstream.v1.Seal
+	72,  // 117: shardstream.v1.ArchiveShards.changes:type_name -> shardstream.v1.ArchiveChange
+	111, // 118: shardstream.v1.ArchiveChange.size:type_name -> shardstream.v1.ArchiveSize
+	112, // 119: shardstream.v1.StampArchive.stamp:type_name -> shardstream.v1.ArchiveStamp
+	75,  // 120: shardstream.v1.GiveUpChunks.ranges:type_name -> shardstream.v1.LostChunks
+	113, // 121: shardstream.v1.SetGrouping.grouping:type_name -> shardstream.v1.Grouping
+	45,  // 122: shardstream.v1.RecoverShard.damage:type_name -> shardstream.v1.LostRange
+	114, // 123: shardstream.v1.CommandResult.error:type_name -> shardstream.v1.ErrorKind
+	115, // 124: shardstream.v1.CommandResult.status:type_name -> shardstream.v1.StreamStatus
+	114, // 125: shardstream.v1.CommandResult.items:type_name -> shardstream.v1.ErrorKind
+	1,   // 126: shardstream.v1.CommandResult.refusal:type_name -> shardstream.v1.Refusal
+	88,  // 127: shardstream.v1.SnapshotChunk.header:type_name -> shardstream.v1.SnapshotHeader
+	116, // 128: shardstream.v1.SnapshotChunk.stream:type_name -> shardstream.v1.Stream
+	117, // 129: shardstream.v1.SnapshotChunk.shard:type_name -> shardstream.v1.Shard
+	101, // 130: shardstream.v1.SnapshotChunk.broker:type_name -> shardstream.v1.Broker
+	89,  // 131: shardstream.v1.SnapshotChunk.end:type_name -> shardstream.v1.SnapshotEnd
+	118, // 132: shardstream.v1.SnapshotHeader.cluster:type_name -> shardstream.v1.ClusterInfo
+	119, // 133: shardstream.v1.TrimStream.OffsetsEntry.value:type_name -> shardstream.v1.TrimOffset
+	134, // [134:134] is the sub-list for method output_type
+	134, // [134:134] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_command_proto_init() }

@@ -2229,6 +2229,59 @@ func (*LeaseChange_PutToken) isLeaseChange_Change() {}
 
 func (*LeaseChange_DeleteToken) isLeaseChange_Change() {}
 
+// TableSnapshot is a lease table as it was when a mirror replaced it. The lease store holds it.
+type TableSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Table         *Table                 `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	Items         []*Item                `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableSnapshot) Reset() {
+	*x = TableSnapshot{}
+	mi := &file_shardstream_v1_lease_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableSnapshot) ProtoMessage() {}
+
+func (x *TableSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_lease_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableSnapshot.ProtoReflect.Descriptor instead.
+func (*TableSnapshot) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_lease_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *TableSnapshot) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *TableSnapshot) GetItems() []*Item {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 var File_shardstream_v1_lease_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_lease_proto_rawDesc = "" +
@@ -2476,7 +2529,10 @@ const file_shardstream_v1_lease_proto_rawDesc = "" +
 	"\tput_token\x18\a \x01(\tH\x00R\bputToken\x12#\n" +
 	"\fdelete_token\x18\b \x01(\tH\x00R\vdeleteToken\x12\x16\n" +
 	"\x06digest\x18\t \x01(\fR\x06digestB\b\n" +
-	"\x06changeB\xa9\x01\n" +
+	"\x06change\"h\n" +
+	"\rTableSnapshot\x12+\n" +
+	"\x05table\x18\x01 \x01(\v2\x15.shardstream.v1.TableR\x05table\x12*\n" +
+	"\x05items\x18\x02 \x03(\v2\x14.shardstream.v1.ItemR\x05itemsB\xa9\x01\n" +
 	"\x12com.shardstream.v1B\n" +
 	"LeaseProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
@@ -2493,7 +2549,7 @@ func file_shardstream_v1_lease_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_lease_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_shardstream_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardstream_v1_lease_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_shardstream_v1_lease_proto_goTypes = []any{
 	(Value_Type)(0),               // 0: shardstream.v1.Value.Type
 	(Expression_Kind)(0),          // 1: shardstream.v1.Expression.Kind
@@ -2522,11 +2578,12 @@ var file_shardstream_v1_lease_proto_goTypes = []any{
 	(*LeaseFailure)(nil),          // 24: shardstream.v1.LeaseFailure
 	(*LeaseEntry)(nil),            // 25: shardstream.v1.LeaseEntry
 	(*LeaseChange)(nil),           // 26: shardstream.v1.LeaseChange
-	nil,                           // 27: shardstream.v1.Table.TagsEntry
-	nil,                           // 28: shardstream.v1.Table.SettingsEntry
-	nil,                           // 29: shardstream.v1.UpdateTable.TagsEntry
-	nil,                           // 30: shardstream.v1.UpdateTable.SettingsEntry
-	(ErrorKind)(0),                // 31: shardstream.v1.ErrorKind
+	(*TableSnapshot)(nil),         // 27: shardstream.v1.TableSnapshot
+	nil,                           // 28: shardstream.v1.Table.TagsEntry
+	nil,                           // 29: shardstream.v1.Table.SettingsEntry
+	nil,                           // 30: shardstream.v1.UpdateTable.TagsEntry
+	nil,                           // 31: shardstream.v1.UpdateTable.SettingsEntry
+	(ErrorKind)(0),                // 32: shardstream.v1.ErrorKind
 }
 var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	7,  // 0: shardstream.v1.Item.attributes:type_name -> shardstream.v1.Attribute
@@ -2545,8 +2602,8 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	0,  // 13: shardstream.v1.KeyPart.type:type_name -> shardstream.v1.Value.Type
 	13, // 14: shardstream.v1.Table.key:type_name -> shardstream.v1.KeyPart
 	15, // 15: shardstream.v1.Table.indexes:type_name -> shardstream.v1.TableIndex
-	27, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
-	28, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
+	28, // 16: shardstream.v1.Table.tags:type_name -> shardstream.v1.Table.TagsEntry
+	29, // 17: shardstream.v1.Table.settings:type_name -> shardstream.v1.Table.SettingsEntry
 	13, // 18: shardstream.v1.TableIndex.key:type_name -> shardstream.v1.KeyPart
 	14, // 19: shardstream.v1.LeaseRequest.create_table:type_name -> shardstream.v1.Table
 	17, // 20: shardstream.v1.LeaseRequest.update_table:type_name -> shardstream.v1.UpdateTable
@@ -2554,8 +2611,8 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	20, // 22: shardstream.v1.LeaseRequest.write:type_name -> shardstream.v1.WriteItems
 	22, // 23: shardstream.v1.LeaseRequest.search:type_name -> shardstream.v1.SearchItems
 	15, // 24: shardstream.v1.UpdateTable.create_indexes:type_name -> shardstream.v1.TableIndex
-	29, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
-	30, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
+	30, // 25: shardstream.v1.UpdateTable.tags:type_name -> shardstream.v1.UpdateTable.TagsEntry
+	31, // 26: shardstream.v1.UpdateTable.settings:type_name -> shardstream.v1.UpdateTable.SettingsEntry
 	18, // 27: shardstream.v1.UpdateTable.time_to_live:type_name -> shardstream.v1.TimeToLive
 	6,  // 28: shardstream.v1.GetItem.key:type_name -> shardstream.v1.Item
 	9,  // 29: shardstream.v1.GetItem.projection:type_name -> shardstream.v1.Path
@@ -2569,7 +2626,7 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	11, // 37: shardstream.v1.SearchItems.filter:type_name -> shardstream.v1.Expression
 	9,  // 38: shardstream.v1.SearchItems.projection:type_name -> shardstream.v1.Path
 	6,  // 39: shardstream.v1.SearchItems.after:type_name -> shardstream.v1.Item
-	31, // 40: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
+	32, // 40: shardstream.v1.LeaseResponse.error:type_name -> shardstream.v1.ErrorKind
 	24, // 41: shardstream.v1.LeaseResponse.failure:type_name -> shardstream.v1.LeaseFailure
 	14, // 42: shardstream.v1.LeaseResponse.tables:type_name -> shardstream.v1.Table
 	6,  // 43: shardstream.v1.LeaseResponse.last_key:type_name -> shardstream.v1.Item
@@ -2580,11 +2637,13 @@ var file_shardstream_v1_lease_proto_depIdxs = []int32{
 	14, // 48: shardstream.v1.LeaseChange.table:type_name -> shardstream.v1.Table
 	14, // 49: shardstream.v1.LeaseChange.put_table:type_name -> shardstream.v1.Table
 	6,  // 50: shardstream.v1.LeaseChange.delete_item:type_name -> shardstream.v1.Item
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	14, // 51: shardstream.v1.TableSnapshot.table:type_name -> shardstream.v1.Table
+	6,  // 52: shardstream.v1.TableSnapshot.items:type_name -> shardstream.v1.Item
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_lease_proto_init() }
@@ -2618,7 +2677,7 @@ func file_shardstream_v1_lease_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_lease_proto_rawDesc), len(file_shardstream_v1_lease_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

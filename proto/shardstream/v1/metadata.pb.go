@@ -2065,6 +2065,7 @@ type Deletion struct {
 	AtMs              int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	KeepMs            int64                  `protobuf:"varint,3,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                                    // how long the cluster keeps the stream, not counting gaps
 	TransitionAfterMs int64                  `protobuf:"varint,4,opt,name=transition_after_ms,json=transitionAfterMs,proto3" json:"transition_after_ms,omitempty"` // the stream holds its name at least until this time, Unix ms
+	Replacement       *Replacement           `protobuf:"bytes,5,opt,name=replacement,proto3" json:"replacement,omitempty"`                                         // absent unless another stream has taken this one's place. Feature level 14.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2127,6 +2128,119 @@ func (x *Deletion) GetTransitionAfterMs() int64 {
 	return 0
 }
 
+func (x *Deletion) GetReplacement() *Replacement {
+	if x != nil {
+		return x.Replacement
+	}
+	return nil
+}
+
+// Replacement has what an operator needs to undo the replacement of a stream by a mirror. It is empty in the
+// deletion of the mirror that such an undo has removed.
+type Replacement struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	StreamId      uint64                   `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`                                                            // of the mirror
+	AwaitedMirror string                   `protobuf:"bytes,2,opt,name=awaited_mirror,json=awaitedMirror,proto3" json:"awaited_mirror,omitempty"`                                              // the mirror's id; empty once it has caught up
+	Positions     map[string]*ShardCursors `protobuf:"bytes,3,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // in the replaced stream, by the id of a mapping, a queue or a channel
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replacement) Reset() {
+	*x = Replacement{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replacement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replacement) ProtoMessage() {}
+
+func (x *Replacement) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
+func (*Replacement) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Replacement) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *Replacement) GetAwaitedMirror() string {
+	if x != nil {
+		return x.AwaitedMirror
+	}
+	return ""
+}
+
+func (x *Replacement) GetPositions() map[string]*ShardCursors {
+	if x != nil {
+		return x.Positions
+	}
+	return nil
+}
+
+type ShardCursors struct {
+	state         protoimpl.MessageState    `protogen:"open.v1"`
+	Shards        map[uint32]*ChannelCursor `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardCursors) Reset() {
+	*x = ShardCursors{}
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardCursors) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardCursors) ProtoMessage() {}
+
+func (x *ShardCursors) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardCursors.ProtoReflect.Descriptor instead.
+func (*ShardCursors) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ShardCursors) GetShards() map[uint32]*ChannelCursor {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
 // Queue holds the settings of a queue. It is part of the queue's ledger: an internal stream with
 // one shard and the name "queue/<id>". The ledger's status, creation time, tags and policy are
 // those of the queue.
@@ -2150,7 +2264,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2276,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[16]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2289,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Queue) GetName() string {
@@ -2265,7 +2379,7 @@ type QueueStart struct {
 
 func (x *QueueStart) Reset() {
 	*x = QueueStart{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2391,7 @@ func (x *QueueStart) String() string {
 func (*QueueStart) ProtoMessage() {}
 
 func (x *QueueStart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[17]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2404,7 @@ func (x *QueueStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStart.ProtoReflect.Descriptor instead.
 func (*QueueStart) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueStart) GetOffset() uint64 {
@@ -2320,7 +2434,7 @@ type DemandPeak struct {
 
 func (x *DemandPeak) Reset() {
 	*x = DemandPeak{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2446,7 @@ func (x *DemandPeak) String() string {
 func (*DemandPeak) ProtoMessage() {}
 
 func (x *DemandPeak) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[18]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2459,7 @@ func (x *DemandPeak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandPeak.ProtoReflect.Descriptor instead.
 func (*DemandPeak) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DemandPeak) GetFromMs() int64 {
@@ -2385,7 +2499,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2511,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[19]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2524,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Consumer) GetName() string {
@@ -2470,7 +2584,7 @@ type DataKey struct {
 
 func (x *DataKey) Reset() {
 	*x = DataKey{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2482,7 +2596,7 @@ func (x *DataKey) String() string {
 func (*DataKey) ProtoMessage() {}
 
 func (x *DataKey) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[20]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2495,7 +2609,7 @@ func (x *DataKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataKey.ProtoReflect.Descriptor instead.
 func (*DataKey) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DataKey) GetId() uint32 {
@@ -2549,7 +2663,7 @@ type Resharding struct {
 
 func (x *Resharding) Reset() {
 	*x = Resharding{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2561,7 +2675,7 @@ func (x *Resharding) String() string {
 func (*Resharding) ProtoMessage() {}
 
 func (x *Resharding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[21]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2574,7 +2688,7 @@ func (x *Resharding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resharding.ProtoReflect.Descriptor instead.
 func (*Resharding) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Resharding) GetParents() []uint32 {
@@ -2617,7 +2731,7 @@ type HashRange struct {
 
 func (x *HashRange) Reset() {
 	*x = HashRange{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2743,7 @@ func (x *HashRange) String() string {
 func (*HashRange) ProtoMessage() {}
 
 func (x *HashRange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[22]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2756,7 @@ func (x *HashRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRange.ProtoReflect.Descriptor instead.
 func (*HashRange) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HashRange) GetStartHi() uint64 {
@@ -2684,7 +2798,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2810,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[23]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2823,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2782,7 +2896,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2908,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[24]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2921,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Shard) GetStreamId() uint64 {
@@ -3023,7 +3137,7 @@ type LastCopy struct {
 
 func (x *LastCopy) Reset() {
 	*x = LastCopy{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3149,7 @@ func (x *LastCopy) String() string {
 func (*LastCopy) ProtoMessage() {}
 
 func (x *LastCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[25]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3162,7 @@ func (x *LastCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastCopy.ProtoReflect.Descriptor instead.
 func (*LastCopy) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LastCopy) GetReplicaId() uint64 {
@@ -3123,7 +3237,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3135,7 +3249,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_metadata_proto_msgTypes[26]
+	mi := &file_shardstream_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3148,7 +3262,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Recovery) GetAtMs() int64 {
@@ -3370,12 +3484,25 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x02 \x01(\rR\n" +
-	"recoveries\"|\n" +
+	"recoveries\"\xbb\x01\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +
 	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\x12.\n" +
-	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\"\xc9\x03\n" +
+	"\x13transition_after_ms\x18\x04 \x01(\x03R\x11transitionAfterMs\x12=\n" +
+	"\vreplacement\x18\x05 \x01(\v2\x1b.shardstream.v1.ReplacementR\vreplacement\"\xf7\x01\n" +
+	"\vReplacement\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12%\n" +
+	"\x0eawaited_mirror\x18\x02 \x01(\tR\rawaitedMirror\x12H\n" +
+	"\tpositions\x18\x03 \x03(\v2*.shardstream.v1.Replacement.PositionsEntryR\tpositions\x1aZ\n" +
+	"\x0ePositionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.shardstream.v1.ShardCursorsR\x05value:\x028\x01\"\xaa\x01\n" +
+	"\fShardCursors\x12@\n" +
+	"\x06shards\x18\x01 \x03(\v2(.shardstream.v1.ShardCursors.ShardsEntryR\x06shards\x1aX\n" +
+	"\vShardsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x123\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xc9\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
@@ -3587,100 +3714,110 @@ func file_shardstream_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_shardstream_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_shardstream_v1_metadata_proto_goTypes = []any{
-	(ErrorKind)(0),       // 0: shardstream.v1.ErrorKind
-	(StreamStatus)(0),    // 1: shardstream.v1.StreamStatus
-	(StreamMode)(0),      // 2: shardstream.v1.StreamMode
-	(ShardState)(0),      // 3: shardstream.v1.ShardState
-	(ReplicaState)(0),    // 4: shardstream.v1.ReplicaState
-	(BrokerState)(0),     // 5: shardstream.v1.BrokerState
-	(Compression)(0),     // 6: shardstream.v1.Compression
-	(ConsumerStatus)(0),  // 7: shardstream.v1.ConsumerStatus
-	(ShardMetric)(0),     // 8: shardstream.v1.ShardMetric
-	(*ClusterInfo)(nil),  // 9: shardstream.v1.ClusterInfo
-	(*Grouping)(nil),     // 10: shardstream.v1.Grouping
-	(*BrokerGroup)(nil),  // 11: shardstream.v1.BrokerGroup
-	(*Archive)(nil),      // 12: shardstream.v1.Archive
-	(*ArchiveStamp)(nil), // 13: shardstream.v1.ArchiveStamp
-	(*ShardArchive)(nil), // 14: shardstream.v1.ShardArchive
-	(*ArchiveSize)(nil),  // 15: shardstream.v1.ArchiveSize
-	(*ArchiveSpan)(nil),  // 16: shardstream.v1.ArchiveSpan
-	(*Quota)(nil),        // 17: shardstream.v1.Quota
-	(*Commitment)(nil),   // 18: shardstream.v1.Commitment
-	(*Limits)(nil),       // 19: shardstream.v1.Limits
-	(*Broker)(nil),       // 20: shardstream.v1.Broker
-	(*Stream)(nil),       // 21: shardstream.v1.Stream
-	(*LastTrim)(nil),     // 22: shardstream.v1.LastTrim
-	(*TrimOffset)(nil),   // 23: shardstream.v1.TrimOffset
-	(*Deletion)(nil),     // 24: shardstream.v1.Deletion
-	(*Queue)(nil),        // 25: shardstream.v1.Queue
-	(*QueueStart)(nil),   // 26: shardstream.v1.QueueStart
-	(*DemandPeak)(nil),   // 27: shardstream.v1.DemandPeak
-	(*Consumer)(nil),     // 28: shardstream.v1.Consumer
-	(*DataKey)(nil),      // 29: shardstream.v1.DataKey
-	(*Resharding)(nil),   // 30: shardstream.v1.Resharding
-	(*HashRange)(nil),    // 31: shardstream.v1.HashRange
-	(*Replica)(nil),      // 32: shardstream.v1.Replica
-	(*Shard)(nil),        // 33: shardstream.v1.Shard
-	(*LastCopy)(nil),     // 34: shardstream.v1.LastCopy
-	(*Recovery)(nil),     // 35: shardstream.v1.Recovery
-	nil,                  // 36: shardstream.v1.Grouping.WeightsEntry
-	nil,                  // 37: shardstream.v1.Stream.TagsEntry
-	nil,                  // 38: shardstream.v1.Queue.StartsEntry
-	nil,                  // 39: shardstream.v1.Consumer.TagsEntry
-	(*BackupNote)(nil),   // 40: shardstream.v1.BackupNote
-	(*RestoredFrom)(nil), // 41: shardstream.v1.RestoredFrom
-	(*Channel)(nil),      // 42: shardstream.v1.Channel
-	(*Mapping)(nil),      // 43: shardstream.v1.Mapping
-	(*Mirror)(nil),       // 44: shardstream.v1.Mirror
+	(ErrorKind)(0),        // 0: shardstream.v1.ErrorKind
+	(StreamStatus)(0),     // 1: shardstream.v1.StreamStatus
+	(StreamMode)(0),       // 2: shardstream.v1.StreamMode
+	(ShardState)(0),       // 3: shardstream.v1.ShardState
+	(ReplicaState)(0),     // 4: shardstream.v1.ReplicaState
+	(BrokerState)(0),      // 5: shardstream.v1.BrokerState
+	(Compression)(0),      // 6: shardstream.v1.Compression
+	(ConsumerStatus)(0),   // 7: shardstream.v1.ConsumerStatus
+	(ShardMetric)(0),      // 8: shardstream.v1.ShardMetric
+	(*ClusterInfo)(nil),   // 9: shardstream.v1.ClusterInfo
+	(*Grouping)(nil),      // 10: shardstream.v1.Grouping
+	(*BrokerGroup)(nil),   // 11: shardstream.v1.BrokerGroup
+	(*Archive)(nil),       // 12: shardstream.v1.Archive
+	(*ArchiveStamp)(nil),  // 13: shardstream.v1.ArchiveStamp
+	(*ShardArchive)(nil),  // 14: shardstream.v1.ShardArchive
+	(*ArchiveSize)(nil),   // 15: shardstream.v1.ArchiveSize
+	(*ArchiveSpan)(nil),   // 16: shardstream.v1.ArchiveSpan
+	(*Quota)(nil),         // 17: shardstream.v1.Quota
+	(*Commitment)(nil),    // 18: shardstream.v1.Commitment
+	(*Limits)(nil),        // 19: shardstream.v1.Limits
+	(*Broker)(nil),        // 20: shardstream.v1.Broker
+	(*Stream)(nil),        // 21: shardstream.v1.Stream
+	(*LastTrim)(nil),      // 22: shardstream.v1.LastTrim
+	(*TrimOffset)(nil),    // 23: shardstream.v1.TrimOffset
+	(*Deletion)(nil),      // 24: shardstream.v1.Deletion
+	(*Replacement)(nil),   // 25: shardstream.v1.Replacement
+	(*ShardCursors)(nil),  // 26: shardstream.v1.ShardCursors
+	(*Queue)(nil),         // 27: shardstream.v1.Queue
+	(*QueueStart)(nil),    // 28: shardstream.v1.QueueStart
+	(*DemandPeak)(nil),    // 29: shardstream.v1.DemandPeak
+	(*Consumer)(nil),      // 30: shardstream.v1.Consumer
+	(*DataKey)(nil),       // 31: shardstream.v1.DataKey
+	(*Resharding)(nil),    // 32: shardstream.v1.Resharding
+	(*HashRange)(nil),     // 33: shardstream.v1.HashRange
+	(*Replica)(nil),       // 34: shardstream.v1.Replica
+	(*Shard)(nil),         // 35: shardstream.v1.Shard
+	(*LastCopy)(nil),      // 36: shardstream.v1.LastCopy
+	(*Recovery)(nil),      // 37: shardstream.v1.Recovery
+	nil,                   // 38: shardstream.v1.Grouping.WeightsEntry
+	nil,                   // 39: shardstream.v1.Stream.TagsEntry
+	nil,                   // 40: shardstream.v1.Replacement.PositionsEntry
+	nil,                   // 41: shardstream.v1.ShardCursors.ShardsEntry
+	nil,                   // 42: shardstream.v1.Queue.StartsEntry
+	nil,                   // 43: shardstream.v1.Consumer.TagsEntry
+	(*BackupNote)(nil),    // 44: shardstream.v1.BackupNote
+	(*RestoredFrom)(nil),  // 45: shardstream.v1.RestoredFrom
+	(*Channel)(nil),       // 46: shardstream.v1.Channel
+	(*Mapping)(nil),       // 47: shardstream.v1.Mapping
+	(*Mirror)(nil),        // 48: shardstream.v1.Mirror
+	(*ChannelCursor)(nil), // 49: shardstream.v1.ChannelCursor
 }
 var file_shardstream_v1_metadata_proto_depIdxs = []int32{
 	19, // 0: shardstream.v1.ClusterInfo.limits:type_name -> shardstream.v1.Limits
 	18, // 1: shardstream.v1.ClusterInfo.commitment:type_name -> shardstream.v1.Commitment
 	17, // 2: shardstream.v1.ClusterInfo.quotas:type_name -> shardstream.v1.Quota
 	12, // 3: shardstream.v1.ClusterInfo.archive:type_name -> shardstream.v1.Archive
-	40, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
-	41, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
+	44, // 4: shardstream.v1.ClusterInfo.backups:type_name -> shardstream.v1.BackupNote
+	45, // 5: shardstream.v1.ClusterInfo.restored_from:type_name -> shardstream.v1.RestoredFrom
 	10, // 6: shardstream.v1.ClusterInfo.grouping:type_name -> shardstream.v1.Grouping
 	11, // 7: shardstream.v1.Grouping.groups:type_name -> shardstream.v1.BrokerGroup
-	36, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
+	38, // 8: shardstream.v1.Grouping.weights:type_name -> shardstream.v1.Grouping.WeightsEntry
 	13, // 9: shardstream.v1.Archive.stamps:type_name -> shardstream.v1.ArchiveStamp
 	16, // 10: shardstream.v1.ShardArchive.spans:type_name -> shardstream.v1.ArchiveSpan
 	15, // 11: shardstream.v1.ShardArchive.size:type_name -> shardstream.v1.ArchiveSize
 	5,  // 12: shardstream.v1.Broker.state:type_name -> shardstream.v1.BrokerState
 	1,  // 13: shardstream.v1.Stream.status:type_name -> shardstream.v1.StreamStatus
 	2,  // 14: shardstream.v1.Stream.mode:type_name -> shardstream.v1.StreamMode
-	37, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
-	30, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
-	28, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
+	39, // 15: shardstream.v1.Stream.tags:type_name -> shardstream.v1.Stream.TagsEntry
+	32, // 16: shardstream.v1.Stream.reshard:type_name -> shardstream.v1.Resharding
+	30, // 17: shardstream.v1.Stream.consumers:type_name -> shardstream.v1.Consumer
 	8,  // 18: shardstream.v1.Stream.shard_metrics:type_name -> shardstream.v1.ShardMetric
-	29, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
-	27, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
-	25, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
+	31, // 19: shardstream.v1.Stream.data_keys:type_name -> shardstream.v1.DataKey
+	29, // 20: shardstream.v1.Stream.demand_peaks:type_name -> shardstream.v1.DemandPeak
+	27, // 21: shardstream.v1.Stream.queue:type_name -> shardstream.v1.Queue
 	24, // 22: shardstream.v1.Stream.deletion:type_name -> shardstream.v1.Deletion
-	42, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
-	43, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
+	46, // 23: shardstream.v1.Stream.channels:type_name -> shardstream.v1.Channel
+	47, // 24: shardstream.v1.Stream.mappings:type_name -> shardstream.v1.Mapping
 	6,  // 25: shardstream.v1.Stream.compression:type_name -> shardstream.v1.Compression
-	44, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
+	48, // 26: shardstream.v1.Stream.mirror:type_name -> shardstream.v1.Mirror
 	22, // 27: shardstream.v1.Stream.last_trim:type_name -> shardstream.v1.LastTrim
-	38, // 28: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
-	7,  // 29: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
-	39, // 30: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
-	4,  // 31: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
-	31, // 32: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
-	3,  // 33: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
-	32, // 34: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
-	35, // 35: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
-	14, // 36: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
-	34, // 37: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
-	23, // 38: shardstream.v1.Shard.trimmed:type_name -> shardstream.v1.TrimOffset
-	26, // 39: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	25, // 28: shardstream.v1.Deletion.replacement:type_name -> shardstream.v1.Replacement
+	40, // 29: shardstream.v1.Replacement.positions:type_name -> shardstream.v1.Replacement.PositionsEntry
+	41, // 30: shardstream.v1.ShardCursors.shards:type_name -> shardstream.v1.ShardCursors.ShardsEntry
+	42, // 31: shardstream.v1.Queue.starts:type_name -> shardstream.v1.Queue.StartsEntry
+	7,  // 32: shardstream.v1.Consumer.status:type_name -> shardstream.v1.ConsumerStatus
+	43, // 33: shardstream.v1.Consumer.tags:type_name -> shardstream.v1.Consumer.TagsEntry
+	4,  // 34: shardstream.v1.Replica.state:type_name -> shardstream.v1.ReplicaState
+	33, // 35: shardstream.v1.Shard.range:type_name -> shardstream.v1.HashRange
+	3,  // 36: shardstream.v1.Shard.state:type_name -> shardstream.v1.ShardState
+	34, // 37: shardstream.v1.Shard.replicas:type_name -> shardstream.v1.Replica
+	37, // 38: shardstream.v1.Shard.recoveries:type_name -> shardstream.v1.Recovery
+	14, // 39: shardstream.v1.Shard.archive:type_name -> shardstream.v1.ShardArchive
+	36, // 40: shardstream.v1.Shard.last_copies:type_name -> shardstream.v1.LastCopy
+	23, // 41: shardstream.v1.Shard.trimmed:type_name -> shardstream.v1.TrimOffset
+	26, // 42: shardstream.v1.Replacement.PositionsEntry.value:type_name -> shardstream.v1.ShardCursors
+	49, // 43: shardstream.v1.ShardCursors.ShardsEntry.value:type_name -> shardstream.v1.ChannelCursor
+	28, // 44: shardstream.v1.Queue.StartsEntry.value:type_name -> shardstream.v1.QueueStart
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_metadata_proto_init() }
@@ -3698,7 +3835,7 @@ func file_shardstream_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_metadata_proto_rawDesc), len(file_shardstream_v1_metadata_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   31,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

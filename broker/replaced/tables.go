@@ -1,0 +1,122 @@
+package replaced
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"shardstream/admin/lag"
+	"shardstream/internal/ownstore/mirrorstate"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// abandonedAfter is how long a request may take from the replacement of a table to that of its stream.
+const abandonedAfter = time.Minute
+
+const restoredLater = `its lease tables may not be back yet, so start their applications only after a broker logs "restored a lease table"`
+
+// RestoreTables restores the lease tables of a stream that was just undeleted, and returns a message for the operator.
+func (k *Keeper) RestoreTables(ctx context.Context, streamID uint64) string {
+	if !k.started.Load() {
+		return restoredLater
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	store := mirrorstate.Store(k.Cluster().OwnStore())
+	snapshots, err := store.Snapshots(ctx)
+	var messages []string
+	for _, saved := range snapshots {
+		if saved.StreamID != streamID {
+			continue
+		}
+		name, failure := k.restore(ctx, store, saved)
+		err = errors.Join(err, failure)
+		if name == saved.Table {
+			messages = append(messages, "lease table "+name+" is back")
+		} else if name != "" {
+			messages = append(messages, "lease table "+saved.Table+" is back as "+name)
+		}
+	}
+	if err != nil {
+		messages = append(messages, fmt.Sprintf("%s (%v)", restoredLater, err))
+	}
+	return strings.Join(messages, "; ")
+}
+
+// settle lets a snapshot follow its stream. A stream that is not deleted has a snapshot only during a replacement or an
+// undelete, or after one was interrupted.
+func (k *Keeper) settle(ctx context.Context, store mirrorstate.Store, saved mirrorstate.Snapshot) error {
+	state := k.Meta.State()
+	switch s := state.Stream(saved.StreamID); {
+	case metadata.IsKept(s), saved.StreamID >= state.Cluster().GetNextStreamId(): // a deposed leader may not know the stream
+		return nil
+	case s == nil || metadata.IsDeleted(s):
+		return store.DeleteSnapshot(ctx, saved)
+	case saved.Age.Abs() < abandonedAfter:
+		return nil
+	}
+	local, err := store.Copy("", saved.Table).Describe(ctx)
+	if err != nil {
+		return err
+	}
+	localAge := saved.Age - time.Duration(local.GetCreatedMs()-saved.SavedMs)*time.Millisecond
+	if local.GetMirror() != "" && localAge.Abs() < abandonedAfter { // the operator is retrying the replacement
+		return nil
+	}
+	_, err = k.restore(ctx, store, saved)
+	return err
+}
+
+// restore turns a snapshot into a table, and returns the table's name. It returns "" if the table was never replaced.
+func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mirrorstate.Snapshot) (string, error) {
+	content, err := store.LoadSnapshot(ctx, saved)
+	if errors.Is(err, mirrorstate.ErrIncomplete) {
+		return "", store.DeleteSnapshot(ctx, saved)
+	}
+	if err != nil {
+		return "", err
+	}
+	m := k.Cluster().Meta
+	owner := m.Stream(saved.StreamID)
+	if owner == nil { // it has been replaced again
+		return "", nil
+	}
+	if tag, ok := content.Table.Tags[lag.StreamTag]; ok && tag == saved.StreamName {
+		content.Table.Tags[lag.StreamTag] = owner.Name
+	}
+
+	name := saved.Table
+	local, err := store.Copy("", name).Describe(ctx)
+	switch {
+	case err != nil:
+		return "", err
+	case local.GetCreatedMs() == content.Table.CreatedMs && local.GetMirror() == content.Table.Mirror:
+		return "", store.DeleteSnapshot(ctx, saved)
+	case owner.Name != saved.StreamName || isInUse(m, local):
+		name = fmt.Sprintf("%.230s.restored-%d", name, saved.SavedMs)
+		if local, err = store.Copy("", name).Describe(ctx); err != nil {
+			return "", err
+		}
+	}
+	if !isInUse(m, local) { // otherwise an interrupted attempt has restored it
+		if err := store.Copy(local.GetMirror(), name).Delete(ctx); err != nil {
+			return "", err
+		}
+		if err := store.RestoreTable(ctx, name, content); err != nil {
+			return "", fmt.Errorf("table %s: %w", name, err)
+		}
+	}
+	k.Logger.Info("restored a lease table", "table", saved.Table, "as", name, "stream", owner.Name)
+	return name, store.DeleteSnapshot(ctx, saved)
+}
+
+// isInUse reports whether a table has items of clients, or a mirror copies it. t may be nil.
+func isInUse(m *metadata.View, t *pb.Table) bool {
+	if t.GetMirror() != "" {
+		return m.CopierOf(t.Mirror, t.Name) != nil
+	}
+	return t.GetItems() > 0 || t.GetProtected()
+}

@@ -1,0 +1,140 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/test/harness/proctest"
+)
+
+const replaceOrders = "mirror create orders --replace --discard 100 --role " + proctest.SourceRole
+
+// operate runs a command that connects to the site's broker.
+func (s *site) operate(line string) string {
+	s.t.Helper()
+	out, err := s.operator.Run(s.t.Context(), append(strings.Fields(line), "--broker", s.GRPC)...)
+	if err != nil {
+		return err.Error()
+	}
+	return out
+}
+
+func (s *site) scanLeases() string { return s.dynamo("Scan", `{"TableName":"app-orders"}`) }
+
+// sitesWithOrders returns two sites with different streams of the same name. Each has 10 records, which an application has read.
+func sitesWithOrders(t *testing.T, flags ...string) (a, b *failoverSite) {
+	a, b = newFailoverSites(t, flags...)
+	for _, s := range []*failoverSite{a, b} {
+		s.run("stream create orders --shards 2")
+		s.createLeaseTables("app-orders")
+		s.tagTable("app-orders", "orders")
+		s.put("orders", "early", 10)
+		s.workOnLeases("orders")
+	}
+	return a, b
+}
+
+// replaceSlowly replaces the stream with a mirror that would need hours to catch up.
+func (s *failoverSite) replaceSlowly(source *failoverSite) {
+	for range 12 {
+		_, err := source.k.PutRecord(s.t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), Data: make([]byte, 1_000_000)})
+		must(s.t, err)
+	}
+	s.run("stream fence orders")
+	s.run(replaceOrders + " --rate 1KiB")
+}
+
+// TestUndoReplaceResumesEveryConsumer_M10 loses the source during the copy. The sites run with --keep-deleted 0.
+func TestUndoReplaceResumesEveryConsumer_M10(t *testing.T) {
+	t.Parallel()
+	a, b := sitesWithOrders(t)
+	a.createConsumers([]string{"orders", "orders"}, "")
+	// Each record is handled once by the application, the mapping and the queue, and delivered once by the channel.
+	consume := func(records int) {
+		t.Helper()
+		proctest.Eventually(t, func() error {
+			a.workOnLeases("orders")
+			a.workOnQueue("orders")
+			for _, r := range a.awaitRecords("orders", records) {
+				if handled, delivered := a.handled.count(r.Value), strings.Count(a.delivered(), r.Value); handled != 3 || delivered != 1 {
+					return fmt.Errorf("%s was handled %d times, and delivered %d times", r.Value, handled, delivered)
+				}
+			}
+			return nil
+		})
+	}
+	consume(10)
+	a.awaitOutput("mapping status charge", "10 handled")
+
+	a.replaceSlowly(b)
+	must(t, lacks(a.operate("stream undelete orders --undo-replace"), "lease table app-orders is back;"))
+	a.operate("stream purge orders --yes") // the mirror
+	a.replaceSlowly(b)
+	b.Kill(t)
+	a.Kill(t)
+	a.StartAndWait(t)
+	must(t, lacks(a.operate("stream list --deleted"), "its mirror has not caught up"))
+	must(t, lacks(a.operate("stream undelete orders"), "add --undo-replace"))
+	must(t, lacks(a.operate("stream undelete orders --undo-replace"), "lease table app-orders is back;"))
+	must(t, lacks(a.operate("stream list --deleted"), "orders", "!caught up"))
+
+	a.run("stream unfence orders")
+	a.put("orders", "late", 10)
+	consume(20)
+}
+
+func TestReplacedStreamOutlivesAnUnfinishedMirror_M10(t *testing.T) {
+	t.Parallel()
+	for name, steps := range map[string][]string{
+		"deleted":  {"stream delete orders --yes"},
+		"promoted": {"mirror promote orders --force --yes", "stream fence orders"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := sitesWithOrders(t)
+			leases := a.scanLeases()
+			a.replaceSlowly(b)
+			for _, step := range steps {
+				a.run(step)
+			}
+			must(t, lacks(a.operate("stream undelete orders --undo-replace"), "stream orders is back"))
+			a.awaitRecords("orders", 10)
+			must(t, lacks(a.scanLeases(), leases))
+		})
+	}
+}
+
+func TestReplacedStreamIsPurgedOnceItsMirrorHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	a, _ := sitesWithOrders(t)
+	a.run("stream fence orders")
+	a.run(replaceOrders)
+	proctest.Eventually(t, func() error { return lacks(a.operate("stream list --deleted"), "no deleted streams") })
+	must(t, lacks(a.scanLeases(), "checkpoint"))
+}
+
+func TestReplacedStreamStaysForKeepDeleted_M10(t *testing.T) {
+	t.Parallel()
+	a, _ := sitesWithOrders(t, "--keep-deleted", "1h")
+	leases := a.scanLeases()
+	a.run("stream fence orders")
+	a.run(replaceOrders)
+	proctest.Eventually(t, func() error { return lacks(a.operate("stream list --deleted"), "orders", "!caught up") })
+	must(t, lacks(a.dynamo("ListTables", `{}`), `["app-orders"]`))
+
+	_, table, _ := strings.Cut(a.operate("stream undelete orders --as old"), "lease table app-orders is back as ")
+	table, _, _ = strings.Cut(table, ";")
+	a.awaitRecords("old", 10)
+	must(t, lacks(a.dynamo("Scan", `{"TableName":"`+table+`"}`), leases))
+}
+
+func TestMirrorCreateWarnsOfTheSourcesSizeLimit(t *testing.T) {
+	t.Parallel()
+	a, b := sitesWithOrders(t)
+	b.run("stream retention orders --max-size 1GiB --yes")
+	_, stderr, _ := proctest.Command(program, nil, "mirror", "create", "copy", "--source", "orders", "--role", proctest.SourceRole, "--endpoint", a.Endpoint())
+	must(t, lacks(stderr, "warning: the source of copy has a size limit"))
+}

@@ -31,6 +31,15 @@ func TrimmedOffset(sh *pb.Shard) uint64 {
 	return surviving(sh, sh.GetTrimmed().GetOffset(), sh.GetTrimmed().GetRecoveries())
 }
 
+// TrimmedCopyBefore returns the sequence number of the record before an offset, if a trim has ended with that copied
+// record, or else "". Others need it to tell whether they had all the trimmed copies.
+func TrimmedCopyBefore(sh *pb.Shard, offset uint64) string {
+	if offset != sh.GetTrimmed().GetOffset() || offset != TrimmedOffset(sh) {
+		return ""
+	}
+	return sh.GetTrimmed().GetLastCopy()
+}
+
 // DeletableEnd returns the offset below which brokers may free the space of records that trims by offsets have deleted.
 // A mirror continues from its last copied record, so the record before TrimmedOffset stays stored during the copy (M1).
 func DeletableEnd(sh *pb.Shard) uint64 {

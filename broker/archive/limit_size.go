@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 	"errors"
-	"math"
 
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -15,7 +14,7 @@ import (
 // upload, and after a restore has written them to the log.
 
 // LimitBytes returns the size of a shard's visible records. A caller raises the shard's Cutoff or Trimmed to learn what a
-// trim would leave. The result is a lower bound, also after an error. It omits a partly visible chunk, and so loads none.
+// trim would leave. The result is a lower bound, also after an error. It omits a partly visible batch or chunk, and loads no chunk.
 func (a *Archive) LimitBytes(ctx context.Context, s Shard, pending *PendingChunks) (uint64, error) {
 	sh := a.shardOf(s.Key().Shard)
 	local, localErr := a.logBytes(ctx, s, sh, pending)
@@ -31,10 +30,13 @@ func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, pending *
 	}
 	unarchived := max(s.Log.Start(), stream.Offset(archivedSize(sh).GetEnd()))
 	from = max(from, s.Trimmed, unarchived)
-	bytes := uint64(s.Log.BytesFrom(from))
-	if sh.GetMirrored() && bytes > 0 {
-		bytes -= min(bytes, bytesInBatchBefore(s, from))
+	if sh.GetMirrored() {
+		// Compression and encryption hide how a batch's size is divided among its records. BytesFrom omits an unreadable batch too.
+		if first, _ := s.Log.Read(from, s.Log.End(), 1); len(first) > 0 && first[0].Base() < from {
+			from = first[0].End()
+		}
 	}
+	bytes := uint64(s.Log.BytesFrom(from))
 	if metadata.RestoredSize(sh) != nil {
 		return min(bytes, restoredSizeFrom(sh, uint64(from)).GetBytes()), nil
 	}
@@ -42,21 +44,6 @@ func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, pending *
 		return a.pendingBytes(ctx, s, pending, unarchived, bytes)
 	}
 	return bytes, nil
-}
-
-// bytesInBatchBefore returns the share of a batch's stored size that belongs to its records before an offset.
-func bytesInBatchBefore(s Shard, o stream.Offset) uint64 {
-	batches, _ := s.Log.Read(o, s.Log.End(), 1) // BytesFrom omits an unreadable batch too
-	if len(batches) == 0 || batches[0].Base() >= o {
-		return 0
-	}
-	b := batches[0]
-	before, all := int(o-b.Base()), b.Count()
-	if !b.Encrypted() {
-		_, after := b.Fit(o, math.MaxInt, math.MaxInt, true)
-		before, all = before+b.DataBytes()-after, all+b.DataBytes()
-	}
-	return uint64(len(b)) * uint64(before) / uint64(all)
 }
 
 // restoredSizeFrom returns the share of metadata.RestoredSize that belongs to the records from an offset on, or nil.

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,14 +80,14 @@ func (s *Service) awaitTrimTime(ctx context.Context, trim *pb.TrimStream) error 
 func (s *Service) locateTrim(ctx context.Context, shards []*pb.Shard, ms int64) (map[uint32]*pb.TrimOffset, error) {
 	offsets := make(map[uint32]*pb.TrimOffset)
 	for {
-		found, errs := make([]uint64, len(shards)), make([]error, len(shards))
+		found, errs := make([]*pb.TrimOffset, len(shards)), make([]error, len(shards))
 		parallel.Each(shards, locatesAtOnce, func(i int, sh *pb.Shard) { found[i], errs[i] = s.locateTime(ctx, sh, ms) })
 		var left []*pb.Shard
 		for i, sh := range shards {
 			if errs[i] != nil {
 				left = append(left, sh)
 			} else {
-				offsets[sh.Number] = &pb.TrimOffset{Offset: found[i], Recoveries: uint32(len(sh.Recoveries))}
+				offsets[sh.Number] = found[i]
 			}
 		}
 		if len(left) == 0 {
@@ -101,52 +102,62 @@ func (s *Service) locateTrim(ctx context.Context, shards []*pb.Shard, ms int64) 
 	}
 }
 
-func (s *Service) locateTime(ctx context.Context, sh *pb.Shard, ms int64) (uint64, error) {
+func (s *Service) locateTime(ctx context.Context, sh *pb.Shard, ms int64) (*pb.TrimOffset, error) {
+	found := &pb.TrimOffset{Recoveries: uint32(len(sh.Recoveries))}
 	if metadata.IsClosedEmpty(sh) {
-		return 0, nil
+		return found, nil
 	}
-	data, ref, err := s.shardLeader(ctx, sh)
+	data, err := s.shardLeader(ctx, sh)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
+	ref := &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}
 	r, err := data.Locate(ctx, &pb.LocateRequest{Shard: ref, Position: pb.Position_POSITION_AT_TIME, TimeMs: ms})
-	if r.GetError() != pb.ErrorKind_ERROR_KIND_NONE {
-		err = errors.New(r.Detail)
+	if err != nil || r.Error != pb.ErrorKind_ERROR_KIND_NONE {
+		return nil, cmp.Or(err, errors.New(r.GetDetail()))
 	}
-	return r.GetOffset(), err
+	found.Offset = r.Offset
+	if b, _ := s.copyBefore(ctx, sh, r.Offset); b != nil { // only reports need the number
+		found.LastCopy = b.SequenceFrom(stream.Offset(r.Offset-1), metadata.CreatedSecond(sh)).String()
+	}
+	return found, nil
 }
 
 // shardLeader returns a client of a shard's present leader.
-func (s *Service) shardLeader(ctx context.Context, sh *pb.Shard) (pb.DataClient, *pb.ShardRef, error) {
+func (s *Service) shardLeader(ctx context.Context, sh *pb.Shard) (pb.DataClient, error) {
 	node := metadata.LeaderNode(s.Control.Meta.State().Shard(sh.StreamId, sh.Number))
 	if node == "" {
-		return nil, nil, errors.New("the shard is offline")
+		return nil, errors.New("the shard is offline")
 	}
-	data, err := s.Data(ctx, node)
-	return data, &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, err
+	return s.Data(ctx, node)
+}
+
+// copyBefore returns the batch of the record before an offset, or nil if that record is gone or is no copy.
+func (s *Service) copyBefore(ctx context.Context, sh *pb.Shard, offset uint64) (stream.Batch, error) {
+	if !sh.Mirrored || offset <= metadata.TrimmedOffset(sh) {
+		return nil, nil
+	}
+	data, err := s.shardLeader(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	r, err := shardread.Read(ctx, data, shardread.Request{Shard: metadata.ShardID(sh), From: offset - 1, Records: 1, Bytes: 1})
+	if err != nil || len(r.RawBatches) == 0 {
+		return nil, err
+	}
+	b, err := stream.CheckBatch(r.RawBatches[0])
+	if err != nil || uint64(b.Base()) >= offset || !b.HasOrigins() {
+		return nil, err
+	}
+	return b, nil
 }
 
 // checkCopyTimes refuses a trim below FeatureMirrorTrims unless the records before its offsets were also copied before its time.
 func (s *Service) checkCopyTimes(ctx context.Context, shards []*pb.Shard, offsets map[uint32]*pb.TrimOffset, ms int64) *pb.CommandResult {
 	for _, sh := range shards {
-		end := offsets[sh.Number].Offset
-		if sh.Mirrored && end > 0 && !s.isCopiedBefore(ctx, sh, end-1, ms) {
+		if b, err := s.copyBefore(ctx, sh, offsets[sh.Number].Offset); err != nil || b != nil && b.Arrival() >= ms {
 			return refuseTrim(errors.New("a mirror has copied older records after that time, and a trim can't select them " + metadata.UntilUpdated))
 		}
 	}
 	return nil
-}
-
-// isCopiedBefore reports whether the record at an offset is known to be gone, or to be stored since before a time.
-func (s *Service) isCopiedBefore(ctx context.Context, sh *pb.Shard, offset uint64, ms int64) bool {
-	data, _, err := s.shardLeader(ctx, sh)
-	if err != nil {
-		return false
-	}
-	r, err := shardread.Read(ctx, data, shardread.Request{Shard: metadata.ShardID(sh), From: offset, Records: 1, Bytes: 1})
-	if err != nil || len(r.RawBatches) == 0 {
-		return err == nil
-	}
-	b, err := stream.CheckBatch(r.RawBatches[0])
-	return err == nil && (uint64(b.Base()) > offset || b.Arrival() < ms)
 }

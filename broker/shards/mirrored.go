@@ -117,7 +117,7 @@ func (h *Host) numberBefore(ctx context.Context, s *hosted, o stream.Offset) (st
 }
 
 // endOfCopy returns the offset after the last copied record of a shard that takes no more copies, and that record's
-// sequence number. The number is empty if no copied record is visible.
+// sequence number. The number is empty if it is no longer known.
 func (h *Host) endOfCopy(ctx context.Context, s *hosted) (end stream.Offset, number string, err error) {
 	if _, err := s.AfterCopy(); err != nil {
 		return 0, "", err
@@ -129,7 +129,7 @@ func (h *Host) endOfCopy(ctx context.Context, s *hosted) (end stream.Offset, num
 	}
 	b, err := h.batchFrom(ctx, s, end-1)
 	if err != nil || b == nil || b.Base() >= end {
-		return end, "", err
+		return end, metadata.TrimmedCopyBefore(sh, uint64(end)), err
 	}
 	return end, b.Origin(end-1).Sequence(sh.GetNumber(), metadata.CreatedSecond(sh)).String(), nil
 }

@@ -120,7 +120,9 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 		return
 	}
 	known.from, known.to = 0, 0
-	k.trim(ctx, s, beforeMs, size)
+	if k.trim(ctx, s, beforeMs, size) && complete && beforeMs <= metadata.TrimmedBefore(s.Stream) {
+		known.from, known.to = rough, rough // no later time leaves enough, so the next search needs new records
+	}
 }
 
 // oldestMs returns an arrival time before which a stream has no record that a trim can delete.
@@ -132,7 +134,8 @@ func oldestMs(m *metadata.View, s *metadata.Stream, nowMs int64) int64 {
 	return ms
 }
 
-func (k *Keeper) trim(ctx context.Context, s *metadata.Stream, beforeMs, size int64) {
+// trim proposes a trim, and reports whether the metadata has responded.
+func (k *Keeper) trim(ctx context.Context, s *metadata.Stream, beforeMs, size int64) bool {
 	proposing, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
 	trim := &pb.TrimStream{StreamId: s.Id, BeforeMs: beforeMs, ForMaxBytes: s.MaxBytes}
@@ -147,4 +150,5 @@ func (k *Keeper) trim(ctx context.Context, s *metadata.Stream, beforeMs, size in
 				"stream", s.Name, "limit", s.MaxBytes, "bytes", size, "before", time.UnixMilli(beforeMs).UTC())
 		})
 	}
+	return err == nil
 }

@@ -16,9 +16,10 @@ type Trim struct {
 	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
 	PromotedS int64
 	Ordinal   uint64 // 1 plus the number of the shard's records before Offset, including expired ones
+	LastCopy  string // the sequence number of the record before Offset, if a trim has ended with that copied record
 }
 
 func (t Trim) appendJSON(dst []byte) []byte {
-	const format = `"ShardstreamTrim":{"BeforeMs":%d,"AgeMs":%d,"Offset":%d,"Skipped":%t,"Mirrored":%t,"PromotedS":%d,"Ordinal":%d},`
-	return fmt.Appendf(dst, format, t.BeforeMs, t.AgeMs, t.Offset, t.Skipped, t.Mirrored, t.PromotedS, t.Ordinal)
+	const format = `"ShardstreamTrim":{"BeforeMs":%d,"AgeMs":%d,"Offset":%d,"Skipped":%t,"Mirrored":%t,"PromotedS":%d,"Ordinal":%d,"LastCopy":%q},`
+	return fmt.Appendf(dst, format, t.BeforeMs, t.AgeMs, t.Offset, t.Skipped, t.Mirrored, t.PromotedS, t.Ordinal, t.LastCopy)
 }

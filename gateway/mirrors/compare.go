@@ -26,6 +26,8 @@ type shardComparison struct {
 type sourceRecord struct {
 	number  stream.SequenceNumber
 	ordinal uint64 // counts the shard's records from 1; 0 if the source does not report it
+	// lastCopy is the sequence number of a trimmed copy right before this position, or "". It can be set even if there is no record.
+	lastCopy string
 }
 
 // shared returns the offsets [from, to) of the local records that the source has too, apart from gaps in its copy.
@@ -34,6 +36,15 @@ func (c shardComparison) shared() (from, to stream.Offset, err error) {
 		return c.start, c.start, nil
 	}
 	oldest, found, err := c.firstFrom(source.Position{})
+	if err != nil {
+		return 0, 0, err
+	}
+	if last, ok := stream.ParseExactSequence(oldest.lastCopy); ok { // the records up to there are only older, and have not diverged
+		c.start, err = firstOffset(c.start, c.end, func(o stream.Offset) (bool, error) {
+			n, err := c.numberAt(o)
+			return n.Compare(last) > 0, err
+		})
+	}
 	if err != nil || !found {
 		return c.start, c.start, err
 	}
@@ -122,9 +133,9 @@ func firstAtSource(ctx context.Context, from *source.Stream, shard uint32, p sou
 		case err != nil:
 			return r, false, fmt.Errorf("%s: %w", stream.ShardName(shard), err)
 		case len(page.Records) > 0:
-			return sourceRecord{page.Records[0].Number, page.Trim.Ordinal}, true, nil
+			return sourceRecord{page.Records[0].Number, page.Trim.Ordinal, page.Trim.LastCopy}, true, nil
 		case page.Next == "" || page.BehindMs == 0:
-			return r, false, nil
+			return sourceRecord{lastCopy: page.Trim.LastCopy}, false, nil
 		}
 		iterator = page.Next
 		pages++

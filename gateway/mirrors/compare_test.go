@@ -19,7 +19,7 @@ func comparisonWith(start, end stream.Offset, there []stream.SequenceNumber) sha
 			if i < 0 {
 				return sourceRecord{}, false, nil
 			}
-			return sourceRecord{there[i], uint64(i) + 1}, true, nil
+			return sourceRecord{number: there[i], ordinal: uint64(i) + 1}, true, nil
 		},
 	}
 }

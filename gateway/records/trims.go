@@ -37,6 +37,6 @@ func reportTrim(c *operation.Call, t leaders.Target, from stream.Offset, p shard
 	return &kinesis.Trim{
 		BeforeMs: beforeMs, AgeMs: c.Clock.NowMs() - beforeMs,
 		Offset: uint64(first), Skipped: skipped, Mirrored: t.Shard.Mirrored, PromotedS: metadata.PromotedSecond(t.Shard),
-		Ordinal: metadata.RecordsIn(t.Shard, 0, uint64(first)) + 1,
+		Ordinal: metadata.RecordsIn(t.Shard, 0, uint64(first)) + 1, LastCopy: metadata.TrimmedCopyBefore(v.Shard(t.Shard.Number), uint64(first)),
 	}, nil
 }

@@ -169,6 +169,48 @@ func TestMirrorContinuesAfterATrimOfAllRecords_M1(t *testing.T) {
 	m.expectTags("orders", "new:3")
 }
 
+func TestOtherSitesKnowWhatATrimmedMirrorHadCopied_M1(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	c := startMirrorSite(t, b.Endpoint())
+	a.run("stream create orders --shards 1")
+	last := *a.put("orders", "old", 10)[9].SequenceNumber
+	for _, m := range []*site{b.site, c} {
+		m.mirror("orders")
+		m.awaitRecords("orders", 10)
+	}
+	c.Kill(t)
+	b.trim("orders", nextSecond())
+	must(t, lacks(b.run("mirror promote orders --force --yes"), last))
+	c.StartAndWait(t)
+	c.catchUp("orders") // without a gap
+
+	a.put("orders", "diverged", 3)
+	a.run("stream fence orders")
+	must(t, lacks(a.run("mirror create orders --replace --dry-run --role "+proctest.SourceRole), " 3 records that the source never got"))
+}
+
+// Nobody but the gateway can see that nearly all bytes of this encrypted batch belong to its first records.
+func TestSizeLimitKeepsEnoughOfEncryptedCopies_I32(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "--stream", "orders:2")
+	m := startMirrorSite(t, source.Endpoint())
+	for range 15 {
+		source.putLarge("orders", "0", "large", 1)
+		source.putLarge("orders", middleHash, "large", 1)
+	}
+	for range 10 {
+		source.put("orders", "small", 40)
+	}
+	m.mirror("orders", "--kms-key alias/aws/kinesis")
+	m.awaitRecords("orders", 430)
+	m.run("stream retention orders --yes --max-size 1MiB")
+	m.awaitLimitCheck()
+	if got := m.countByTag("orders"); got["small"] != 400 || got["large"] < 14 {
+		t.Errorf("the limit has kept %v", got)
+	}
+}
+
 func TestSizeLimitDeletesTheOldestCopies_I32(t *testing.T) {
 	t.Parallel()
 	source := startSite(t, "--stream", "orders:2")
@@ -180,7 +222,7 @@ func TestSizeLimitDeletesTheOldestCopies_I32(t *testing.T) {
 	limit := func(mib int) {
 		t.Helper()
 		m.run(fmt.Sprintf("stream retention orders --yes --max-size %dMiB", mib))
-		m.awaitFewer("orders", "old", 16*mib)
+		m.awaitFewer("orders", "old", 16*(mib+1)) // one batch is the margin
 		if got := m.countByTag("orders"); got["new"] != 2 || got["old"] < 14*mib-2 {
 			t.Fatalf("a limit of %d MiB has kept %v", mib, got)
 		}
@@ -243,12 +285,12 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	s.trim("promoted", cutoff) // deletes nothing
 
 	source.run("stream create replaced --shards 1")
-	source.putLarge("replaced", "0", "old", 32)
+	source.putLarge("replaced", "0", "old", 64)
 	s.run("stream create replaced --shards 1")
 	s.run("stream retention replaced --max-size 1MiB --yes")
 	s.run("stream fence replaced")
 	s.mirror("replaced", "--replace")
-	s.awaitRecords("replaced", 32)
+	s.awaitRecords("replaced", 64)
 
 	s.Kill(t)
 	s.Program, s.Flags = program, append(s.Flags, "--hold-upgrade")
@@ -260,10 +302,10 @@ func TestPreviousReleaseAndItsTrims(t *testing.T) {
 	succeeds(t, "cluster", "upgrade", "finish", "--broker", s.GRPC)
 	s.awaitLimitCheck()
 	s.expectTags("promoted", "old:7")
-	s.expectTags("replaced", "old:32")
+	s.expectTags("replaced", "old:64")
 
 	s.trim("promoted", cutoff)
 	s.expectTags("promoted", "")
 	s.run("stream retention replaced --max-size 1MiB --yes")
-	s.awaitFewer("replaced", "old", 17)
+	s.awaitFewer("replaced", "old", 40)
 }

@@ -31,6 +31,8 @@ func (s *shard) lacksTrimmed(page source.Page, isFirstPage bool) bool {
 		return false
 	case s.last != nil && s.knowsLastOffset(t):
 		return t.Offset > s.last.Counter
+	case s.last != nil && t.LastCopy == s.lastNumber():
+		return false
 	case s.last != nil:
 		return len(page.Records) == 0 || s.last.precedes(page.Records[0].Number)
 	case s.end == 0 && !s.isFirst && s.position().FromMs == 0: // the mirror owes the whole shard

@@ -38,6 +38,7 @@ type Trim struct {
 	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
 	PromotedS int64
 	Ordinal   uint64 // 1 plus the number of the shard's records before Offset; 0 if the source does not report it
+	LastCopy  string // the sequence number of the record before Offset, if a trim has ended with that copied record
 }
 
 // Records calls GetRecords. It calls reserve before it reads a large answer.

@@ -2007,7 +2007,8 @@ func (x *LastTrim) GetForMaxBytes() int64 {
 type TrimOffset struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
-	Recoveries    uint32                 `protobuf:"varint,2,opt,name=recoveries,proto3" json:"recoveries,omitempty"` // how many recoveries the shard had before the offset was located
+	Recoveries    uint32                 `protobuf:"varint,2,opt,name=recoveries,proto3" json:"recoveries,omitempty"`            // how many recoveries the shard had before the offset was located
+	LastCopy      string                 `protobuf:"bytes,3,opt,name=last_copy,json=lastCopy,proto3" json:"last_copy,omitempty"` // the sequence number of the record before the offset, if that is a copy and was readable
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2054,6 +2055,13 @@ func (x *TrimOffset) GetRecoveries() uint32 {
 		return x.Recoveries
 	}
 	return 0
+}
+
+func (x *TrimOffset) GetLastCopy() string {
+	if x != nil {
+		return x.LastCopy
+	}
+	return ""
 }
 
 // Deletion marks a deleted stream that an operator can bring back. The stream's status does not
@@ -3478,13 +3486,14 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
 	"\bLastTrim\x12\x1b\n" +
 	"\tbefore_ms\x18\x01 \x01(\x03R\bbeforeMs\x12\"\n" +
-	"\rfor_max_bytes\x18\x02 \x01(\x03R\vforMaxBytes\"D\n" +
+	"\rfor_max_bytes\x18\x02 \x01(\x03R\vforMaxBytes\"a\n" +
 	"\n" +
 	"TrimOffset\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x02 \x01(\rR\n" +
-	"recoveries\"\xbb\x01\n" +
+	"recoveries\x12\x1b\n" +
+	"\tlast_copy\x18\x03 \x01(\tR\blastCopy\"\xbb\x01\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x17\n" +

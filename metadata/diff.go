@@ -242,7 +242,7 @@ func tagsSize(tags map[string]string) int {
 }
 
 func shardSize(s *pb.Shard) int {
-	size := 160 + 16*len(s.GetParents()) + len(s.GetSourceEnd())
+	size := 160 + 16*len(s.GetParents()) + len(s.GetSourceEnd()) + len(s.GetTrimmed().GetLastCopy())
 	if a := s.GetArchive(); a != nil {
 		size += 32 + 80*len(a.GetSpans())
 	}

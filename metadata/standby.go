@@ -31,6 +31,10 @@ type Delivery struct {
 	Paused  bool // only a mapping can be
 	// Starts has the offsets at which a standby consumer will begin. Other shards begin at offset 0.
 	Starts map[uint32]uint64
+	// Followed means that Starts came from the counterpart. It is false below FeatureMirrorTrims.
+	Followed bool
+	// Trimmed counts the records from Starts on that trims have deleted, if a standby has followed its counterpart.
+	Trimmed uint64
 }
 
 // Deliveries returns the mappings, queues and channels of a stream, except those that are being deleted.
@@ -39,20 +43,29 @@ func (m *View) Deliveries(v *Stream) (all []Delivery) {
 		if !IsDeletingMapping(mapping) {
 			all = append(all, Delivery{
 				Kind: KindMapping, ID: mapping.GetId(), Name: mappingName(mapping.GetSettings()),
-				Standby: mapping.GetStandby(), Paused: !mapping.GetEnabled(), Starts: offsetsOf(mapping.GetStarts()),
+				Standby: mapping.GetStandby(), Paused: !mapping.GetEnabled(), Starts: offsetsOf(mapping.GetStarts()), Followed: mapping.GetFollowed(),
 			})
 		}
 	}
 	for _, id := range v.GetLedgers() {
 		if ledger := m.Stream(id); ledger != nil && !IsDeleted(ledger.Stream) {
 			q := ledger.GetQueue()
-			all = append(all, Delivery{Kind: KindQueue, ID: QueueID(ledger.Stream), Name: q.GetName(), Standby: q.GetStandby(), Starts: offsetsOf(q.GetStarts())})
+			all = append(all, Delivery{
+				Kind: KindQueue, ID: QueueID(ledger.Stream), Name: q.GetName(),
+				Standby: q.GetStandby(), Starts: offsetsOf(q.GetStarts()), Followed: q.GetFollowed(),
+			})
 		}
 	}
 	for _, ch := range v.GetChannels() {
 		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_DELETING {
-			all = append(all, Delivery{Kind: KindChannel, ID: ch.GetId(), Name: ch.GetName(), Standby: ch.GetStandby(), Starts: offsetsOf(ch.GetCursors())})
+			all = append(all, Delivery{
+				Kind: KindChannel, ID: ch.GetId(), Name: ch.GetName(),
+				Standby: ch.GetStandby(), Starts: offsetsOf(ch.GetCursors()), Followed: ch.GetFollowed(),
+			})
 		}
+	}
+	for i := range all {
+		all[i].Trimmed = trimmedAhead(all[i], v.Shards)
 	}
 	return all
 }
@@ -193,20 +206,21 @@ func (d *draft) cursorsAt(s *pb.Stream, positions []*pb.StandbyPosition) map[str
 
 // setStandbyStarts gives cursors to the standby consumers of a stream, which the caller may change.
 func (d *draft) setStandbyStarts(s *pb.Stream, cursors map[string]*pb.ShardCursors) {
+	followed := d.AllHave(FeatureMirrorTrims)
 	d.editStandbys(s, standbyEdits{
 		mapping: func(m *pb.Mapping) {
 			if moved, ok := cursors[m.GetId()]; ok {
-				m.Starts, m.Followed = moved.GetShards(), d.AllHave(FeatureMirrorTrims)
+				m.Starts, m.Followed = moved.GetShards(), followed
 			}
 		},
 		channel: func(ch *pb.Channel) {
 			if moved, ok := cursors[ch.GetId()]; ok {
-				ch.Cursors = moved.GetShards()
+				ch.Cursors, ch.Followed = moved.GetShards(), followed
 			}
 		},
 		queue: func(id string, q *pb.Queue) {
 			if moved, ok := cursors[id]; ok {
-				q.Starts = make(map[uint32]*pb.QueueStart)
+				q.Starts, q.Followed = make(map[uint32]*pb.QueueStart), followed
 				for number, c := range moved.GetShards() {
 					q.Starts[number] = &pb.QueueStart{Offset: c.GetOffset(), Recoveries: c.GetRecoveries()}
 				}
@@ -247,6 +261,7 @@ func (d *draft) carryAsStandbys(old, next *pb.Stream) {
 			ch.Mark = nil // the dropped round may leave a later mark, which would look like that of a copy of the cluster
 		}
 		ch.Standby, ch.Cursors, ch.UnreadShards, ch.Round = true, nil, nil, nil
+		ch.Followed = false
 		ch.Error = mended(ch.GetError())
 		ch.Generation++
 		ch.Rounds += roundsSkipped
@@ -255,7 +270,7 @@ func (d *draft) carryAsStandbys(old, next *pb.Stream) {
 	for _, id := range old.GetLedgers() {
 		ledger := d.editStream(id)
 		q := proto.CloneOf(ledger.GetQueue())
-		q.StreamId, q.Standby, q.Starts = next.GetId(), true, nil
+		q.StreamId, q.Standby, q.Starts, q.Followed = next.GetId(), true, nil, false
 		q.Generation++
 		ledger.Queue = q
 	}

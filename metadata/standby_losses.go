@@ -6,9 +6,22 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The records that a mirror removes while a standby waits are no loss, because they were work for the source's consumers.
-// The records that are removed after the promotion are a loss. The promotion moves each standby past the trims so far, so
-// a trim beyond its position is a later one.
+// A trim beyond the position of a former standby is a loss. A standby that follows its counterpart has that counterpart's
+// position, even among trimmed records. Any other standby owes no particular record, so the promotion moves it past the
+// trims so far.
+
+// trimmedAhead returns Delivery.Trimmed.
+func trimmedAhead(d Delivery, shards []*pb.Shard) (records uint64) {
+	if !d.Standby || !d.Followed {
+		return 0
+	}
+	for _, sh := range shards {
+		if IsListed(sh) {
+			records += RecordsIn(sh, d.Starts[sh.GetNumber()], TrimmedOffset(sh))
+		}
+	}
+	return records
+}
 
 // MappingStartsAtOldest reports whether the records that a shard no longer has are no loss for a mapping, because they may
 // have expired while it was a standby. c may be nil.
@@ -38,10 +51,13 @@ func QueueStartsAtOldest(q *pb.Queue, sh *pb.Shard) bool {
 	return q.GetPosition() == "TRIM_HORIZON"
 }
 
-// skipTrimmed moves the standby consumers of a stream past the records that trims have deleted.
+// skipTrimmed moves standby consumers past the trimmed records of the shards in which they have no position from the source.
 func (d *draft) skipTrimmed(id uint64) {
-	shards := d.Shards(id) // only a mapping counts its losses in shards that have expired
-	listed := slices.DeleteFunc(slices.Clone(shards), func(sh *pb.Shard) bool { return !IsListed(sh) })
+	shards := d.Shards(id)
+	expired := slices.DeleteFunc(slices.Clone(shards), IsListed) // only a mapping counts its losses in these
+	unfollowed := func(followed bool) []*pb.Shard {
+		return slices.DeleteFunc(slices.Clone(shards), func(sh *pb.Shard) bool { return followed || !IsListed(sh) })
+	}
 	cursor := func(offset uint64, recoveries uint32) *pb.ChannelCursor {
 		return &pb.ChannelCursor{Offset: offset, Recoveries: recoveries}
 	}
@@ -49,9 +65,11 @@ func (d *draft) skipTrimmed(id uint64) {
 		return &pb.QueueStart{Offset: offset, Recoveries: recoveries}
 	}
 	d.editStandbys(d.editStream(id), standbyEdits{
-		mapping: func(m *pb.Mapping) { m.Starts = pastTrims(m.Starts, shards, cursor) },
-		queue:   func(_ string, q *pb.Queue) { q.Starts = pastTrims(q.Starts, listed, start) },
-		channel: func(ch *pb.Channel) { ch.Cursors = pastTrims(ch.Cursors, listed, cursor) },
+		mapping: func(m *pb.Mapping) {
+			m.Starts = pastTrims(m.Starts, append(unfollowed(m.GetFollowed()), expired...), cursor)
+		},
+		queue:   func(_ string, q *pb.Queue) { q.Starts = pastTrims(q.Starts, unfollowed(q.GetFollowed()), start) },
+		channel: func(ch *pb.Channel) { ch.Cursors = pastTrims(ch.Cursors, unfollowed(ch.GetFollowed()), cursor) },
 	})
 }
 

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -38,6 +39,18 @@ func TrimmedCopyBefore(sh *pb.Shard, offset uint64) string {
 		return ""
 	}
 	return sh.GetTrimmed().GetLastCopy()
+}
+
+// TrimmedAfter returns how many records after a sequence number trims have deleted from a mirrored shard. Whether there
+// are any is exact. Their number is an estimate if the counters in between are not consecutive, as those of AWS are not.
+func TrimmedAfter(sh *pb.Shard, n stream.SequenceNumber) uint64 {
+	last, err := stream.ParseSequence(sh.GetTrimmed().GetLastCopy())
+	meansOldest := n.Counter == 0 && !n.Behind // whichever record that is
+	if err != nil || meansOldest || cmp.Or(cmp.Compare(n.Created, last.Created), cmp.Compare(n.Counter, last.Counter)) >= 0 {
+		return 0
+	}
+	between := last.Counter - min(last.Counter, n.Counter)
+	return min(max(1, between), TrimmedOffset(sh))
 }
 
 // DeletableEnd returns the offset below which brokers may free the space of records that trims by offsets have deleted.

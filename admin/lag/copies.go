@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/internal/leasestore"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -18,7 +19,23 @@ const lapsed = "1970-01-01T00:00:00Z"
 // PreparedLeases is the content of a mirror's copy of a lease table.
 type PreparedLeases struct {
 	Items        []*pb.Item
-	OtherStreams []string // those that the items name apart from the mirror's source, sorted
+	OtherStreams []string                         // those that the items name apart from the mirror's source, sorted
+	checkpoints  map[uint32]stream.SequenceNumber // the earliest one in each shard of the source
+}
+
+// Trimmed returns the number of records after the table's checkpoints that trims have deleted from a mirror.
+func (p PreparedLeases) Trimmed(v *metadata.Stream) (records uint64) {
+	passed := make(map[uint32]bool) // some libraries leave a parent's last checkpoint behind
+	for _, sh := range slices.Backward(v.Shards) {
+		checkpoint, started := p.checkpoints[sh.Number]
+		for _, parent := range sh.Parents {
+			passed[parent] = passed[parent] || passed[sh.Number] || started
+		}
+		if started && !passed[sh.Number] {
+			records += metadata.TrimmedAfter(sh, checkpoint)
+		}
+	}
+	return records
 }
 
 // PrepareLeases removes all that would make new workers wait for the workers at a mirror's source. It changes the items in
@@ -30,6 +47,7 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 		return PreparedLeases{Items: items}, nil
 	}
 	others := make(map[string]bool)
+	checkpoints := make(map[uint32]stream.SequenceNumber)
 	for _, item := range items {
 		encoded, _ := proto.Marshal(item) // parsed items always encode
 		from, leases := l.parse(t.Name, encoded)
@@ -42,9 +60,12 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 			if lease.hasSequence() && lease.sequence.Created < created(lease.shard) {
 				return PreparedLeases{}, fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
 			}
+			if earliest, ok := checkpoints[lease.shard]; lease.hasSequence() && (!ok || lease.sequence.Compare(earliest) < 0) {
+				checkpoints[lease.shard] = lease.sequence
+			}
 		}
 	}
-	return PreparedLeases{items, slices.Sorted(maps.Keys(others))}, nil
+	return PreparedLeases{items, slices.Sorted(maps.Keys(others)), checkpoints}, nil
 }
 
 // describesWorker reports whether an item is a worker's lock or its sign of life. Such an item has no checkpoint.

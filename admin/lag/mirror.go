@@ -83,6 +83,8 @@ type MirrorStandby struct {
 	// FollowedMs is when it last got the position of its counterpart at the source, or 0 if it never did.
 	FollowedMs int64   `json:"followedMs"`
 	AgeSeconds float64 `json:"ageSeconds"` // of that position
+	// Trimmed counts the records after that position that the mirror has trimmed.
+	Trimmed uint64 `json:"trimmed,omitempty"`
 	// Error says why the standby does not follow, if that is known.
 	Error string `json:"error,omitempty"`
 }
@@ -125,6 +127,8 @@ type MirrorTable struct {
 	ActiveMs int64 `json:"activeMs,omitempty"`
 	// ComparedMs is when the scan began with which the last one was compared, or 0 if there was none.
 	ComparedMs int64 `json:"comparedMs,omitempty"`
+	// Trimmed counts the records after its checkpoints that the mirror had trimmed at the last scan.
+	Trimmed uint64 `json:"trimmed,omitempty"`
 	// Unmirrored lists the streams that the table's items name, and that have no mirror.
 	Unmirrored []string `json:"unmirrored,omitempty"`
 	Error      string   `json:"error,omitempty"`
@@ -183,6 +187,7 @@ func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int6
 		}
 		table := MirrorTable{Name: name, AgeSeconds: since(cmp.Or(t.GetScannedMs(), stored.AddedMs[name])), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
 		table.ActiveMs, table.ComparedMs, table.Unmirrored = t.GetActiveMs(), t.GetComparedMs(), t.GetUnmirrored()
+		table.Trimmed = t.GetTrimmed()
 		if attended {
 			table.Error = t.GetError().GetText()
 		}

@@ -81,7 +81,7 @@ func (l MirrorLack) Title() string { return strings.TrimSpace(l.Kind + " " + l.N
 
 func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) MirrorStandby {
 	followedMs, hasCounterpart := inventory.GetFollowedMs()[d.ID]
-	s := MirrorStandby{Kind: d.Kind, Name: d.Name, Counterpart: CounterpartUnknown, Paused: d.Paused, FollowedMs: followedMs}
+	s := MirrorStandby{Kind: d.Kind, Name: d.Name, Counterpart: CounterpartUnknown, Paused: d.Paused, FollowedMs: followedMs, Trimmed: d.Trimmed}
 	if d.Name != "" {
 		s.ID = d.ID
 	}

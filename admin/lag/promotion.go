@@ -40,6 +40,9 @@ func (m *Mirror) Risks() []Risk {
 	}
 	for _, s := range m.Standbys {
 		risks = append(risks, m.standbyRisk(s))
+		if s.Trimmed > 0 {
+			risks = append(risks, trimmedRisk(s.Trimmed, s.Title()))
+		}
 		if s.Paused {
 			risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it"})
 		}
@@ -79,11 +82,19 @@ func (m *Mirror) tableRisks(t MirrorTable) []Risk {
 	}
 	what := fmt.Sprintf("the work of application %s in the last %s", t.Name, durationText(t.AgeSeconds))
 	risks := []Risk{{Effect: RiskRepeats, What: what, Routine: m.IsFresh(t.AgeSeconds)}}
+	if t.Trimmed > 0 {
+		risks = append(risks, trimmedRisk(t.Trimmed, "application "+t.Name))
+	}
 	if len(t.Unmirrored) > 0 {
 		what = fmt.Sprintf("the streams of application %s that have no mirror: %s", t.Name, strings.Join(t.Unmirrored, ", "))
 		risks = append(risks, Risk{Effect: RiskLoses, What: what})
 	}
 	return risks
+}
+
+func trimmedRisk(records uint64, consumer string) Risk {
+	return Risk{Effect: RiskLoses, What: fmt.Sprintf("about %s that %s has not finished at the source, and that a trim or "+
+		"the size limit has deleted from the mirror", words.Plural(records, "record"), consumer)}
 }
 
 func (m *Mirror) standbyRisk(s MirrorStandby) Risk {

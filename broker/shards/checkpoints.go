@@ -74,6 +74,10 @@ func (h *Host) findCheckpoints(ctx context.Context, s *hosted, q *pb.ProgressQue
 		offset, known := hints.resolve(number, uint64(o), o == 0 || uint64(o) > p.Start)
 		if !known {
 			offset -= h.removedAfter(ctx, s, n.SequenceNumber, o)
+			sh := h.metadataOf(s)
+			if trimmed := metadata.TrimmedAfter(sh, n.SequenceNumber); trimmed > 0 {
+				offset = min(offset, metadata.TrimmedOffset(sh)-trimmed)
+			}
 		}
 		p.Readers[i].Offset = offset
 	}

@@ -124,3 +124,44 @@ func TestLossesAmongCopiedRecords(t *testing.T) {
 	m.StartAndWait(t)
 	m.awaitOutput("consumers list", want...)
 }
+
+func TestTrimOfAMirrorAheadOfTheSourcesConsumers(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 1")
+	a.put("orders", "never copied", 3) // so that the offsets of the sites differ
+	a.trim("orders", nextSecond())
+	a.createLeaseTables("slow", "quick")
+	b.mirror("orders", "--leases slow,quick")
+	for s, flags := range map[*failoverSite]string{a: " --from trim-horizon", b: " --standby"} {
+		s.run("mapping create charge orders" + flags)
+		s.run("queue create idle orders" + flags)
+		s.run("queue create q-orders orders" + flags)
+		s.run("channel create raw orders --bucket lake --role lake --format string --freshness 15m" + flags)
+	}
+	b.run("queue create unmatched orders --standby")
+	a.run("mapping pause charge")
+	a.awaitOutput("mapping describe charge --json", `"Disabled"`)
+	old := a.put("orders", "old", 5)
+	a.checkpoint("slow", old[1])
+	a.checkpoint("quick", old[4])
+	b.awaitRecords("orders", 5)
+	b.trim("orders", nextSecond())
+
+	awaitDrill := func(parts ...string) {
+		t.Helper()
+		proctest.Eventually(t, func() error { return lacks(fmt.Sprint(b.try("mirror promote orders --dry-run")), parts...) })
+	}
+	awaitDrill("5 records that queue q-orders", "exit status 1")
+	a.workOnQueue("orders")
+	awaitDrill("5 records that mapping charge", "5 records that queue idle", "5 records that channel raw", "3 records that application slow",
+		"!that queue q-orders", "!that queue unmatched", "!that application quick")
+
+	a.Kill(t)
+	must(t, lacks(b.run("mirror promote orders --force --yes --json"), "5 records that mapping charge"))
+	b.Kill(t) // the shard leader forgets the offsets of the checkpoints
+	b.StartAndWait(t)
+	b.awaitOutput("consumers list", "(mapping, orders): it has lost 5 records", "idle (queue, orders): it has lost 5 records",
+		"slow (kcl, orders): it has lost 3 records", "!q-orders (queue", "!unmatched (queue", "!quick (kcl")
+	b.awaitOutput("channel describe raw", "has lost 5 records")
+}

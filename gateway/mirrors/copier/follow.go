@@ -54,16 +54,19 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 		// The source may have given the numbers of copied records to other records.
 		return redact.Public(errors.New("the source was recovered or restored, and the copy has not caught up since"))
 	}
-	v := c.cfg.Metadata.Load().Stream(c.id)
+	view := c.cfg.Metadata.Load()
+	v := view.Stream(c.id)
 	if v == nil {
 		return nil
 	}
 	located, locateErr := c.locate(ctx, v, standbys)
+	marksFollowed := metadata.Lacking(view.Brokers, metadata.FeatureMirrorTrims) == nil
 	var moved []*pb.StandbyPosition
 	var complete []string
 	for _, s := range standbys {
 		offsets, unknown := s.offsets(v, located)
-		if !maps.Equal(offsets, s.Starts) {
+		isFirst := marksFollowed && !s.Followed && len(unknown) == 0 // the counterpart may be at offset 0
+		if isFirst || !maps.Equal(offsets, s.Starts) {
 			moved = append(moved, &pb.StandbyPosition{Id: s.ID, Offsets: offsets})
 		}
 		if len(unknown) == 0 {
@@ -154,10 +157,24 @@ func (c *comparer) locate(ctx context.Context, v *metadata.Stream, standbys []st
 		}
 	}
 	c.closedOffsets = closed
+	if latest := c.cfg.Metadata.Load().Stream(c.id); latest != nil { // a trim may have come before a search
+		locateTrimmed(latest, located)
+	}
 	if err := cmp.Or(errs...); err != nil {
 		return located, redact.InCluster("cannot find a consumer's position", err)
 	}
 	return located, nil
+}
+
+// locateTrimmed corrects the offsets of positions among trimmed records, for which a search ends at the shard's start.
+func locateTrimmed(v *metadata.Stream, located map[numberInShard]uint64) {
+	for p := range located {
+		sh := v.Shard(p.shard)
+		n, _ := stream.ParseSequence(p.number) // the search has checked it
+		if trimmed := metadata.TrimmedAfter(sh, n.SequenceNumber); trimmed > 0 {
+			located[p] = metadata.TrimmedOffset(sh) - trimmed
+		}
+	}
 }
 
 // positionsIn returns the distinct known positions of the counterparts in the shards that a mirror lists.

@@ -161,6 +161,9 @@ func (t *table) copyOnce(ctx context.Context, beganMs int64, status *pb.MirrorTa
 	}
 	status.ScannedMs, status.ComparedMs = beganMs, comparedMs
 	status.Items, status.Unmirrored = uint32(len(prepared.Items)), unmirrored
+	if v := t.cfg.Metadata.Load().Stream(t.id); v != nil {
+		status.Trimmed = prepared.Trimmed(v)
+	}
 	return nil
 }
 

@@ -111,6 +111,7 @@ type Channel struct {
 	ActivatedMs  int64                     `protobuf:"varint,21,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"`      // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
 	// The shards of that moment from which it has delivered nothing since, sorted. Feature level 13.
 	UnreadShards  []uint32 `protobuf:"varint,22,rep,packed,name=unread_shards,json=unreadShards,proto3" json:"unread_shards,omitempty"`
+	Followed      bool     `protobuf:"varint,23,opt,name=followed,proto3" json:"followed,omitempty"` // as a standby, it got the position of its counterpart at the mirror's source. Feature level 14.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -297,6 +298,13 @@ func (x *Channel) GetUnreadShards() []uint32 {
 		return x.UnreadShards
 	}
 	return nil
+}
+
+func (x *Channel) GetFollowed() bool {
+	if x != nil {
+		return x.Followed
+	}
+	return false
 }
 
 // ChannelMark is what a round leaves in the destination, so that later rounds recognise it (D11).
@@ -1785,7 +1793,7 @@ var File_shardstream_v1_channel_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\x86\b\n" +
+	"\x1cshardstream/v1/channel.proto\x12\x0eshardstream.v1\"\xa2\b\n" +
 	"\aChannel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +
@@ -1814,7 +1822,8 @@ const file_shardstream_v1_channel_proto_rawDesc = "" +
 	"generation\x18\x14 \x01(\rR\n" +
 	"generation\x12!\n" +
 	"\factivated_ms\x18\x15 \x01(\x03R\vactivatedMs\x12#\n" +
-	"\runread_shards\x18\x16 \x03(\rR\funreadShards\x1a7\n" +
+	"\runread_shards\x18\x16 \x03(\rR\funreadShards\x12\x1a\n" +
+	"\bfollowed\x18\x17 \x01(\bR\bfollowed\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aY\n" +

@@ -2262,6 +2262,7 @@ type Queue struct {
 	Standby     bool                   `protobuf:"varint,9,opt,name=standby,proto3" json:"standby,omitempty"`                             // it does nothing until its stream, a mirror, is promoted. Feature level 13.
 	Generation  uint32                 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`                      // how often a mirror has replaced its stream; earlier generations' offsets mean nothing. Feature level 13.
 	ActivatedMs int64                  `protobuf:"varint,11,opt,name=activated_ms,json=activatedMs,proto3" json:"activated_ms,omitempty"` // when a promotion last ended its standby, Unix ms; 0: none has. Feature level 13.
+	Followed    bool                   `protobuf:"varint,12,opt,name=followed,proto3" json:"followed,omitempty"`                          // starts has the position of its counterpart at the mirror's source. Feature level 14.
 	// Only DescribeQueue uses the other fields.
 	Position      string `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`                        // the type of the starting position, as the API names it
 	PositionMs    int64  `protobuf:"varint,7,opt,name=position_ms,json=positionMs,proto3" json:"position_ms,omitempty"` // of AT_TIMESTAMP, Unix ms
@@ -2354,6 +2355,13 @@ func (x *Queue) GetActivatedMs() int64 {
 		return x.ActivatedMs
 	}
 	return 0
+}
+
+func (x *Queue) GetFollowed() bool {
+	if x != nil {
+		return x.Followed
+	}
+	return false
 }
 
 func (x *Queue) GetPosition() string {
@@ -3511,7 +3519,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2(.shardstream.v1.ShardCursors.ShardsEntryR\x06shards\x1aX\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xc9\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.shardstream.v1.ChannelCursorR\x05value:\x028\x01\"\xe5\x03\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x129\n" +
@@ -3524,6 +3532,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	" \x01(\rR\n" +
 	"generation\x12!\n" +
 	"\factivated_ms\x18\v \x01(\x03R\vactivatedMs\x12\x1a\n" +
+	"\bfollowed\x18\f \x01(\bR\bfollowed\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\x12\x1f\n" +
 	"\vposition_ms\x18\a \x01(\x03R\n" +
 	"positionMs\x12\x1d\n" +

@@ -491,6 +491,7 @@ type MirrorTable struct {
 	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`                    // the streams that the table's items name, and that have no mirror here
 	ComparedMs    int64                  `protobuf:"varint,6,opt,name=compared_ms,json=comparedMs,proto3" json:"compared_ms,omitempty"` // when the scan began with which that of scanned_ms was compared; 0: there was none
 	AddedMs       int64                  `protobuf:"varint,7,opt,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty"`          // as in Mirror; with another value, this status describes an earlier copy of the table
+	Trimmed       uint64                 `protobuf:"varint,8,opt,name=trimmed,proto3" json:"trimmed,omitempty"`                         // the records after its checkpoints that the mirror had trimmed at the last scan
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -570,6 +571,13 @@ func (x *MirrorTable) GetComparedMs() int64 {
 func (x *MirrorTable) GetAddedMs() int64 {
 	if x != nil {
 		return x.AddedMs
+	}
+	return 0
+}
+
+func (x *MirrorTable) GetTrimmed() uint64 {
+	if x != nil {
+		return x.Trimmed
 	}
 	return 0
 }
@@ -842,7 +850,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xee\x01\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\x88\x02\n" +
 	"\vMirrorTable\x12\x1d\n" +
 	"\n" +
 	"scanned_ms\x18\x01 \x01(\x03R\tscannedMs\x12\x14\n" +
@@ -854,7 +862,8 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"unmirrored\x12\x1f\n" +
 	"\vcompared_ms\x18\x06 \x01(\x03R\n" +
 	"comparedMs\x12\x19\n" +
-	"\badded_ms\x18\a \x01(\x03R\aaddedMs\"\xe7\x02\n" +
+	"\badded_ms\x18\a \x01(\x03R\aaddedMs\x12\x18\n" +
+	"\atrimmed\x18\b \x01(\x04R\atrimmed\"\xe7\x02\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +

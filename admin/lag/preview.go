@@ -108,6 +108,7 @@ func (c Cluster) measureCuts(ctx context.Context, s *metadata.Stream, cutoffMs i
 			q := &probes.of(shard).query
 			q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
 			q.FromMs, q.ByCopyTime = ms, byCopyTime
+			q.Offsets = append(q.Offsets, 0) // so that the leader finds an earlier trim inside an archived chunk
 		}
 		c.ask(ctx, probes, "")
 		return probes

@@ -168,6 +168,9 @@ func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuer
 	switch {
 	case q.FromMs == 0:
 		start, err = c.host.Archive.Start(c.host.whole(h))
+		if err == nil && len(q.Offsets) > 0 {
+			start = c.refineStart(ctx, h, start, stream.Offset(slices.Min(q.Offsets)))
+		}
 	case q.ByCopyTime:
 		start, err = c.host.Archive.FindTime(ctx, c.host.whole(h), q.FromMs)
 	default:
@@ -177,13 +180,34 @@ func (c *progressCall) bounds(ctx context.Context, h *hosted, q *pb.ProgressQuer
 	return start, end, cmp.Or(err, endErr)
 }
 
+// refineStart returns the exact start of a shard if a trim may have passed a reader inside an archived chunk. That loads
+// the chunk, so otherwise, and if the archive is slow, the start stays a lower bound.
+func (c *progressCall) refineStart(ctx context.Context, h *hosted, start, reader stream.Offset) stream.Offset {
+	id, next := h.Key().Shard, max(start, reader)
+	trimmedMs := c.host.meta.State().Stream(uint64(id.Stream)).GetTrimmedBeforeMs()
+	if next >= h.log.Start() || trimmedMs <= c.host.metadataOf(h).GetArchive().GetFirstMs() {
+		return start
+	}
+	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
+	defer cancel()
+	if c.host.Archive.Examine(ctx, id, next, false).ArrivalMs >= trimmedMs || ctx.Err() != nil {
+		return start
+	}
+	oldest, err := c.host.Archive.Oldest(ctx, c.host.whole(h))
+	if err != nil {
+		return start
+	}
+	return max(start, oldest)
+}
+
 // archived locates a reader whose next record is in the archive. A caller that wants a span reads that
 // record next, so it is worth loading the record's chunk. A question for stored sizes loads nothing.
 func (c *progressCall) archived(ctx context.Context, h *hosted, r *pb.ReaderProgress, o stream.Offset, q *pb.ProgressQuery) {
 	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
 	defer cancel()
 	record := c.host.Archive.Examine(ctx, h.Key().Shard, o, q.SpanBytes > 0 && !q.Stored)
-	r.ArrivalMs, r.Estimated = max(record.ArrivalMs, c.host.cutoff(h)), !record.Exact
+	r.ArrivalMs = max(record.ArrivalMs, c.host.cutoff(h))
+	r.Estimated = !record.Exact || r.ArrivalMs != record.ArrivalMs
 	if q.SpanBytes > 0 {
 		records := min((q.SpanBytes-1)/record.Size+1, uint64(h.log.Start()-o))
 		r.SpanEnd, r.SpanBytes = uint64(o)+records, records*record.Size

@@ -165,3 +165,25 @@ func TestTrimOfAMirrorAheadOfTheSourcesConsumers(t *testing.T) {
 		"slow (kcl, orders): it has lost 3 records", "!q-orders (queue", "!unmatched (queue", "!quick (kcl")
 	b.awaitOutput("channel describe raw", "has lost 5 records")
 }
+
+func TestTrimInsideAnArchivedChunkReportsTheLoss(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, "--stream", "orders:1", "--archive", t.TempDir(), "--archive-after", "1s")
+	old := s.put("orders", "a", 5)
+	cutoff := nextSecond()
+	s.put("orders", "b", 4)
+	s.createLeaseTables("slow", "quick")
+	s.checkpoint("slow", old[1])
+	s.checkpoint("quick", old[4])
+	_, err := s.k.UpdateShardCount(t.Context(), &kinesis.UpdateShardCountInput{ // a closed shard is archived at once
+		StreamName: new("orders"), TargetShardCount: new(int32(2)), ScalingType: types.ScalingTypeUniformScaling,
+	})
+	must(t, err)
+	proctest.Eventually(t, func() error { // until only the archive has the records
+		return lacks(fmt.Sprint(s.cluster.Operate(t.Context(), "stream", "describe", "orders", "--json")), `"start": 9`)
+	})
+
+	s.run("stream trim orders --yes --before " + cutoff.Format(time.RFC3339Nano))
+	s.awaitOutput("consumers list", "slow (kcl, orders): it has lost 3 records", "!quick (kcl")
+	s.fails("stream trim orders --before now", "has 4 records", "deletes 4 records")
+}

@@ -155,7 +155,7 @@ func (c *Cluster) Cleanup(f func()) { c.cleanups = append(c.cleanups, f) }
 // Close kills all nodes and releases their ports. Logs and data stay.
 func (c *Cluster) Close() {
 	for _, n := range c.nodes {
-		n.End()
+		n.Close()
 	}
 	for _, f := range c.cleanups {
 		f()

@@ -31,14 +31,14 @@ func New(t *testing.T, program string) *Cluster {
 func (n *Node) Start(t *testing.T) {
 	t.Helper()
 	must(t, n.Launch())
-	t.Cleanup(n.End) // before the cleanups of the directories and servers that the node uses
+	t.Cleanup(n.Close) // before the cleanups of the directories and servers that the node uses
 }
 
 // Serve is Up for a test.
 func Serve(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		t.Cleanup(func() { n.End() }) // as in Start
+		t.Cleanup(func() { n.Close() }) // as in Start
 	}
 	must(t, Up(t.Context(), nodes...))
 }

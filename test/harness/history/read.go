@@ -12,28 +12,44 @@ import (
 // ReadAll reads every shard of a stream from its oldest record to its end. Parents come before their
 // children.
 func ReadAll(ctx context.Context, k *kinesis.Client, stream string) ([]Read, error) {
+	arrivals, err := ReadArrivals(ctx, k, stream)
+	var reads []Read
+	for _, a := range arrivals {
+		reads = append(reads, a.Read)
+	}
+	return reads, err
+}
+
+// ReadArrivals is like ReadAll, and also returns each record's ApproximateArrivalTimestamp.
+func ReadArrivals(ctx context.Context, k *kinesis.Client, stream string) ([]Arrival, error) {
 	listed, err := k.ListShards(ctx, &kinesis.ListShardsInput{StreamName: &stream})
 	if err != nil {
 		return nil, err
 	}
-	var reads []Read
+	var arrivals []Arrival
 	for _, shard := range listed.Shards { // sorted by number, so parents come first
-		more, err := ReadShard(ctx, k, &kinesis.GetShardIteratorInput{
+		records, err := readRecords(ctx, k, &kinesis.GetShardIteratorInput{
 			StreamName: &stream, ShardId: shard.ShardId, ShardIteratorType: types.ShardIteratorTypeTrimHorizon,
 		})
 		if err != nil {
 			return nil, err
 		}
-		reads = append(reads, more...)
+		for _, r := range records {
+			arrivals = append(arrivals, Arrival{newRead(*shard.ShardId, r), *r.ApproximateArrivalTimestamp})
+		}
 	}
-	return reads, nil
+	return arrivals, nil
+}
+
+func newRead(shard string, r types.Record) Read {
+	return Read{Place{shard, *r.SequenceNumber}, *r.PartitionKey, string(r.Data)}
 }
 
 // ReadShard reads one shard from a position to its end.
 func ReadShard(ctx context.Context, k *kinesis.Client, from *kinesis.GetShardIteratorInput) (reads []Read, _ error) {
 	records, err := readRecords(ctx, k, from)
 	for _, r := range records {
-		reads = append(reads, Read{Place{*from.ShardId, *r.SequenceNumber}, *r.PartitionKey, string(r.Data)})
+		reads = append(reads, newRead(*from.ShardId, r))
 	}
 	return reads, err
 }

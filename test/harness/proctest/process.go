@@ -24,18 +24,18 @@ type Process struct {
 }
 
 // Start starts cmd and appends its stderr to the file log. Stdout goes there too, unless cmd.Stdout
-// is set. The test's cleanup kills the process.
+// is set. The test's cleanup calls Close.
 func Start(t *testing.T, name, log string, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p, err := Launch(name, log, cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.End)
+	t.Cleanup(p.Close)
 	return p
 }
 
-// Launch is like Start, for a process that several tests share. The caller must call End.
+// Launch is like Start, for a process that several tests share. The caller must call Close or End.
 func Launch(name, log string, cmd *exec.Cmd) (*Process, error) {
 	return LaunchWith((*exec.Cmd).Start, name, log, cmd)
 }

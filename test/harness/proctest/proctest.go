@@ -50,7 +50,7 @@ func build(dir string, env ...string) (program string, err error) {
 			_ = exec.Command("cp", built, program).Run()
 		}
 	}
-	cmd := exec.Command("go", "build", "-o", program, "shardstream/cmd/shardstream")
+	cmd := exec.Command("go", "build", fmt.Sprint("-cover=", measuresCoverage()), "-o", program, "shardstream/cmd/shardstream")
 	cmd.Env = append(os.Environ(), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building shardstream: %w\n%s", err, out)

@@ -22,19 +22,23 @@ import (
 
 var must = testkit.Must
 
-// program is the path of the shardstream program, which TestMain builds.
-var program string
+// program is the path of the shardstream program: SHARDSTREAM_PROGRAM, or else a build of the repository.
+var program = os.Getenv("SHARDSTREAM_PROGRAM")
 
 func TestMain(m *testing.M) {
 	if os.Getenv("SHARDSTREAM_CLIENTS") == "" {
 		os.Exit(m.Run()) // all tests are skipped
 	}
-	os.Exit(proctest.Run(&program, func() int {
+	tests := func() int {
 		status := m.Run()
 		if err := results.publish(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 		return status
-	}))
+	}
+	if program != "" {
+		os.Exit(tests())
+	}
+	os.Exit(proctest.Run(&program, tests))
 }

@@ -47,8 +47,12 @@ func backups(w *world) {
 		w.note("up to step %d", until)
 		v.current.branched = true
 		v.restore(b, nil, "--backup", b.name, "--until", w.began[until].Format(time.RFC3339Nano))
+		restored := func(r record) bool { return r.stored < until }
 		for _, s := range w.streams {
-			s.records = s.filter(func(r record) bool { return r.stored < until })
+			s.records = s.filter(restored)
+		}
+		for _, s := range w.replaced {
+			s.records = s.filter(restored)
 		}
 	})
 	w.offer("mistake: restore all brokers but one", 2, func() bool { return restorable() && w.isCluster() }, func() {

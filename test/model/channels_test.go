@@ -62,7 +62,7 @@ func channels(w *world) {
 		s.attached++
 	})
 	w.offerOn("await a channel's delivery", 4, has, deliver)
-	w.offerOn("delete a channel", 0.3, has, func(s *stream) {
+	w.offerDetach("delete a channel", has, func(s *stream) {
 		w.use("channel", "delete", all[s.name].name)
 		delete(all, s.name)
 		s.attached--

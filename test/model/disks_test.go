@@ -29,7 +29,7 @@ func disks(w *world) {
 	})
 	w.offer("lose two disks, and recover", 1, func() bool { return w.isCluster() && w.straggler == nil }, w.forceMajority)
 
-	age := func() int { return w.returns + w.giveUps + w.sourceTrims } // the operator discards the copy after these events
+	age := func() int { return w.returns + w.giveUps + w.sourceChanges } // the operator discards the copy after these events
 	// Producers continue at once, so that the two histories have different records at the same offsets.
 	resume := func() {
 		w.start()

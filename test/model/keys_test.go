@@ -156,7 +156,7 @@ func keys(w *world) {
 func (w *world) writeKeys(all []*key) (witness string) {
 	witness = w.newName("witness")
 	text := "keys:"
-	for _, k := range append([]*key{{name: admin}, {name: witness}}, all...) {
+	for _, k := range append([]*key{{name: admin}, {name: sourceKey}, {name: witness}}, all...) {
 		text += fmt.Sprintf("\n  - access-key: %[1]s\n    secret-key: %[1]s", k.name)
 		for i, list := range [][]string{k.streams, k.actions} {
 			member := "\n    " + []string{"streams:", "actions:"}[i]

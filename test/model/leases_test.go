@@ -34,12 +34,7 @@ func leases(w *world) {
 	apps := w.apps
 	has := func(s *stream) bool { return apps[s.name] != nil && !s.deleted && w.readable(s) }
 
-	w.offerOn("start an application", 3, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, func(s *stream) {
-		app := &application{table: w.newName("app")}
-		w.createTable(s, app)
-		apps[s.name] = app
-		w.consume(s, app)
-	})
+	w.offerOn("start an application", 3, func(s *stream) bool { return apps[s.name] == nil && w.readable(s) }, w.startApplication)
 	w.offerOn("consume from checkpoints", 3, has, func(s *stream) {
 		if w.consume(s, apps[s.name]); apps[s.name].copied && s.stage == copying {
 			w.upstream.consume(s.origin.stream, s.origin.app)
@@ -73,6 +68,13 @@ func leases(w *world) {
 	})
 }
 
+func (w *world) startApplication(s *stream) {
+	app := &application{table: w.newName("app")}
+	w.createTable(s, app)
+	w.apps[s.name] = app
+	w.consume(s, app)
+}
+
 func (s *site) createTable(of *stream, app *application) {
 	s.w.must(s.dynamoDB("CreateTable", nil, members{
 		"TableName": app.table, "BillingMode": "PAY_PER_REQUEST", "Tags": []members{{"Key": "shardstream:stream", "Value": of.name}},
@@ -81,26 +83,32 @@ func (s *site) createTable(of *stream, app *application) {
 	}))
 }
 
-// consume reads each shard from its checkpoint to its end, and stores the new checkpoints. A copied table must refuse them.
-func (s *site) consume(of *stream, app *application) {
-	w := s.w
-	w.meet("leases", of, of.except(app.done)...)
+// checkpoints returns the checkpoints in an application's table, by shard.
+func (s *site) checkpoints(app *application) map[string]string {
 	var table struct {
 		Items []struct{ LeaseKey, Checkpoint struct{ S string } }
 	}
-	w.await(func() error { return s.dynamoDB("Scan", &table, members{"TableName": app.table}) })
+	s.w.await(func() error { return s.dynamoDB("Scan", &table, members{"TableName": app.table}) })
 	checkpoints := map[string]string{}
 	for _, item := range table.Items {
 		checkpoints[item.LeaseKey.S] = item.Checkpoint.S
 	}
+	return checkpoints
+}
+
+// consume reads each shard from its checkpoint to its end, and stores the new checkpoints. A copied table must refuse them.
+func (s *site) consume(of *stream, app *application) {
+	w := s.w
+	w.meet("leases", of, of.except(app.done)...)
+	checkpoints := s.checkpoints(app)
 	for _, shard := range proctest.Shards(w.t, s.api, of.name) {
-		var got []string
-		var next string
+		var read shardRead
 		id := *shard.ShardId
 		w.await(func() (err error) {
-			got, next, err = s.readAfter(of, id, checkpoints[id])
+			read, err = s.readAfter(of, id, checkpoints[id])
 			return err
 		})
+		got, next := read.values, read.checkpoint
 		if want := values(of.filter(func(r record) bool { return r.ShardID == id && !app.done[r.Value] })); !slices.Equal(got, want) {
 			w.failf("after its checkpoint %q in %s, %s gets %v, want %v", checkpoints[id], id, app.table, got, want)
 		}
@@ -122,34 +130,46 @@ func (s *site) consume(of *stream, app *application) {
 	}
 }
 
-// readAfter returns the values of a shard after a checkpoint, and the next checkpoint.
-func (s *site) readAfter(of *stream, shard, checkpoint string) (got []string, next string, err error) {
+// The checkpoints that are not sequence numbers.
+const trimHorizon, shardEnd = "TRIM_HORIZON", "SHARD_END"
+
+// shardRead is the result of reading a shard to its end.
+type shardRead struct {
+	values     []string
+	checkpoint string // after the values
+	children   []types.ChildShard
+}
+
+// readAfter reads a shard after a checkpoint.
+func (s *site) readAfter(of *stream, shard, checkpoint string) (read shardRead, _ error) {
 	from := &kinesis.GetShardIteratorInput{StreamName: &of.name, ShardId: &shard, ShardIteratorType: types.ShardIteratorTypeTrimHorizon}
-	switch next = checkpoint; checkpoint {
-	case "SHARD_END":
-		return nil, next, nil
-	case "", "TRIM_HORIZON":
-		next = "TRIM_HORIZON"
+	switch read.checkpoint = checkpoint; checkpoint {
+	case shardEnd:
+		return read, nil
+	case "", trimHorizon:
+		read.checkpoint = trimHorizon
 	default:
 		from.ShardIteratorType, from.StartingSequenceNumber = types.ShardIteratorTypeAfterSequenceNumber, &checkpoint
 	}
 	first, err := s.api.GetShardIterator(s.w.t.Context(), from)
 	if err != nil {
-		return nil, "", err
+		return shardRead{}, err
 	}
 	for iterator := first.ShardIterator; iterator != nil; {
 		out, err := s.api.GetRecords(s.w.t.Context(), &kinesis.GetRecordsInput{ShardIterator: iterator})
 		if err != nil {
-			return nil, "", err
+			return shardRead{}, err
 		}
 		for _, r := range out.Records {
-			got, next = append(got, string(r.Data)), *r.SequenceNumber
+			read.values, read.checkpoint = append(read.values, string(r.Data)), *r.SequenceNumber
 		}
+		read.children = out.ChildShards
 		if iterator = out.NextShardIterator; iterator != nil && len(out.Records) == 0 && *out.MillisBehindLatest == 0 {
-			return got, next, nil
+			return read, nil
 		}
 	}
-	return got, "SHARD_END", nil
+	read.checkpoint = shardEnd
+	return read, nil
 }
 
 // dynamoDB calls the lease store as admin. answer may be nil.

@@ -109,7 +109,7 @@ func mappings(w *world) {
 		})
 		m.done, m.since = set{}.with(values(s.filter(func(r record) bool { return r.step < step }))...), len(h.deliveries(m))
 	})
-	w.offerOn("delete a mapping", 0.3, has, func(s *stream) {
+	w.offerDetach("delete a mapping", has, func(s *stream) {
 		w.use("mapping", "delete", all[s.name].uuid)
 		delete(all, s.name)
 	})
@@ -160,7 +160,7 @@ func (w *world) checkFirstDeliveries(records []record, deliveries []string) {
 	previous := map[string]string{} // by key
 	for _, r := range records {
 		if i, before := slices.Index(deliveries, r.Value), previous[r.Key]; i >= 0 && before != "" && !slices.Contains(deliveries[:i], before) {
-			w.failf("the handler gets %s before %s, which has the same key", r.Value, before)
+			w.failf("a consumer gets %s before %s, which has the same key", r.Value, before)
 		}
 		previous[r.Key] = r.Value
 	}

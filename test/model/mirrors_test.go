@@ -42,6 +42,7 @@ const copying, broken, promoted stage = "copying", "broken", "promoted"
 type mirror struct {
 	stage  stage
 	origin *origin
+	copied int      // how many records it has copied, including those that it has trimmed since
 	shards []string // those that were open at the source when the mirror last caught up
 }
 
@@ -129,8 +130,7 @@ func mirrors(w *world) {
 	})
 	w.offerOn(replaceMirror, 2, func(s *stream) bool { return is(broken)(s) && s.attached == 0 }, func(s *stream) {
 		w.deleteStream(s)
-		_, err := w.operate("stream", "purge", s.name)
-		w.must(err)
+		w.purge(s)
 		delete(w.streams, s.name)
 	})
 
@@ -141,7 +141,7 @@ func mirrors(w *world) {
 			}
 			if o := s.origin; is(copying)(s) && !o.cut {
 				w.await(func() error {
-					_, err := history.CompareMirror(w.t.Context(), w.upstream.api, w.api, s.name, o.from)
+					_, err := history.CompareMirror(w.t.Context(), w.upstream.api, w.api, s.name, s.retainedFrom())
 					return err
 				})
 			}
@@ -156,6 +156,14 @@ func mirrors(w *world) {
 			w.await(w.checkBroken)
 		}
 	})
+}
+
+// retainedFrom returns the arrival time from which a mirror must have all records of its source, or zero.
+func (s *stream) retainedFrom() time.Time {
+	if len(s.trimmed) == 0 {
+		return s.origin.from
+	}
+	return s.trimmedBefore
 }
 
 // fillSource creates a source with records on both sides of the start of its mirror, and returns that mirror.
@@ -230,7 +238,8 @@ func (w *world) isCopied(s *stream) bool { return w.apps[s.name] != nil && w.app
 // expectCopy gives the model of a mirror all that its source has now. The next promises check that without a wait.
 func (w *world) expectCopy(s *stream) {
 	o := s.origin
-	fresh := slices.Clone(o.records[o.skipped+len(s.records):])
+	fresh := slices.Clone(o.records[o.skipped+s.copied:])
+	s.copied += len(fresh)
 	for i := range fresh {
 		fresh[i].stored = w.step()
 	}
@@ -253,7 +262,7 @@ func shardIDs(shards []types.Shard) (ids []string) {
 	return ids
 }
 
-// awaitCopy waits until a mirror that copies has its source's open shards, and the last record of each. It reads
+// awaitCopy waits until a mirror that copies has its source's open shards, and the last new record of each. It reads
 // no closed shard, so it also works while the archive fails.
 func (w *world) awaitCopy(s *stream) {
 	if s.stage != copying {
@@ -271,10 +280,10 @@ func (w *world) awaitCopy(s *stream) {
 	})
 	proctest.AwaitActive(w.t, w.api, s.name)
 	for _, shard := range s.shards {
-		if last := s.lastIn(shard); last.ShardID != "" {
+		if last := s.lastIn(shard); last.ShardID != "" && slices.Contains(s.records[records:], last) {
 			w.await(func() error {
-				got, _, err := w.readAfter(s, shard, "")
-				if err == nil && !slices.Contains(got, last.Value) {
+				read, err := w.readAfter(s, shard, "")
+				if err == nil && !slices.Contains(read.values, last.Value) {
 					err = fmt.Errorf("the mirror lacks %s: %s", last.Value, w.use("mirror", "status", s.name, "--json"))
 				}
 				return err
@@ -283,9 +292,9 @@ func (w *world) awaitCopy(s *stream) {
 	}
 }
 
-// lastIn returns the last record of a shard, or the zero record.
+// lastIn returns the last record of a shard, even if it is trimmed, or the zero record.
 func (s *stream) lastIn(shard string) (last record) {
-	for _, r := range s.records {
+	for _, r := range slices.Concat(s.trimmed, s.records) {
 		if r.ShardID == shard {
 			last = r
 		}

@@ -34,9 +34,13 @@ var features = []func(*world){
 	backups,
 	disks,
 	faults,
+	lineage,
+	failback,
 	verdicts,
 	compression,
 	trims,
+	limits,
+	outages,
 }
 
 // shortSeeds returns the number of steps for each seed of the short form. Together they draw most operations.
@@ -44,14 +48,14 @@ var features = []func(*world){
 // With -short, one seed of each kind runs, seed 101 stops before it repeats the faults of seed 100, and seeds 200 and 300 stop early.
 func shortSeeds() map[uint64]int {
 	return form.Size(
-		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8, 300: 13},
+		map[uint64]int{32: 36, 7: 6, 100: len(scripts[100]), 101: 2, 200: 8, 300: 13, 304: len(scripts[304])},
 		map[uint64]int{
 			32: 36, 36: 36, 58: 36, 7: 6, 13: 15, 100: len(scripts[100]), 101: len(scripts[101]), 200: len(scripts[200]),
-			300: len(scripts[300]), 302: len(scripts[302]),
+			300: len(scripts[300]), 302: len(scripts[302]), 304: len(scripts[304]), 306: len(scripts[306]), 308: len(scripts[308]),
 		})
 }
 
-// scripts has the first steps of the seeds that meet each fault, that take a mirror through its life, and that trim.
+// scripts has the first steps of the seeds that meet each fault, that take a mirror through its life, that trim, and that fail back.
 var scripts = map[uint64][]string{
 	100: {"create a stream", removedFiles, linkedCopy, journalEnd, fullDisks, readErrors, lateMount},
 	101: {"create a stream", olderDisk, removedFiles, linkedCopy, fullDisks, readErrors, lateMount, journalEnd},
@@ -68,8 +72,17 @@ var scripts = map[uint64][]string{
 	},
 	300: trimScript,
 	301: trimScript,
-	302: {fillSource, createMirror, "split a shard", "put records", trimSource},
+	302: {fillSource, createMirror, "split a shard", "put records", trimSource, trimStream, limitBacklog, resumeFollower},
+	304: failbackScript,
+	305: failbackScript,
+	306: outageScript,
+	307: outageScript,
+	308: {"create a stream", limitSize, failBack, exceedLimit, "consume from checkpoints", undoReplacement},
 }
+
+var failbackScript = []string{"create a stream", "split a shard", failBack, promoteBacklog, undeleteReplaced}
+
+var outageScript = []string{fillSource, createMirror, "scale a stream", "await the archive", trimInOutage, limitSize, exceedInOutage}
 
 var trimScript = []string{
 	"create a stream", "start an application", "create a mapping", "pause a mapping", "create a channel", "put records",

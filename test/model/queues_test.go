@@ -31,7 +31,7 @@ func queues(w *world) {
 		s.attached++
 	})
 	w.offerOn("work on a queue", 4, has, func(s *stream) { w.work(s, w.rand.IntN(10)) })
-	w.offerOn("delete a queue", 0.3, has, func(s *stream) {
+	w.offerDetach("delete a queue", has, func(s *stream) {
 		w.use("queue", "delete", w.queues[s.name].arn)
 		delete(w.queues, s.name)
 		s.attached--

@@ -18,9 +18,10 @@ import (
 // until a read shows whether the stream has the record.
 type record struct {
 	history.Read
-	step    int // of its put
-	stored  int // the step since which the cluster has it; in a mirror, that of the copy
-	returns int // world.returns at its put
+	step    int       // of its put
+	stored  int       // the step since which the cluster has it; in a mirror, that of the copy
+	returns int       // world.returns at its put
+	sent    time.Time // when its put began
 }
 
 func (s *stream) filter(keep func(record) bool) []record {
@@ -91,14 +92,19 @@ func (w *world) randomKeys(n int) (keys []string) {
 	return keys
 }
 
-// putKeys puts a record for each key. If a record fails, it puts another with the same key. Once that
-// one is acknowledged, the shard has either stored or dropped the first.
+// putKeys is like produce, and also waits until a mirror has copied the records.
 func (w *world) putKeys(s *stream, keys []string) {
+	w.produce(s, keys)
+	w.awaitCopy(s)
+}
+
+// produce puts a record for each key. If a record fails, it puts another with the same key. Once that
+// one is acknowledged, the shard has either stored or dropped the first.
+func (w *world) produce(s *stream, keys []string) {
 	w.await(func() (err error) {
 		keys, err = w.tryPut(s, keys)
 		return err
 	})
-	w.awaitCopy(s)
 }
 
 // tryPut makes one attempt to put a new record for each key, and returns the keys that have failed. The
@@ -107,17 +113,14 @@ func (w *world) tryPut(to *stream, keys []string) (failed []string, err error) {
 	at, s := w.writable(to)
 	in, batch := &kinesis.PutRecordsInput{StreamName: &s.name}, make([]record, len(keys))
 	for i, key := range keys {
-		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.trimmed)+len(s.records)+i) + padding
-		if key == ballastKey {
-			value += w.ballast()
-		}
+		value := fmt.Sprintf("%s/step-%d/%d", s.name, w.step(), len(s.trimmed)+len(s.records)+i) + padding + w.ballast(key)
 		if at == w.upstream {
 			value += sourceMark
 		}
 		if to.encrypted && !(to.isMirror() && to.origin.mayBePlain) {
 			value += secretMark
 		}
-		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.step(), w.returns}
+		batch[i] = record{history.Read{Key: key, Value: value}, w.step(), w.step(), w.returns, time.Now()}
 		in.Records = append(in.Records, types.PutRecordsRequestEntry{PartitionKey: &key, Data: []byte(value)})
 	}
 	called := time.Now()
@@ -140,17 +143,18 @@ func (w *world) tryPut(to *stream, keys []string) (failed []string, err error) {
 
 // read returns all records of a stream. If the stream need not be readable, read makes one short
 // attempt, and reports whether it has succeeded.
-func (w *world) read(s *stream) (reads []history.Read, ok bool) {
+func (w *world) read(s *stream) (_ []history.Read, ok bool) {
 	if !w.readable(s) {
 		return w.readWithin(s, 300*time.Millisecond)
 	}
+	var arrivals []history.Arrival
 	w.await(func() (err error) {
 		called := time.Now()
-		reads, err = history.ReadAll(w.t.Context(), w.client(admin), s.name)
+		arrivals, err = history.ReadArrivals(w.t.Context(), w.client(admin), s.name)
 		w.watcher.Observe("reads of "+s.name, s.name+"/", called, err == nil)
 		return err
 	})
-	return reads, true
+	return w.noteArrivals(arrivals), true
 }
 
 func (w *world) readWithin(s *stream, d time.Duration) (_ []history.Read, ok bool) {
@@ -167,6 +171,7 @@ func (w *world) verify(s *stream) {
 	if !ok {
 		return
 	}
+	w.auditTrimmed(s, reads)
 	h, places := history.New(), map[string]history.Place{}
 	for _, r := range s.records {
 		if h.Attempt(r.Key, r.Value); r.ShardID != "" {

@@ -18,6 +18,7 @@ const maxStreams, maxOpenShards = 2, 4
 // stream is the model of a stream.
 type stream struct {
 	name        string
+	id          uint64   // known once it is deleted, when its name may be ambiguous
 	records     []record // in the order of their puts
 	open        int32    // the number of open shards
 	closed      bool     // some records are in a closed shard
@@ -80,20 +81,18 @@ func streams(w *world) {
 	reshard("scale a stream", 3, anyStream, w.scale)
 	w.offerOn("delete a stream", 1, func(s *stream) bool { return s.attached == 0 && w.readable(s) }, w.deleteStream)
 	deleted := func() []*stream { return w.where(func(s *stream) bool { return s.deleted }) }
-	onDeleted := func(verb string, then func(*stream)) func() {
+	onDeleted := func(run func(*stream)) func() {
 		return func() {
 			s := pick(w, deleted())
 			w.note("%s", s.name)
-			_, err := w.operate("stream", verb, s.name)
-			w.must(err)
-			then(s)
+			run(s)
 		}
 	}
-	w.offer("undelete a stream", 6, func() bool { return deleted() != nil }, onDeleted("undelete", func(s *stream) {
-		proctest.AwaitActive(w.t, w.api, s.name)
-		s.deleted = false
+	w.offer("undelete a stream", 6, func() bool { return deleted() != nil }, onDeleted(w.undelete))
+	w.offer("purge a stream", 1, func() bool { return deleted() != nil }, onDeleted(func(s *stream) {
+		w.purge(s)
+		delete(w.streams, s.name)
 	}))
-	w.offer("purge a stream", 1, func() bool { return deleted() != nil }, onDeleted("purge", func(s *stream) { delete(w.streams, s.name) }))
 
 	w.promise("the cluster has exactly its streams", func() {
 		var want []string
@@ -114,10 +113,25 @@ func streams(w *world) {
 }
 
 func (w *world) deleteStream(s *stream) {
+	s.id = w.describe(s).ID
 	_, err := w.api.DeleteStream(w.t.Context(), &kinesis.DeleteStreamInput{StreamName: &s.name, EnforceConsumerDeletion: new(true)})
 	w.must(err)
 	s.deleted = true
 	w.meet("deletion", s, values(s.records)...)
+}
+
+func (w *world) undelete(s *stream) {
+	w.await(func() error { // a stream that was just deleted holds the name for a moment
+		_, err := w.operate("stream", "undelete", "--id", fmt.Sprint(s.id))
+		return err
+	})
+	proctest.AwaitActive(w.t, w.api, s.name)
+	s.deleted = false
+}
+
+func (w *world) purge(s *stream) {
+	_, err := w.operate("stream", "purge", "--id", fmt.Sprint(s.id))
+	w.must(err)
 }
 
 func (w *world) scale(at *site, s *stream) {

@@ -1,75 +1,45 @@
 package model
 
 import (
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
-
-	"shardstream/test/harness/proctest"
 )
 
 const (
-	trimStream  = "trim a stream"
-	trimSource  = "trim a mirror's source"
-	limitSize   = "limit a stream's size"
-	exceedLimit = "exceed a size limit"
+	trimStream = "trim a stream"
+	trimSource = "trim a mirror's source"
 )
 
 // firstTrimSeed is the lowest seed that draws trims, for the same reason as firstFaultSeed.
 const firstTrimSeed = 300
 
-// Ordinary records stay far below sizeLimit. A record with the partition key ballastKey has ballastBytes more.
-const (
-	sizeLimit    = 1 << 20
-	ballastKey   = "ballast"
-	ballastBytes = 64 << 10
-)
-
 // bounds is the part of a stream's model that trims and size limits change.
 type bounds struct {
-	trimmed  []record // no longer among the stream's records
-	maxBytes int64
+	trimmed       []record  // no longer among the stream's records
+	trimmedBefore time.Time // the latest cutoff that the test has requested
+	maxBytes      int64
 }
 
-// trims trims streams and the sources of mirrors, and limits sizes. Trimmed records leave the model, so the promises
-// of the other features fail if such a record comes back, or if a consumer misses any other.
+// trims trims streams, mirrors and their sources. Trimmed records leave the model, so the promises of the other
+// features fail if such a record comes back, or if a consumer misses any other.
 func trims(w *world) {
 	if w.seed < firstTrimSeed {
 		return
 	}
-	trimmable := func(s *stream) bool { return !s.isMirror() && w.readable(s) }
-	unlimited := func(s *stream) bool { return trimmable(s) && s.maxBytes == 0 }
 	copies := func(s *stream) bool { return s.stage == copying && !s.deleted && w.intact() }
 
-	w.offerOn(trimStream, 3, func(s *stream) bool { return trimmable(s) && len(s.records) > 0 }, func(s *stream) {
-		step := s.records[len(s.records)-1].stored
-		if w.varies(2) {
-			step = w.rand.IntN(w.step() + 1)
-		}
-		w.note("before step %d", step)
-		w.trim(s, w.began[step])
-		w.dropTrimmed(s, func(r record) bool { return r.stored < step })
+	w.offerOn(trimStream, 4, func(s *stream) bool { return w.readable(s) && len(s.records) > 0 }, func(s *stream) {
+		w.expectAccepted(w.trim(s, w.drawCutoff(s)))
 	})
-	w.offerOn(limitSize, 1.5, unlimited, func(s *stream) {
-		w.use("stream", "retention", s.name, "--max-size", "1MiB", "--yes")
-		s.maxBytes = sizeLimit
-	})
-	w.offerOn(exceedLimit, 2, func(s *stream) bool { return trimmable(s) && s.maxBytes > 0 }, w.exceedLimit)
 	w.offerOn(trimSource, 3, copies, w.trimSource)
 	w.atEnd(func() { // after the verdict, because the status reports a gap for an hour
 		for _, s := range w.where(copies) {
 			w.trimAheadOfMirror(s)
 		}
 	})
-	w.promise("a stream keeps its size limit, and a mirror has gaps only for trimmed records that it lacks", func() {
+	w.promise("a mirror has gaps only for trimmed records that it lacks", func() {
 		for _, s := range w.live() {
-			if got := w.describe(s).MaxBytes; got != s.maxBytes {
-				w.failf("%s has the size limit %d, want %d", s.name, got, s.maxBytes)
-			}
 			if s.stage == copying {
 				w.await(func() error { return w.checkGaps(s) })
 			}
@@ -77,85 +47,47 @@ func trims(w *world) {
 	})
 }
 
-// trim trims a stream, and waits until the shards that had closed by that time have expired.
-func (s *site) trim(of *stream, before time.Time) {
-	w := s.w
-	s.use("stream", "trim", of.name, "--before", before.Format(time.RFC3339Nano), "--yes")
-	if of.origin != nil { // the filter takes the source's closing times, and the trim those of the copy
-		return
+// drawCutoff returns a time for a trim: the start of a step, a record's arrival time, or the millisecond after that.
+func (w *world) drawCutoff(s *stream) time.Time {
+	step := w.rand.IntN(w.step() + 1)
+	if len(s.records) > 0 {
+		if w.varies(3) {
+			r, extra := pick(w, s.records), time.Duration(w.rand.IntN(2))*time.Millisecond
+			w.note("%v after the arrival of %s", extra, shorten(r.Value))
+			return w.arrival(r).Add(extra)
+		}
+		if !w.varies(2) {
+			step = s.records[len(s.records)-1].step
+		}
 	}
-	filter := &types.ShardFilter{Type: types.ShardFilterTypeFromTimestamp, Timestamp: new(before.Add(-time.Millisecond))}
-	w.await(func() error {
-		kept, err := s.api.ListShards(w.t.Context(), &kinesis.ListShardsInput{StreamName: &of.name, ShardFilter: filter})
-		if err != nil {
-			return err
-		}
-		if all := proctest.Shards(w.t, s.api, of.name); len(all) != len(kept.Shards) {
-			return fmt.Errorf("after a trim, %s has the shards %v, want %v", of.name, shardIDs(all), shardIDs(kept.Shards))
-		}
-		return nil
-	})
+	w.note("before step %d", step)
+	return w.began[step].Truncate(time.Millisecond)
 }
 
-// dropTrimmed removes records from the model.
-func (w *world) dropTrimmed(s *stream, isTrimmed func(record) bool) {
-	gone := s.filter(isTrimmed)
-	s.trimmed = slices.Concat(s.trimmed, gone)
-	s.records = s.filter(func(r record) bool { return !isTrimmed(r) })
-	w.trimmedRecords += len(gone)
-	w.meet("trims", s, values(gone)...)
+// nextMillisecond returns a cutoff that covers all records so far.
+func nextMillisecond() time.Time { return time.Now().Truncate(time.Millisecond).Add(time.Millisecond) }
+
+// trim trims a stream of production. Only a trim that reports success enters the ledger.
+func (w *world) trim(s *stream, before time.Time) error {
+	err := w.requestTrim(s, before)
+	if err == nil {
+		w.bookTrim(s, before)
+	}
+	return err
 }
 
-// ballast returns text that compression can shrink by at most a quarter.
-func (w *world) ballast() string {
-	random := make([]byte, ballastBytes/4*3)
-	for i := range random {
-		random[i] = byte(w.rand.Uint32())
-	}
-	return base64.URLEncoding.EncodeToString(random)
-}
-
-// exceedLimit puts twice a stream's limit. The stream must keep its newest records, and nearly as many as fit.
-func (w *world) exceedLimit(s *stream) {
-	const fit = sizeLimit / ballastBytes
-	const least, most = fit * 9 / 10, fit * 3 / 2 // the limit counts compressed bytes
-	for range 2 * fit {
-		w.putKeys(s, []string{ballastKey})
-	}
-	w.await(func() error {
-		if reads, _ := w.read(s); len(reads) > most {
-			return fmt.Errorf("%s keeps %d records, and its limit allows at most %d", s.name, len(reads), most)
-		}
-		return nil
-	})
-	w.use("stream", "retention", s.name, "--max-size", "off", "--yes")
-	s.maxBytes = 0
-	w.settle() // all brokers know the last trim
-	reads, _ := w.read(s)
-	if len(reads) < least {
-		w.failf("the limit of %s leaves %d records, want at least %d", s.name, len(reads), least)
-	}
-	oldest := slices.Index(values(s.records), reads[0].Value)
-	older := set{}.with(values(s.records[:max(0, oldest)])...)
-	w.dropTrimmed(s, func(r record) bool { return older[r.Value] })
-	w.verify(s)
-
-	// The remaining ballast would slow down each later step.
-	w.trim(s, time.Now())
-	w.dropTrimmed(s, func(record) bool { return true })
-	w.put(s, 8)
+func (s *site) requestTrim(of *stream, before time.Time) error {
+	_, err := s.tryUse("stream", "trim", of.name, "--before", before.Format(time.RFC3339Nano), "--yes")
+	return err
 }
 
 // trimSource trims all records of a source after their copy. The mirror must keep them, and continue after a restart.
 func (w *world) trimSource(s *stream) {
-	if _, err := w.tryUse("stream", "trim", s.name, "--before", "1h", "--yes"); err == nil {
-		w.failf("the mirror %s accepts a trim", s.name)
-	}
 	o := s.origin
 	w.upstream.consume(o.stream, o.app) // the model of a source keeps trimmed records, so its application must not expect them
-	w.upstream.trim(o.stream, w.began[w.step()])
+	w.must(w.upstream.requestTrim(o.stream, w.began[w.step()]))
 	o.cut = true
-	w.sourceTrims++
+	w.sourceChanges++
 	w.use("mirror", "status", s.name, "--wait")
 	w.restart(w.gateway)
 	w.put(s, 8)
@@ -169,7 +101,7 @@ func (w *world) trimAheadOfMirror(s *stream) {
 	w.stop(w.gateway)
 	w.putAtSource(s, 8)
 	w.scale(w.upstream, o.stream)
-	w.upstream.trim(o.stream, time.Now())
+	w.must(w.upstream.requestTrim(o.stream, time.Now()))
 	o.records, o.trimmed = slices.Clone(o.records[:copied]), o.records[copied:]
 	o.cut = true
 	w.start()

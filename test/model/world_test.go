@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
 	"shardstream/test/harness/verdict"
 )
@@ -26,19 +27,22 @@ type world struct {
 
 	watcher *verdict.Watcher
 
-	operations []*operation
-	promises   []promise
-	endings    []func()
-	savers     []func() (putBack func())
+	operations  []*operation
+	promises    []promise
+	endings     []func()
+	detachers   []func(*stream) // each deletes a stream's consumer of one kind, if there is one
+	entrySavers []func(name string) (putBack func())
+	savers      []func() (putBack func())
 
 	steps    []string    // what each step did
 	began    []time.Time // by step: a time after the records of earlier steps, and before those of this step
 	checking string      // the promise or the operation that a failure concerns
 	names    int
 
-	streams table[stream]
-	queues  table[queue]       // by stream
-	apps    table[application] // by stream
+	streams  table[stream]
+	replaced table[replacedStream] // deleted by a failback, and not purged
+	queues   table[queue]          // by stream
+	apps     table[application]    // by stream
 	// upstream has the sources of mirrors. It starts with the first one, and never goes back in time.
 	upstream *site
 	met      meetings
@@ -46,8 +50,12 @@ type world struct {
 	returns, rollbacks int
 	// giveUps counts how often the operator has given up lost chunks.
 	giveUps int
-	// trimmedRecords counts the records that production has trimmed, and sourceTrims the trims of mirrors' sources.
-	trimmedRecords, sourceTrims int
+	// trimmedRecords counts the records that production has trimmed.
+	trimmedRecords int
+	// sourceChanges counts the trims and the ballast at sources, after which the model can't say what a second copy would keep.
+	sourceChanges int
+	// arrivals has the ApproximateArrivalTimestamp of each record that a reader has seen.
+	arrivals map[history.Read]time.Time
 	// lost has the records whose chunks are missing from the archive, by stream.
 	lost map[string][]record
 	// straggler is a broker that still uses the previous copy of the archive, or nil.
@@ -69,9 +77,9 @@ type promise struct {
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}, met: meetings{}}
+	w := &world{t: t, seed: seed, checking: "start", lost: map[string][]record{}, met: meetings{}, arrivals: map[history.Read]time.Time{}}
 	w.rand = w.source("setup")
-	w.streams = newTable[stream](w)
+	w.streams, w.replaced = newTable[stream](w), newTable[replacedStream](w)
 	w.site = newSite(w, "production", seed%2 == 1)
 	w.watcher = w.watch()
 	t.Cleanup(w.report)
@@ -102,6 +110,16 @@ func (w *world) offerOn(name string, weight float64, fits func(*stream) bool, ru
 	})
 }
 
+// offerDetach adds an operation that deletes a stream's consumer, and makes it a part of detach.
+func (w *world) offerDetach(name string, has func(*stream) bool, remove func(*stream)) {
+	w.offerOn(name, 0.3, has, remove)
+	w.detachers = append(w.detachers, func(s *stream) {
+		if has(s) {
+			remove(s)
+		}
+	})
+}
+
 // promise adds a check that runs after each step.
 func (w *world) promise(name string, check func()) {
 	w.promises = append(w.promises, promise{name, check})
@@ -127,8 +145,10 @@ func (w *world) play(steps int) {
 			w.t.Logf("%4d  %s", step, w.steps[step])
 		}
 	}
-	w.begin("finish all work")
+	const finish = "finish all work"
+	w.begin(finish)
 	for _, f := range w.endings {
+		w.checking = finish
 		f()
 		w.check() // after a repair, only a read shows the outcome of the puts that have failed meanwhile
 	}
@@ -185,7 +205,20 @@ func omitted(name string) bool {
 // failf ends the run.
 func (w *world) failf(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("seed %d, step %d, %s: %s", w.seed, w.step(), w.checking, strings.ReplaceAll(fmt.Sprintf(format, args...), padding, ""))
+	w.t.Fatalf("seed %d, step %d, %s: %s", w.seed, w.step(), w.checking, shorten(fmt.Sprintf(format, args...)))
+}
+
+var paddingAndBallast = regexp.MustCompile(padding + `[\w-]*`)
+
+// shorten removes the padding and the ballast from the values in a text.
+func shorten(text string) string { return paddingAndBallast.ReplaceAllString(text, "") }
+
+// expectAccepted fails the test if a valid request was refused. The run continues, so that the refusal can't mask a loss of records.
+func (w *world) expectAccepted(err error) {
+	if w.t.Helper(); err != nil {
+		w.note("refused")
+		w.t.Errorf("seed %d, step %d, %s: a valid request is refused: %v", w.seed, w.step(), w.checking, err)
+	}
 }
 
 func (w *world) must(err error) {
@@ -257,7 +290,17 @@ func newTable[T any](w *world) table[T] {
 		saved := t.copyTo(table[T]{})
 		return func() { saved.copyTo(t) }
 	})
+	w.entrySavers = append(w.entrySavers, t.saveEntry)
 	return t
+}
+
+// saveEntry returns a function that takes one entry back to the present.
+func (t table[T]) saveEntry(name string) (putBack func()) {
+	if t[name] == nil {
+		return func() { delete(t, name) }
+	}
+	saved := *t[name]
+	return func() { t[name] = new(saved) }
 }
 
 func (t table[T]) copyTo(other table[T]) table[T] {

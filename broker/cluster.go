@@ -70,11 +70,12 @@ type clusterService struct {
 	leaders    func() *pb.LeadersStatus // nil on a lone node
 	lags       lag.Exporter
 	relay      relay.Service
-	older      olderGateways
+	older      gatewayWatches
 	comparer   *metacheck.Comparer // nil on a lone node
 
-	acknowledgeTwo bool
-	heldSinceMs    int64
+	acknowledgeTwo  bool
+	heldSinceMs     int64
+	finishesUpgrade bool // no operator holds the upgrade
 }
 
 // maxCallerCommand limits a command from a gateway or an operator, in bytes. The metadata does not
@@ -331,8 +332,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
-		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(), OlderGateways: s.older.addresses(),
+		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade,
 	}
+	s.older.addTo(response)
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}

@@ -65,15 +65,15 @@ func TestHoldKeepsTheLevelOfTheCluster(t *testing.T) {
 		{true, 11, 12, 12},
 		{false, 11, 11, 11},
 		{false, 12, 12, 12},
-		{false, 11, 12, metadata.FeatureLevel}, // that hold has ended
+		{false, 11, 12, 0}, // that hold has ended
 	} {
 		r, cfg := &soleLeader{}, Config{DataDir: t.TempDir(), HoldUpgrade: c.flag}
 		if err := (&incarnationMark{Hold: hold{Level: c.remembered}}).save(cfg.DataDir); err != nil {
 			t.Fatal(err)
 		}
-		_, err := registerWith(t, r, c.cluster, cfg)
-		if got := r.state.Broker("a").GetFeatureLevel(); err != nil || got != c.want {
-			t.Errorf("%+v: got level %d and %v", c, got, err)
+		mark, err := registerWith(t, r, c.cluster, cfg)
+		if got := r.state.Broker("a").GetFeatureLevel(); err != nil || got != c.cluster || mark.Hold.Level != c.want {
+			t.Errorf("%+v: got level %d, %+v and %v", c, got, mark.Hold, err)
 		}
 	}
 }

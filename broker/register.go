@@ -79,6 +79,8 @@ func (b *Broker) register(ctx context.Context) (incarnation uint64, err error) {
 		b.logger.Info("this node holds the upgrade until `shardstream cluster upgrade finish`", "metadata_level", mark.Hold.Level)
 	case b.cfg.HoldUpgrade:
 		b.logger.Info("--hold-upgrade has no effect until the next upgrade, because the upgrade to this release is finished")
+	case !b.meta.State().AllHave(metadata.FeatureLevel):
+		b.cluster.heldSinceMs, b.cluster.finishesUpgrade = b.clock.Wall(), true
 	}
 	return mark.Confirmed, err
 }
@@ -123,7 +125,10 @@ func registerBroker(
 				return mark, err
 			}
 		}
-		broker.FeatureLevel = cmp.Or(held.Level, metadata.FeatureLevel)
+		broker.FeatureLevel = state.HeldLevel() // only FinishUpgrade raises the level of an existing cluster
+		if len(state.Brokers()) == 0 {
+			broker.FeatureLevel = cmp.Or(held.Level, metadata.FeatureLevel)
+		}
 		mark = incarnationMark{Confirmed: last, Attempted: known + 1, Hold: held}
 		if err := mark.save(dir); err != nil {
 			return mark, err
@@ -139,9 +144,9 @@ func registerBroker(
 		case result.Error == pb.ErrorKind(stream.Stale):
 			continue // an earlier attempt was applied after the metadata was read
 		case result.Error != pb.ErrorKind_ERROR_KIND_NONE:
-			if held.Level != 0 {
-				if now, err := c.Await(ctx, result.Index); err == nil && now.HeldLevel() != held.Level {
-					continue // the hold has ended since the metadata was read
+			if broker.FeatureLevel < metadata.FeatureLevel {
+				if now, err := c.Await(ctx, result.Index); err == nil && now.HeldLevel() != broker.FeatureLevel {
+					continue // the level has risen since the metadata was read
 				}
 			}
 			return mark, errors.New(result.Detail)

@@ -4,11 +4,13 @@ import (
 	"context"
 	"time"
 
+	"shardstream/broker/autoupgrade"
 	"shardstream/broker/ballast"
 	"shardstream/broker/collectors"
 	"shardstream/broker/controller"
 	"shardstream/broker/gray"
 	"shardstream/broker/sizelimit"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // serve starts the background goroutines and marks the node ready.
@@ -97,4 +99,26 @@ func (b *Broker) detectSlowBrokers(ctx context.Context) {
 	b.host.Gray().Run(ctx, gray.Config{
 		Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Resign: resign, Logger: b.logger,
 	})
+}
+
+// finishUpgrade lets the cluster's level rise, unless an operator holds it. If only this node's start was missing, it
+// returns after the rise, so that a script can use the new features as soon as the node is ready.
+func (b *Broker) finishUpgrade(ctx, running context.Context) {
+	if !b.cluster.finishesUpgrade {
+		return
+	}
+	finisher := &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
+	finisher.Try(ctx)
+	b.running.Go(func() { finisher.Run(running) })
+}
+
+func (b *Broker) statusOf(ctx context.Context, node string) (*pb.NodeStatusResponse, error) {
+	if node == b.control.Node {
+		return b.cluster.NodeStatus(ctx, &pb.NodeStatusRequest{})
+	}
+	conn, err := b.conns.To(ctx, node, b.grpcAddressOf(node))
+	if err != nil {
+		return nil, err
+	}
+	return pb.NewClusterClient(conn).NodeStatus(ctx, &pb.NodeStatusRequest{})
 }

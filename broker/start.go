@@ -113,6 +113,7 @@ func (b *Broker) start(ctx, running context.Context) error {
 		return err
 	}
 	b.serve(running)
+	b.finishUpgrade(ctx, running)
 	b.logger.Info("broker is up", "node", b.identity.NodeID, "cluster", b.identity.ClusterID, "incarnation", incarnation)
 	return nil
 }

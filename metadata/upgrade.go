@@ -6,8 +6,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A broker holds an upgrade by registering with the level that the cluster has. The metadata has no other
-// trace of a hold, because earlier releases would not know that trace.
+// An upgraded broker registers with the level that the cluster has, until an operator or a broker proposes FinishUpgrade.
+// The metadata has no other trace of a hold, because earlier releases would not know that trace.
 
 // OldestHeldLevel is the lowest feature level that a broker can hold. It never rises, because a cluster may stay
 // held through several releases.
@@ -24,7 +24,8 @@ var Releases = []Release{{"1.0.0", FeatureCopies}, {"1.1.0", FeatureVerdicts}, {
 
 // UntilUpdated ends the refusal of a feature that needs FeatureLevel. A gateway can't tell a broker that
 // holds the update from one of the previous release.
-const UntilUpdated = "until all brokers are updated and the update is finished: see 'shardstream cluster upgrade status'"
+const UntilUpdated = "until all brokers are updated and the update is finished, which also waits for the gateways: " +
+	"see 'shardstream cluster upgrade status'"
 
 // LevelOf returns the feature level that all brokers have, or 0 without brokers. Removed brokers do not count.
 func LevelOf(brokers []*pb.Broker) (level uint32) {

@@ -38,6 +38,7 @@ var adviceTests = map[string]string{
 	"mirrors.go: mirror list":             onlyShows,
 	"movement.go: cluster rebalance":      "TestAdviceReplacesBrokers",
 	"movement.go: cluster status":         onlyShows,
+	"older_programs.go: cluster upgrade":  onlyShows,
 	"repair.go: cluster recover":          "TestFlippedBitInSegment",
 	"restore.go: cluster recover":         "TestAdviceCompletesARestore",
 	"restore.go: restore":                 "TestAdviceCompletesARestore",

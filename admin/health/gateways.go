@@ -3,10 +3,8 @@ package health
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"shardstream/internal/text"
-	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -65,34 +63,6 @@ func (v *View) Gateways() []Gateway {
 	}
 	slices.SortStableFunc(all, func(x, y Gateway) int { return cmp.Compare(x.Name, y.Name) })
 	return all
-}
-
-// OlderGateways returns the addresses of the connected gateways that can't serve a promoted shard.
-func (v *View) OlderGateways() (addresses []string) {
-	for _, n := range v.Nodes {
-		addresses = append(addresses, n.Status.GetOlderGateways()...)
-	}
-	slices.Sort(addresses)
-	return addresses
-}
-
-// olderGateways reports older gateways if they fail for a stream, or would after a promotion.
-func (x *examiner) olderGateways() {
-	older := strings.Join(x.v.OlderGateways(), ", ")
-	if older == "" || metadata.Lacking(x.v.Meta.Brokers, metadata.FeatureFailover) != nil {
-		return
-	}
-	hasMirror := false
-	for s := range x.v.Meta.StreamsAfter("") {
-		if slices.ContainsFunc(s.Shards, func(sh *pb.Shard) bool { return sh.Promoted && metadata.IsListed(sh) }) {
-			x.find(Warning, "upgrade them", "gateways of an older release fail for the promoted stream %s; they connect from %s", s.Name, older)
-			return
-		}
-		hasMirror = hasMirror || s.Mirror != nil
-	}
-	if hasMirror {
-		x.find(Note, "upgrade them before a promotion", "gateways of an older release would fail for a promoted mirror; they connect from %s", older)
-	}
 }
 
 func (x *examiner) gateways() {

@@ -20,7 +20,7 @@ type UpgradeState string
 
 const (
 	UpgradePending  UpgradeState = "pending" // only this program knows a higher level than the cluster's
-	UpgradeRolling  UpgradeState = "rolling" // no broker holds the update, so the last broker's start finishes it
+	UpgradeRolling  UpgradeState = "rolling" // no broker holds the update, so it finishes when all brokers and gateways are upgraded
 	UpgradeHeld     UpgradeState = "held"
 	UpgradeFinished UpgradeState = "finished"
 )
@@ -36,6 +36,9 @@ type Upgrade struct {
 	Risks       []string        `json:"risks"`      // what the previous release would get wrong
 	RollbackTo  []string        `json:"rollbackTo"` // the earlier releases that can still run the cluster
 	Brokers     []UpgradeBroker `json:"brokers"`
+	// These do not support TargetLevel. Such a gateway keeps the level from rising by itself.
+	OlderGateways []OlderProgram `json:"olderGateways"`
+	OlderBackups  []OlderProgram `json:"olderBackups"`
 }
 
 // UpgradeBroker is one broker's part in an update.
@@ -79,7 +82,7 @@ func UpgradeOf(v *View) Upgrade {
 		row := UpgradeBroker{Node: b.NodeId, level: b.FeatureLevel}
 		if s := v.Nodes[b.NodeId].Status; s != nil && s.Incarnation == b.Incarnation {
 			row.Version, row.Knows = s.Version, cmp.Or(s.FeatureLevel, b.FeatureLevel)
-			if row.Holds = row.Knows > b.FeatureLevel; row.Holds {
+			if row.Holds = row.Knows > b.FeatureLevel && !s.FinishesUpgrade; row.Holds {
 				u.State, u.HeldSinceMs = UpgradeHeld, min(cmp.Or(u.HeldSinceMs, s.HeldSinceMs), s.HeldSinceMs)
 			}
 		}
@@ -98,6 +101,7 @@ func UpgradeOf(v *View) Upgrade {
 	if u.Level < metadata.FeatureVerdicts {
 		u.Risks = append(u.Risks, misreadMappings(v.Meta)...)
 	}
+	u.OlderGateways, u.OlderBackups = v.OlderGateways(u.TargetLevel), olderBackups(v.Meta.Cluster, u.TargetLevel)
 	u.RollbackTo = []string{}
 	for _, r := range metadata.Releases {
 		if u.State != UpgradePending && u.Level <= r.Level && r.Level < u.TargetLevel {
@@ -142,8 +146,13 @@ func misreadMappings(meta *metadata.View) (risks []string) {
 // EndsWithout reports whether the removal of a broker would raise the level of a held cluster.
 func (u Upgrade) EndsWithout(node string) bool {
 	return u.State == UpgradeHeld && !slices.ContainsFunc(u.Brokers, func(b UpgradeBroker) bool {
-		return b.Node != node && b.level == u.Level
+		return b.Node != node && b.level == u.Level && (b.Holds || b.Knows <= u.Level)
 	})
+}
+
+// WaitsForGateways reports whether only older gateways keep the upgrade from finishing by itself.
+func (u Upgrade) WaitsForGateways() bool {
+	return u.State == UpgradeRolling && len(u.Blockers) == 0 && len(u.OlderGateways) > 0
 }
 
 // Summary returns the state in one line.
@@ -153,6 +162,9 @@ func (u Upgrade) Summary() string {
 		since := time.UnixMilli(u.HeldSinceMs).UTC().Format(time.RFC3339)
 		return fmt.Sprintf("held at metadata level %d since %s; you can go back to the previous release", u.Level, since)
 	case UpgradeRolling:
+		if u.WaitsForGateways() {
+			return fmt.Sprintf("in progress at metadata level %d; it finishes when the older gateways are upgraded or stopped", u.Level)
+		}
 		return "in progress, and no running broker holds it; the way back ends when the other brokers are updated or removed"
 	case UpgradePending:
 		return fmt.Sprintf("no running broker has this command's release; the cluster has metadata level %d", u.Level)

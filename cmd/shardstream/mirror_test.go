@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"shardstream/cmd/internal/connect"
@@ -24,7 +23,6 @@ import (
 // The count of older gateways is not part of the script.
 type scriptedGateway struct {
 	*httptest.Server
-	older    atomic.Int32
 	mu       sync.Mutex
 	requests []string
 }
@@ -33,7 +31,7 @@ func startScript(t *testing.T, answers ...string) *scriptedGateway {
 	g := &scriptedGateway{}
 	g.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/_shardstream/api/mirrors/gateways" {
-			fmt.Fprintf(w, `{"older":%d}`, g.older.Load())
+			fmt.Fprint(w, `{"older":0}`)
 			return
 		}
 		body, _ := io.ReadAll(r.Body)
@@ -170,13 +168,6 @@ func TestPromotionNeedsAConfirmation(t *testing.T) {
 	startScript(t, "200"+failingMirror).expect(t, "mirror promote orders --force", exitFailure, "lag is 1m30s.*add --yes").got(t, getMirror)
 	startScript(t, `403{"code":"AccessDeniedException"}`).expect(t, "mirror promote orders", exitFailure, "add --yes").got(t, getMirror)
 	startScript(t, `409{"code":"NotAMirror"}`, `200{"done":true}`).expect(t, "mirror promote orders", exitOK, "is promoted")
-}
-
-func TestPromotionWarnsOfOlderGateways(t *testing.T) {
-	t.Parallel()
-	g := startScript(t, `200{"done":true}`)
-	g.older.Store(2)
-	g.expect(t, "mirror promote orders -y", exitOK, "is promoted", "warning: .*2 gateways of an older release")
 }
 
 // A script moves its clients after status 0, so a stop must not count as success, as it does for other commands.

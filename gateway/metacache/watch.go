@@ -98,7 +98,9 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 		}
 		return err
 	}
-	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{WithGaps: true, WithSessionKeys: true, WithMirrors: true, WithStandbys: true})
+	w, err := r.cfg.Cluster.WatchMetadata(ctx, &pb.WatchMetadataRequest{
+		WithGaps: true, WithSessionKeys: true, WithMirrors: true, WithStandbys: true, FeatureLevel: metadata.FeatureLevel,
+	})
 	if err != nil {
 		return false, reason(err)
 	}

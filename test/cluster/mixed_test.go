@@ -282,6 +282,7 @@ func TestTwoReleases(t *testing.T) {
 			r.update(t, n, program)
 		}
 	}
+	r.finishBesideOlderGateway(t)
 	r.play(t, "all brokers updated")
 
 	r.compare(t)

@@ -45,7 +45,7 @@ func levelOf(t *testing.T, binary string) uint32 {
 
 // TestUpdateAndRollback updates a cluster by the steps of docs/upgrades.md without a pause, while
 // writers put through a gateway of each release. It updates two of three brokers and rolls them back.
-// Then it updates all three. After that, a broker that starts with the previous release must be refused,
+// Then it updates all three, and finishes the upgrade. After that, a broker that starts with the previous release must be refused,
 // and must serve again with the new release. No client may get an error, and no other process may exit.
 func TestUpdateAndRollback(t *testing.T) {
 	before := previousRelease(t)
@@ -78,9 +78,9 @@ func TestUpdateAndRollback(t *testing.T) {
 		t.Error("a batch was compressed before the last broker's update")
 	}
 	update(program, last)
+	c.finishBesideOlderGateway(t)
 	c.awaitCompressed(t)
 
-	// The first broker has seen the level rise while it ran, and the last one at its start.
 	for n, signal := range map[*broker]syscall.Signal{c.Brokers[0]: syscall.SIGKILL, last: syscall.SIGTERM} {
 		n.Signal(t, signal)
 		n.Wait(t)
@@ -109,6 +109,16 @@ func TestUpdateAndRollback(t *testing.T) {
 	for _, p := range []*process{c.gateway, newer, c.Brokers[0], c.Brokers[1], last} {
 		p.Stop(t, syscall.SIGTERM)
 	}
+}
+
+// finishBesideOlderGateway requires that the level waits for a gateway, and then raises it anyway.
+func (c *cluster) finishBesideOlderGateway(t *testing.T) {
+	t.Helper()
+	if metadata.FeatureLevel > levelOf(t, c.gateway.Program) {
+		c.awaitUpgrade(t, "it finishes when the older gateways are upgraded")
+	}
+	c.repeat(t, "upgrade", "finish")
+	c.awaitUpgrade(t, "update: none")
 }
 
 // restart stops a broker with SIGTERM and starts it with the given binary.

@@ -129,8 +129,7 @@ func TestPreviousReleaseAndKeptShards_M6(t *testing.T) {
 	m.awaitRecords("orders", 10)
 	drill, _ := m.try("mirror promote --all --dry-run")
 	must(t, lacks(drill, "1 gateway of an older release"))
-	_, stderr, _ := proctest.Command(program, nil, "mirror", "promote", "orders", "--force", "--yes", "--endpoint", m.Endpoint())
-	must(t, lacks(stderr, "warning: the promotion loses the use of 1 gateway"))
+	m.run("mirror promote orders --force --yes")
 	m.put("orders", "own", 1)
 	status, _, exit := proctest.Command(program, nil, "cluster", "status", "--broker", m.GRPC)
 	if must(t, lacks(status, "gateways of an older release fail for the promoted stream orders")); exit == 0 {

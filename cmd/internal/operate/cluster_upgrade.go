@@ -43,7 +43,7 @@ func (f *upgradeFlags) look(e *cli.Env) (health.Upgrade, error) {
 type upgradeStatusCmd struct{ upgradeFlags }
 
 func (upgradeStatusCmd) Help() string {
-	return `Brokers do not know the releases of gateways, so check those yourself.
+	return `Also names the gateways and backup jobs of older releases, and what would fail there.
 With --json, the state is pending, rolling, held or finished.
 
 Examples:
@@ -76,6 +76,7 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
 		list("Before you roll back, pause these mappings", u.Risks)
 		list("Before the upgrade can be finished", u.Blockers)
+		list(fmt.Sprint("Upgrade these, because they do not support level ", u.TargetLevel), u.OlderPrograms())
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
 			fmt.Fprintln(w, "\nTo finalize the upgrade, after which you can't roll back: shardstream cluster upgrade finish")
 		}
@@ -95,7 +96,8 @@ type upgradeFinishCmd struct {
 
 func (upgradeFinishCmd) Help() string {
 	return `You can't undo this: the previous release no longer starts on the cluster's data. Make a backup first, which that
-release can restore, and upgrade the gateways. The command fails unless all brokers respond and run the new release.
+release can restore. The command fails unless all brokers respond and run the new release. It warns about older gateways
+and backup jobs, but does not wait for them.
 No broker restarts. You can leave --hold-upgrade set: it has no effect until the next upgrade.
 
 Examples:
@@ -108,10 +110,16 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 			err = errors.New("interrupted; 'shardstream cluster upgrade status' shows whether the upgrade is finished")
 		}
 	}()
-	if err := c.confirm(e); err != nil {
+	u, err := c.look(e)
+	if err != nil {
 		return err
 	}
-	u, err := c.look(e)
+	for _, line := range u.OlderPrograms() {
+		fmt.Fprintf(e.Stderr, "warning: level %d is too new for %s\n", u.TargetLevel, line)
+	}
+	if u.State != health.UpgradeFinished && !c.Yes && e.IsInteractive() {
+		u, err = c.confirm(e, u)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -124,16 +132,11 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 	return c.Change(e, c.JSON, finish, fmt.Sprintf("the update is finished: the cluster has metadata level %d", u.TargetLevel))
 }
 
-// confirm asks an interactive user, unless there is no upgrade to finish. The caller must check the
-// brokers afterwards, because one may be rolled back while the user decides.
-func (c *upgradeFinishCmd) confirm(e *cli.Env) error {
-	if c.Yes || !e.IsInteractive() {
-		return nil
-	}
-	u, err := c.look(e)
-	if err != nil || u.State == health.UpgradeFinished {
-		return err
-	}
+// confirm asks the user, and then checks the brokers again, because one may be rolled back while the user decides.
+func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade, error) {
 	const loss = "This permanently raises the cluster at %s to metadata level %d. You can then no longer roll back to the previous release"
-	return cli.Confirm(e, fmt.Sprintf(loss, strings.Join(c.Broker, ","), u.TargetLevel), "yes")
+	if err := cli.Confirm(e, fmt.Sprintf(loss, strings.Join(c.Broker, ","), u.TargetLevel), "yes"); err != nil {
+		return u, err
+	}
+	return c.look(e)
 }

@@ -59,7 +59,6 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	c.warnOfOlderGateways(e, m.Client)
 	if err := c.confirm(e, m); err != nil {
 		return err
 	}
@@ -77,16 +76,6 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 // closesShards explains a promotion that replaces the shards, although the user has not asked for that.
 const closesShards = "closes the open shards, because the cluster has not finished its upgrade to this release. " +
 	"Programs must list the shards again, and a consumer that starts new shards at LATEST skips records"
-
-// warnOfOlderGateways ignores errors, because nothing may stop a failover.
-func (c *mirrorPromoteCmd) warnOfOlderGateways(e *cli.Env, client *kinesis.Client) {
-	if c.NewShards {
-		return
-	}
-	if older, _ := sdk.CountOlderGateways(e.Ctx, client); older > 0 {
-		fmt.Fprintf(e.Stderr, "warning: the promotion loses %s\n", olderGatewaysText(older))
-	}
-}
 
 func (c *mirrorPromoteCmd) warn(e *cli.Env, r promotionRow) {
 	for _, warning := range r.Warnings {
@@ -134,7 +123,6 @@ func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
 	for _, m := range list.Mirrors {
 		names = append(names, m.Stream)
 	}
-	c.warnOfOlderGateways(e, client)
 	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(names), "mirror"), c.Endpoint)
 	if c.Force {
 		loss += ". The records that they lack stay at their sources; --dry-run lists them"

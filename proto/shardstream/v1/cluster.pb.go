@@ -173,7 +173,8 @@ type WatchMetadataRequest struct {
 	// read reaches a broker, which refuses it.
 	WithMirrors bool `protobuf:"varint,4,opt,name=with_mirrors,json=withMirrors,proto3" json:"with_mirrors,omitempty"`
 	// The receiver knows standby consumers. Without this flag, a gateway can't run those that are or were standbys.
-	WithStandbys  bool `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
+	WithStandbys  bool   `protobuf:"varint,5,opt,name=with_standbys,json=withStandbys,proto3" json:"with_standbys,omitempty"`
+	FeatureLevel  uint32 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // of a gateway's release; 0 from 1.2.0 and earlier
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +242,13 @@ func (x *WatchMetadataRequest) GetWithStandbys() bool {
 		return x.WithStandbys
 	}
 	return false
+}
+
+func (x *WatchMetadataRequest) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
 }
 
 // MetadataEvent is one step of a watch. An event without changes is a heartbeat. The
@@ -573,13 +581,16 @@ type NodeStatusResponse struct {
 	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
 	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`
-	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                // those that have called in the last seconds
-	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"` // addresses of those that watch this node, and can't serve a promoted shard
-	Disk           *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
-	Placement      *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
-	LeadersStatus  *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                   // those that have called in the last seconds
+	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
+	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
+	// The node holds the upgrade only until all brokers and gateways support a higher level, and not until an operator finishes it.
+	FinishesUpgrade bool             `protobuf:"varint,47,opt,name=finishes_upgrade,json=finishesUpgrade,proto3" json:"finishes_upgrade,omitempty"`
+	Disk            *DiskStatus      `protobuf:"bytes,41,opt,name=disk,proto3" json:"disk,omitempty"`                                        // only if the request has replicas; absent if the node's release is older
+	Placement       *PlacementStatus `protobuf:"bytes,42,opt,name=placement,proto3" json:"placement,omitempty"`                              // only from the raft leader, once it knows the disks
+	LeadersStatus   *LeadersStatus   `protobuf:"bytes,40,opt,name=leaders_status,json=leadersStatus,proto3" json:"leaders_status,omitempty"` // only from the raft leader; absent on a lone node, and if its release is older
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -829,6 +840,20 @@ func (x *NodeStatusResponse) GetOlderGateways() []string {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetGatewayWatches() []*GatewayWatch {
+	if x != nil {
+		return x.GatewayWatches
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetFinishesUpgrade() bool {
+	if x != nil {
+		return x.FinishesUpgrade
+	}
+	return false
+}
+
 func (x *NodeStatusResponse) GetDisk() *DiskStatus {
 	if x != nil {
 		return x.Disk
@@ -850,6 +875,59 @@ func (x *NodeStatusResponse) GetLeadersStatus() *LeadersStatus {
 	return nil
 }
 
+// GatewayWatch is a gateway in another process that watches a broker's metadata.
+type GatewayWatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"` // from which it connects
+	FeatureLevel  uint32                 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatewayWatch) Reset() {
+	*x = GatewayWatch{}
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatewayWatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatewayWatch) ProtoMessage() {}
+
+func (x *GatewayWatch) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatewayWatch.ProtoReflect.Descriptor instead.
+func (*GatewayWatch) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GatewayWatch) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *GatewayWatch) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
 // LeadersStatus explains who leads the shards. A group is the set of brokers that hold a shard.
 type LeadersStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -865,7 +943,7 @@ type LeadersStatus struct {
 
 func (x *LeadersStatus) Reset() {
 	*x = LeadersStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +955,7 @@ func (x *LeadersStatus) String() string {
 func (*LeadersStatus) ProtoMessage() {}
 
 func (x *LeadersStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[8]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +968,7 @@ func (x *LeadersStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadersStatus.ProtoReflect.Descriptor instead.
 func (*LeadersStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LeadersStatus) GetHeldBy() string {
@@ -953,7 +1031,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1043,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[9]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1056,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ArchiveStatus) GetProblem() string {
@@ -1066,7 +1144,7 @@ type LagTotals struct {
 
 func (x *LagTotals) Reset() {
 	*x = LagTotals{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1156,7 @@ func (x *LagTotals) String() string {
 func (*LagTotals) ProtoMessage() {}
 
 func (x *LagTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[10]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1169,7 @@ func (x *LagTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LagTotals.ProtoReflect.Descriptor instead.
 func (*LagTotals) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LagTotals) GetAgeMs() int64 {
@@ -1156,7 +1234,7 @@ type ConsumerLag struct {
 
 func (x *ConsumerLag) Reset() {
 	*x = ConsumerLag{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1246,7 @@ func (x *ConsumerLag) String() string {
 func (*ConsumerLag) ProtoMessage() {}
 
 func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1259,7 @@ func (x *ConsumerLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerLag.ProtoReflect.Descriptor instead.
 func (*ConsumerLag) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConsumerLag) GetName() []byte {
@@ -1273,7 +1351,7 @@ type ConsumerTrouble struct {
 
 func (x *ConsumerTrouble) Reset() {
 	*x = ConsumerTrouble{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1363,7 @@ func (x *ConsumerTrouble) String() string {
 func (*ConsumerTrouble) ProtoMessage() {}
 
 func (x *ConsumerTrouble) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1376,7 @@ func (x *ConsumerTrouble) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerTrouble.ProtoReflect.Descriptor instead.
 func (*ConsumerTrouble) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConsumerTrouble) GetReason() string {
@@ -1336,7 +1414,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1426,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1439,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RaftStatus) GetLeaderNode() string {
@@ -1417,7 +1495,7 @@ type RaftServer struct {
 
 func (x *RaftServer) Reset() {
 	*x = RaftServer{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1429,7 +1507,7 @@ func (x *RaftServer) String() string {
 func (*RaftServer) ProtoMessage() {}
 
 func (x *RaftServer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1442,7 +1520,7 @@ func (x *RaftServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftServer.ProtoReflect.Descriptor instead.
 func (*RaftServer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RaftServer) GetNodeId() string {
@@ -1479,7 +1557,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1569,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1582,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1567,7 +1645,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1657,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1670,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplicaStatus) GetReplica() *ReplicaRef {
@@ -1713,7 +1791,7 @@ type FollowerStatus struct {
 
 func (x *FollowerStatus) Reset() {
 	*x = FollowerStatus{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1803,7 @@ func (x *FollowerStatus) String() string {
 func (*FollowerStatus) ProtoMessage() {}
 
 func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1816,7 @@ func (x *FollowerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerStatus.ProtoReflect.Descriptor instead.
 func (*FollowerStatus) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FollowerStatus) GetReplicaId() uint64 {
@@ -1812,7 +1890,7 @@ type ListDamageRequest struct {
 
 func (x *ListDamageRequest) Reset() {
 	*x = ListDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1902,7 @@ func (x *ListDamageRequest) String() string {
 func (*ListDamageRequest) ProtoMessage() {}
 
 func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1915,7 @@ func (x *ListDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageRequest.ProtoReflect.Descriptor instead.
 func (*ListDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 type ListDamageResponse struct {
@@ -1850,7 +1928,7 @@ type ListDamageResponse struct {
 
 func (x *ListDamageResponse) Reset() {
 	*x = ListDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1940,7 @@ func (x *ListDamageResponse) String() string {
 func (*ListDamageResponse) ProtoMessage() {}
 
 func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1953,7 @@ func (x *ListDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDamageResponse.ProtoReflect.Descriptor instead.
 func (*ListDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListDamageResponse) GetDamage() []*Damage {
@@ -1909,7 +1987,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +1999,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2012,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Damage) GetReplica() *ReplicaRef {
@@ -2010,7 +2088,7 @@ type AcceptDamageRequest struct {
 
 func (x *AcceptDamageRequest) Reset() {
 	*x = AcceptDamageRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2100,7 @@ func (x *AcceptDamageRequest) String() string {
 func (*AcceptDamageRequest) ProtoMessage() {}
 
 func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2035,7 +2113,7 @@ func (x *AcceptDamageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDamageRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AcceptDamageRequest) GetBy() string {
@@ -2061,7 +2139,7 @@ type AcceptDamageResponse struct {
 
 func (x *AcceptDamageResponse) Reset() {
 	*x = AcceptDamageResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2073,7 +2151,7 @@ func (x *AcceptDamageResponse) String() string {
 func (*AcceptDamageResponse) ProtoMessage() {}
 
 func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2086,7 +2164,7 @@ func (x *AcceptDamageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDamageResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDamageResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AcceptDamageResponse) GetAccepted() []*Damage {
@@ -2109,7 +2187,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2121,7 +2199,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2134,7 +2212,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Alarm) GetSuspect() string {
@@ -2175,7 +2253,7 @@ type ReadCopyRequest struct {
 
 func (x *ReadCopyRequest) Reset() {
 	*x = ReadCopyRequest{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2265,7 @@ func (x *ReadCopyRequest) String() string {
 func (*ReadCopyRequest) ProtoMessage() {}
 
 func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2278,7 @@ func (x *ReadCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyRequest.ProtoReflect.Descriptor instead.
 func (*ReadCopyRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadCopyRequest) GetCopy() *ReplicaRef {
@@ -2226,7 +2304,7 @@ type ReadCopyResponse struct {
 
 func (x *ReadCopyResponse) Reset() {
 	*x = ReadCopyResponse{}
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2238,7 +2316,7 @@ func (x *ReadCopyResponse) String() string {
 func (*ReadCopyResponse) ProtoMessage() {}
 
 func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardstream_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2251,7 +2329,7 @@ func (x *ReadCopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCopyResponse.ProtoReflect.Descriptor instead.
 func (*ReadCopyResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReadCopyResponse) GetBatches() [][]byte {
@@ -2269,13 +2347,14 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0eProposeRequest\x121\n" +
 	"\acommand\x18\x01 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"H\n" +
 	"\x0fProposeResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xca\x01\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xef\x01\n" +
 	"\x14WatchMetadataRequest\x12!\n" +
 	"\fwith_deleted\x18\x01 \x01(\bR\vwithDeleted\x12\x1b\n" +
 	"\twith_gaps\x18\x02 \x01(\bR\bwithGaps\x12*\n" +
 	"\x11with_session_keys\x18\x03 \x01(\bR\x0fwithSessionKeys\x12!\n" +
 	"\fwith_mirrors\x18\x04 \x01(\bR\vwithMirrors\x12#\n" +
-	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\"\xa4\x03\n" +
+	"\rwith_standbys\x18\x05 \x01(\bR\fwithStandbys\x12#\n" +
+	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\"\xa4\x03\n" +
 	"\rMetadataEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x125\n" +
@@ -2301,7 +2380,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xd3\v\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc5\f\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2338,10 +2417,15 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12=\n" +
 	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x129\n" +
 	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
-	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12.\n" +
+	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
+	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +
+	"\x10finishes_upgrade\x18/ \x01(\bR\x0ffinishesUpgrade\x12.\n" +
 	"\x04disk\x18) \x01(\v2\x1a.shardstream.v1.DiskStatusR\x04disk\x12=\n" +
 	"\tplacement\x18* \x01(\v2\x1f.shardstream.v1.PlacementStatusR\tplacement\x12D\n" +
-	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"\xac\x01\n" +
+	"\x0eleaders_status\x18( \x01(\v2\x1d.shardstream.v1.LeadersStatusR\rleadersStatus\"M\n" +
+	"\fGatewayWatch\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12#\n" +
+	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\"\xac\x01\n" +
 	"\rLeadersStatus\x12\x17\n" +
 	"\aheld_by\x18\x01 \x01(\tR\x06heldBy\x12\x1a\n" +
 	"\bgathered\x18\x02 \x01(\rR\bgathered\x12\x12\n" +
@@ -2501,7 +2585,7 @@ func file_shardstream_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_shardstream_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: shardstream.v1.ReplicaRole
 	(*ProposeRequest)(nil),       // 1: shardstream.v1.ProposeRequest
@@ -2512,93 +2596,95 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*ReadIndexResponse)(nil),    // 6: shardstream.v1.ReadIndexResponse
 	(*NodeStatusRequest)(nil),    // 7: shardstream.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),   // 8: shardstream.v1.NodeStatusResponse
-	(*LeadersStatus)(nil),        // 9: shardstream.v1.LeadersStatus
-	(*ArchiveStatus)(nil),        // 10: shardstream.v1.ArchiveStatus
-	(*LagTotals)(nil),            // 11: shardstream.v1.LagTotals
-	(*ConsumerLag)(nil),          // 12: shardstream.v1.ConsumerLag
-	(*ConsumerTrouble)(nil),      // 13: shardstream.v1.ConsumerTrouble
-	(*RaftStatus)(nil),           // 14: shardstream.v1.RaftStatus
-	(*RaftServer)(nil),           // 15: shardstream.v1.RaftServer
-	(*Member)(nil),               // 16: shardstream.v1.Member
-	(*ReplicaStatus)(nil),        // 17: shardstream.v1.ReplicaStatus
-	(*FollowerStatus)(nil),       // 18: shardstream.v1.FollowerStatus
-	(*ListDamageRequest)(nil),    // 19: shardstream.v1.ListDamageRequest
-	(*ListDamageResponse)(nil),   // 20: shardstream.v1.ListDamageResponse
-	(*Damage)(nil),               // 21: shardstream.v1.Damage
-	(*AcceptDamageRequest)(nil),  // 22: shardstream.v1.AcceptDamageRequest
-	(*AcceptDamageResponse)(nil), // 23: shardstream.v1.AcceptDamageResponse
-	(*Alarm)(nil),                // 24: shardstream.v1.Alarm
-	(*ReadCopyRequest)(nil),      // 25: shardstream.v1.ReadCopyRequest
-	(*ReadCopyResponse)(nil),     // 26: shardstream.v1.ReadCopyResponse
-	(*Command)(nil),              // 27: shardstream.v1.Command
-	(*CommandResult)(nil),        // 28: shardstream.v1.CommandResult
-	(*ClusterInfo)(nil),          // 29: shardstream.v1.ClusterInfo
-	(*Stream)(nil),               // 30: shardstream.v1.Stream
-	(*Shard)(nil),                // 31: shardstream.v1.Shard
-	(*Broker)(nil),               // 32: shardstream.v1.Broker
-	(*MetadataCheck)(nil),        // 33: shardstream.v1.MetadataCheck
-	(*KeepCopy)(nil),             // 34: shardstream.v1.KeepCopy
-	(*SlowBroker)(nil),           // 35: shardstream.v1.SlowBroker
-	(*GatewayReport)(nil),        // 36: shardstream.v1.GatewayReport
-	(*DiskStatus)(nil),           // 37: shardstream.v1.DiskStatus
-	(*PlacementStatus)(nil),      // 38: shardstream.v1.PlacementStatus
-	(*ReplicaRef)(nil),           // 39: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 40: shardstream.v1.EpochStart
+	(*GatewayWatch)(nil),         // 9: shardstream.v1.GatewayWatch
+	(*LeadersStatus)(nil),        // 10: shardstream.v1.LeadersStatus
+	(*ArchiveStatus)(nil),        // 11: shardstream.v1.ArchiveStatus
+	(*LagTotals)(nil),            // 12: shardstream.v1.LagTotals
+	(*ConsumerLag)(nil),          // 13: shardstream.v1.ConsumerLag
+	(*ConsumerTrouble)(nil),      // 14: shardstream.v1.ConsumerTrouble
+	(*RaftStatus)(nil),           // 15: shardstream.v1.RaftStatus
+	(*RaftServer)(nil),           // 16: shardstream.v1.RaftServer
+	(*Member)(nil),               // 17: shardstream.v1.Member
+	(*ReplicaStatus)(nil),        // 18: shardstream.v1.ReplicaStatus
+	(*FollowerStatus)(nil),       // 19: shardstream.v1.FollowerStatus
+	(*ListDamageRequest)(nil),    // 20: shardstream.v1.ListDamageRequest
+	(*ListDamageResponse)(nil),   // 21: shardstream.v1.ListDamageResponse
+	(*Damage)(nil),               // 22: shardstream.v1.Damage
+	(*AcceptDamageRequest)(nil),  // 23: shardstream.v1.AcceptDamageRequest
+	(*AcceptDamageResponse)(nil), // 24: shardstream.v1.AcceptDamageResponse
+	(*Alarm)(nil),                // 25: shardstream.v1.Alarm
+	(*ReadCopyRequest)(nil),      // 26: shardstream.v1.ReadCopyRequest
+	(*ReadCopyResponse)(nil),     // 27: shardstream.v1.ReadCopyResponse
+	(*Command)(nil),              // 28: shardstream.v1.Command
+	(*CommandResult)(nil),        // 29: shardstream.v1.CommandResult
+	(*ClusterInfo)(nil),          // 30: shardstream.v1.ClusterInfo
+	(*Stream)(nil),               // 31: shardstream.v1.Stream
+	(*Shard)(nil),                // 32: shardstream.v1.Shard
+	(*Broker)(nil),               // 33: shardstream.v1.Broker
+	(*MetadataCheck)(nil),        // 34: shardstream.v1.MetadataCheck
+	(*KeepCopy)(nil),             // 35: shardstream.v1.KeepCopy
+	(*SlowBroker)(nil),           // 36: shardstream.v1.SlowBroker
+	(*GatewayReport)(nil),        // 37: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 38: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 39: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 40: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 41: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
-	27, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
-	28, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
-	29, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
-	30, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
-	31, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
-	32, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
-	14, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
-	17, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
-	16, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
-	17, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
-	11, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
-	10, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
-	33, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
-	34, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
-	24, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
-	35, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
-	36, // 16: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
-	37, // 17: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
-	38, // 18: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
-	9,  // 19: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	12, // 20: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	12, // 21: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	12, // 22: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
-	13, // 23: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	15, // 24: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	39, // 25: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 26: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	18, // 27: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	40, // 28: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	21, // 29: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	39, // 30: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	21, // 31: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	21, // 32: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	39, // 33: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 34: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 35: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 36: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 37: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	19, // 38: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	22, // 39: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	25, // 40: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 41: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 42: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 43: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 44: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	20, // 45: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	23, // 46: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	26, // 47: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	41, // [41:48] is the sub-list for method output_type
-	34, // [34:41] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	28, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
+	29, // 1: shardstream.v1.ProposeResponse.result:type_name -> shardstream.v1.CommandResult
+	30, // 2: shardstream.v1.MetadataEvent.cluster:type_name -> shardstream.v1.ClusterInfo
+	31, // 3: shardstream.v1.MetadataEvent.streams:type_name -> shardstream.v1.Stream
+	32, // 4: shardstream.v1.MetadataEvent.shards:type_name -> shardstream.v1.Shard
+	33, // 5: shardstream.v1.MetadataEvent.brokers:type_name -> shardstream.v1.Broker
+	15, // 6: shardstream.v1.NodeStatusResponse.raft:type_name -> shardstream.v1.RaftStatus
+	18, // 7: shardstream.v1.NodeStatusResponse.replicas:type_name -> shardstream.v1.ReplicaStatus
+	17, // 8: shardstream.v1.NodeStatusResponse.members:type_name -> shardstream.v1.Member
+	18, // 9: shardstream.v1.NodeStatusResponse.on_disk:type_name -> shardstream.v1.ReplicaStatus
+	12, // 10: shardstream.v1.NodeStatusResponse.lag:type_name -> shardstream.v1.LagTotals
+	11, // 11: shardstream.v1.NodeStatusResponse.archive:type_name -> shardstream.v1.ArchiveStatus
+	34, // 12: shardstream.v1.NodeStatusResponse.metadata_check:type_name -> shardstream.v1.MetadataCheck
+	35, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
+	25, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
+	36, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
+	37, // 16: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
+	9,  // 17: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
+	38, // 18: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	39, // 19: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	10, // 20: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	13, // 21: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	13, // 22: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 23: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
+	14, // 24: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	16, // 25: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	40, // 26: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 27: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	19, // 28: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	41, // 29: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	22, // 30: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	40, // 31: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	22, // 32: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	22, // 33: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	40, // 34: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 35: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 36: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 37: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 38: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	20, // 39: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	23, // 40: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	26, // 41: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 42: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 43: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 44: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 45: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	21, // 46: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	24, // 47: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	27, // 48: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	42, // [42:49] is the sub-list for method output_type
+	35, // [35:42] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }
@@ -2617,7 +2703,7 @@ func file_shardstream_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_cluster_proto_rawDesc), len(file_shardstream_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

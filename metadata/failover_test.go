@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	pb "shardstream/proto/shardstream/v1"
@@ -99,6 +100,51 @@ func TestOnlyABreakByTheSourceIsResumable(t *testing.T) {
 	d.noteLoss(w.s.Shard(id, 7))
 	w.s = d.finish()
 	w.refuses(stream.Invalid, resume)
+}
+
+func TestUnmarkedBreakIsResumableIfTheCopyIsIntact(t *testing.T) {
+	for name, harm := range map[string]func(w *world, id uint64){
+		"intact": nil,
+		"lost records": func(w *world, id uint64) {
+			w.must(acceptLoss(&pb.LostRange{Replica: w.refs(id, "a")[0], Start: 5, End: 9}))
+		},
+		"restored": func(w *world, _ uint64) {
+			w.s = w.s.Refound(Refounding{
+				ClusterID: "next", Founder: "a", Nodes: []string{"a"}, FeatureLevel: FeatureMirrorTrims,
+				Restored: func(*pb.Shard) (string, uint64) { return "a", 5 },
+			})
+			w.index = w.s.Index()
+		},
+		"recovered": func(w *world, _ uint64) {
+			w.s = w.s.Refound(Refounding{ClusterID: "next", Founder: "a", FeatureLevel: FeatureMirrorTrims})
+			w.index = w.s.Index()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, id := mirrorWorld(t, 20)
+			resume := follow(&pb.FollowSource{StreamId: id, Update: &pb.MirrorUpdate{Resume: true}})
+			refusesWith := func(want string) {
+				t.Helper()
+				if res := w.refuses(stream.Invalid, resume); !strings.Contains(res.GetMessage(), want) {
+					t.Errorf("got %v, want %q", res, want)
+				}
+			}
+			w.must(follow(&pb.FollowSource{StreamId: id, Broken: "the source no longer has the last copied record"}))
+			refusesWith(UntilUpdated)
+			upgrade := rejoin("a", "disk-a", 1)
+			upgrade.GetRegisterBroker().Broker.FeatureLevel = FeatureMirrorTrims
+			w.must(upgrade)
+			if harm != nil {
+				harm(w, id)
+				refusesWith("this cluster")
+				return
+			}
+			w.must(resume)
+			if !MirrorRuns(w.s.Stream(id)) {
+				t.Errorf("got %v", w.s.Stream(id))
+			}
+		})
+	}
 }
 
 func TestFailoverNeedsItsFeatureLevel(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -178,17 +179,33 @@ func (d *draft) editMirror(id uint64) *pb.Mirror {
 	return s.Mirror
 }
 
+// ownCluster starts each reason that breakMirror stores, in all releases.
+const ownCluster = "this cluster "
+
+// MirrorCanResume reports whether only its source has broken a mirror, so that the copy is intact and a gateway can compare
+// it with the source again.
+//
+// Below FeatureFailover, no break is marked as resumable, and the first reason hides later ones. But a restore, a recovery
+// and a loss of records each leave a Recovery in a shard.
+func MirrorCanResume(m *pb.Mirror, shards []*pb.Shard) bool {
+	if m.GetResumable() {
+		return true
+	}
+	wasRecovered := func(sh *pb.Shard) bool { return len(sh.GetRecoveries()) > 0 }
+	return m.GetBroken() != "" && !strings.HasPrefix(m.GetBroken(), ownCluster) && !slices.ContainsFunc(shards, wasRecovered)
+}
+
 // breakMirror stops a stream's copy permanently, if the stream is a mirror. The first such reason stays.
 func (d *draft) breakMirror(id uint64, why string) {
 	if m := d.Stream(id).GetMirror(); m != nil && (m.GetBroken() == "" || m.GetResumable()) {
 		edited := d.editMirror(id)
-		edited.Broken, edited.Resumable = why, false
+		edited.Broken, edited.Resumable = ownCluster+why, false
 	}
 }
 
 // noteLoss breaks a mirror after an operator has given up records of one of its shards.
 func (d *draft) noteLoss(sh *pb.Shard) {
-	d.breakMirror(sh.GetStreamId(), "this cluster has lost records of "+stream.ShardName(sh.GetNumber()))
+	d.breakMirror(sh.GetStreamId(), "has lost records of "+stream.ShardName(sh.GetNumber()))
 }
 
 func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
@@ -259,8 +276,11 @@ func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult
 	}
 	m := d.editMirror(s.GetId())
 	if u.GetResume() && m.GetBroken() != "" {
-		if !m.GetResumable() {
-			return refuse(stream.Invalid, "the mirror can't resume: %s", m.GetBroken())
+		if !MirrorCanResume(m, d.Shards(s.GetId())) {
+			return refuse(stream.Invalid, "the mirror can't resume: this cluster was recovered or restored, or has lost records of the mirror")
+		}
+		if !m.GetResumable() && !d.AllHave(FeatureMirrorTrims) {
+			return refuse(stream.Invalid, "the mirror can't resume %s", UntilUpdated)
 		}
 		m.Broken, m.Resumable = "", false
 	}

@@ -118,7 +118,7 @@ func (d *draft) refoundBrokers(r Refounding) {
 
 // refoundStream changes one stream for Refound, and returns the shards that need a placement.
 func (d *draft) refoundStream(id uint64, r Refounding) (empty []*pb.Shard) {
-	d.breakMirror(id, "this cluster was recovered or restored")
+	d.breakMirror(id, "was recovered or restored")
 	s := d.editStream(id)
 	e := d.editShards(id)
 	// A reshard in progress is undone. Its new shards are last in the list, and have no records.

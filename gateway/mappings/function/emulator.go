@@ -30,10 +30,8 @@ func (a answer) hasRuntimeError() bool {
 	return hasText(fields["errorType"]) || a.isErrorDocument() // a handler's own response may have an errorMessage
 }
 
-// hasAnySignOfError is like hasRuntimeError, and also accepts the header of Invoke.
-func (a answer) hasAnySignOfError() bool {
-	return a.header.Get("X-Amz-Function-Error") != "" || a.hasRuntimeError()
-}
+// hasFunctionError reports whether the response has Lambda's explicit signal of a failure.
+func (a answer) hasFunctionError() bool { return a.header.Get("X-Amz-Function-Error") != "" }
 
 // isErrorDocument reports whether the body is a Lambda error document and nothing else.
 func (a answer) isErrorDocument() bool {

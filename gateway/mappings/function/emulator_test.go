@@ -8,7 +8,7 @@ import (
 
 const emulatorPath = "/2015-03-31/functions/function/invocations"
 
-func TestWebServiceFailsOnlyWithAnErrorDocument(t *testing.T) {
+func TestWebServiceFailsOnlyWithLambdasHeaderOrErrorDocument(t *testing.T) {
 	const (
 		report   = `{"accepted":9,"skipped":1,"errorType":"validation"}`
 		document = `{"errorType":"KeyError","errorMessage":"id","stackTrace":[]}`
@@ -24,11 +24,13 @@ func TestWebServiceFailsOnlyWithAnErrorDocument(t *testing.T) {
 		{"http", "/events", 200, "", report, Answered, takenForSuccess},
 		{"http", "/events", 202, "", "Task timed out, but is queued", Answered, takenForSuccess},
 		{"http", "/events", 200, "Error-Type", "", Answered, takenForSuccess},
-		{"http", "/events", 200, "X-Amz-Function-Error", "", Answered, takenForSuccess},
+		{"http", "/events", 200, "X-Amz-Function-Error", "", Failed, ""},
+		{"http", "/events", 200, "X-Amz-Function-Error", report, Failed, ""},
+		{"http", "/events", 503, "X-Amz-Function-Error", "", Failed, ""},
 		{"http", "/events", 200, "", document, Failed, takenForFailure},
 		{"http", "/events", 502, "", report, NotReached, ""},
 		{"http", emulatorPath, 200, "", report, Failed, takenForFailure},
-		{"http", emulatorPath, 200, "X-Amz-Function-Error", "", Failed, takenForFailure},
+		{"http", emulatorPath, 200, "X-Amz-Function-Error", "", Failed, ""},
 		{"http-status", emulatorPath, 200, "X-Amz-Function-Error", document, Answered, ""},
 		{"http-status", "/events", 502, "", document, NotReached, ""},
 		{"http-status", "/events", 500, "", "", Failed, ""},

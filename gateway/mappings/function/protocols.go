@@ -50,19 +50,19 @@ func (c Config) invoke() *endpoint {
 func (c Config) http() *endpoint {
 	reportsError := answer.isErrorDocument
 	if invokePath.MatchString(c.URL) {
-		reportsError = answer.hasAnySignOfError
+		reportsError = answer.hasRuntimeError
 	}
 	e := c.httpStatus()
 	e.judge = func(a answer) Result {
 		isOK := a.status/100 == 2
 		r := judgeByStatus(a)
 		switch {
-		case a.status == http.StatusBadGateway && reportsError(a):
+		case a.hasFunctionError(), a.status == http.StatusBadGateway && reportsError(a):
 			r = a.failure(unhandled)
 		case isOK && reportsError(a):
 			r = a.failure(unhandled)
 			r.Warning = takenForFailure
-		case isOK && a.hasAnySignOfError():
+		case isOK && a.hasRuntimeError():
 			r.Warning = takenForSuccess
 		}
 		return r

@@ -54,6 +54,14 @@ func TestCommandsAcceptEachNameOfAMapping(t *testing.T) {
 		expectCLI(t, "consumers describe "+name+" --broker "+n.broker, exitOK, id)
 		expectCLI(t, "consumers rewind "+name+" --to latest --yes --broker "+n.broker, exitOK, id)
 	}
+	for _, command := range []string{"mapping pause", "mapping describe", "consumers describe", "consumers rewind --to latest --yes"} {
+		for name, wantsNote := range map[string]bool{"charge": true, arn + "function:charge": true, "charge:live": false, id: false} {
+			_, _, errs := runCLI(t, "", append(strings.Fields(command), name, "--endpoint", n.endpoint)...)
+			if strings.Contains(errs, "uses mapping "+id+" of charge:live") != wantsNote {
+				t.Errorf("%s %s: stderr is %q", command, name, errs)
+			}
+		}
+	}
 	cli("mapping delete charge", exitFailure, "there is a mapping charge:live")
 	second := n.until("mapping create charge:live other --paused", ".")
 	cli("consumers describe charge", exitOK, id, second)

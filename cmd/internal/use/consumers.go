@@ -88,7 +88,11 @@ func (f *consumerFlags) mappingsNamed(e *cli.Env, name string) (ids []string) {
 	function := func(n *lag.Consumer) string {
 		return strings.TrimSuffix(n.Mapping.Function+":"+n.Mapping.Qualifier, ":")
 	}
-	for _, n := range sdk.OfFunction(all, name, function) {
+	found := sdk.OfFunction(all, name, function)
+	if len(found) == 1 {
+		noteChosenMapping(e, name, found[0].Name, function(found[0]))
+	}
+	for _, n := range found {
 		ids = append(ids, n.Name)
 	}
 	return ids

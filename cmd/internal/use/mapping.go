@@ -48,7 +48,23 @@ type mappingFlags struct {
 }
 
 func (f mappingFlags) find(e *cli.Env) (*sdk.Mapping, error) {
-	return connect.Find(e, f.EndpointFlags, f.Mapping, sdk.FindMapping)
+	m, err := connect.Find(e, f.EndpointFlags, f.Mapping, sdk.FindMapping)
+	if err == nil {
+		noteChosenMapping(e, f.Mapping, m.UUID, m.Function())
+	}
+	return m, err
+}
+
+// namesMappingExactly reports whether the name by which a mapping was found has its UUID, or its function with the qualifier.
+func namesMappingExactly(name, id, function string) bool {
+	return strings.HasSuffix(name, id) || strings.HasSuffix(name, function)
+}
+
+// noteChosenMapping tells the user if a function's name has selected the mapping of a version or an alias.
+func noteChosenMapping(e *cli.Env, name, id, function string) {
+	if !namesMappingExactly(name, id, function) {
+		fmt.Fprintf(e.Stderr, "note: %s has no mapping of its own, so this command uses mapping %s of %s\n", name, cell(id), cell(function))
+	}
 }
 
 type mappingCreateCmd struct {
@@ -266,12 +282,12 @@ Examples:
 }
 
 func (c *mappingDeleteCmd) Run(e *cli.Env) error {
-	m, err := c.find(e)
+	m, err := connect.Find(e, c.EndpointFlags, c.Mapping, sdk.FindMapping)
 	if err != nil {
 		return err
 	}
 	// A repeated deletion of a function's mapping must not go on to the mapping of one of its aliases.
-	if !strings.HasSuffix(c.Mapping, m.UUID) && !strings.HasSuffix(c.Mapping, m.Function()) {
+	if !namesMappingExactly(c.Mapping, m.UUID, m.Function()) {
 		return fmt.Errorf("there is no mapping %s, but there is a mapping %s: to delete that, give its full name", c.Mapping, m.Function())
 	}
 	loss := func() string {

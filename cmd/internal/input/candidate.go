@@ -82,6 +82,11 @@ func (c candidate) allFitFirst() bool {
 	return !slices.ContainsFunc(c.grid, func(r gridRow) bool { return !r.fits(c.first) && !r.isFooter })
 }
 
+// isPlainRow reports whether the file is rectangular, and nothing but its width suggests that the candidate is the header.
+func (c candidate) isPlainRow() bool {
+	return c.allFitFirst() && !c.isBelowTitle() && !c.isApart() && !c.namesValues() && !c.isFirstWithKey()
+}
+
 // isFirstSparse reports whether the first row has at most half as many filled cells as the candidate, or has fewer
 // and starts with a label such as "Account:".
 func (c candidate) isFirstSparse() bool {

@@ -58,9 +58,11 @@ var tableRules = []headerRule{
 		verdict: no,
 	},
 	{
-		name:    "row of one column with an unnamed index",
+		name:    "row of a table with an unnamed index",
 		example: ",color\n\n> tea,green\nmilk,white",
-		applies: func(c candidate) bool { return len(c.first.cells) == 2 && c.first.cells[0] == "" },
+		applies: func(c candidate) bool {
+			return c.first.hasUnnamedIndex() && (len(c.first.cells) == 2 || c.isPlainRow())
+		},
 		verdict: no,
 	},
 	{

@@ -79,6 +79,12 @@ func (r gridRow) hasName(name string) bool {
 	return slices.ContainsFunc(r.filled, func(cell string) bool { return strings.EqualFold(cell, strings.TrimSpace(name)) })
 }
 
+// hasUnnamedIndex reports whether the row starts with empty cells and has no others, like the header that pandas writes.
+func (r gridRow) hasUnnamedIndex() bool {
+	levels := len(r.cells) - len(r.filled)
+	return levels > 0 && slices.Equal(r.cells[levels:], r.filled)
+}
+
 func isTitle(r gridRow) bool { return r.isTitle }
 
 // below returns the rows under row i, up to the first gap or footer.

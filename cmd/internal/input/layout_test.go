@@ -48,6 +48,21 @@ func TestRowsThatResembleTitlesOrFootersAreKept(t *testing.T) {
 	check(t, table(Table{HasNoTitle: true}, ""), "Sales report\na\nb\n", `={"Sales report":"a"}`, `={"Sales report":"b"}`)
 }
 
+func TestIndexColumnsNeedNoNames(t *testing.T) {
+	plain := table(Table{}, "")
+	for _, separator := range separators {
+		content := strings.ReplaceAll(",,state\neu,web,up\neu,db,down\n", ",", string(separator))
+		check(t, plain, content, `={"column_1":"eu","column_2":"web","state":"up"}`, "=…down")
+	}
+	check(t, plain, ",,,state\neu,a,web,up\neu,b,db,down\n", "=…up", "=…down")
+
+	// A title in the last column remains a title.
+	check(t, plain, ",,Sales report\nk,city,state\na,Rome,up\n", "…left out", `={"k":"a",…`)
+	check(t, plain, ",,Customers\nk,city,n\na,Rome,5\n", "…left out", `={"k":"a",…`)
+	check(t, plain, ",,Customers\n\nk,city,state\na,Rome,up\n", "…left out", `={"k":"a",…`)
+	check(t, table(Table{}, "k"), ",,Customers\nk,city,state\na,Rome,up\n", "…left out", "a=…")
+}
+
 func TestNamedColumnsKeepARowThatLooksLikeATotal(t *testing.T) {
 	const kept, leftOut = "warning: …--skip-totals", "warning: …left out"
 	keyed := table(Table{}, "k")

@@ -208,5 +208,7 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 		t.Errorf("finish has status %d: %s", status, stderr)
 	}
 	c.awaitFinding(t, "lacks features of the cluster", "cluster upgrade status")
-	c.verify(t, startLoad(t, c.client(), stream, history.New(), 1))
+	l := startLoad(t, c.client(), stream, history.New(), 1)
+	l.History.AwaitMore(t, 10)
+	c.verify(t, l)
 }

@@ -125,7 +125,7 @@ func TestUnmarkedBreakIsResumableIfTheCopyIsIntact(t *testing.T) {
 			resume := follow(&pb.FollowSource{StreamId: id, Update: &pb.MirrorUpdate{Resume: true}})
 			refusesWith := func(want string) {
 				t.Helper()
-				if res := w.refuses(stream.Invalid, resume); !strings.Contains(res.GetMessage(), want) {
+				if res := w.refuses(stream.Invalid, resume); !strings.Contains(res.GetDetail(), want) {
 					t.Errorf("got %v, want %q", res, want)
 				}
 			}

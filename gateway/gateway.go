@@ -86,7 +86,8 @@ func New(cfg Config, destinations func() *deliveryroles.Set) (*Gateway, error) {
 	}
 	g.Server = transport.New(transport.Config{
 		Serve: calls.Serve, Unready: g.Unready, AppendDate: calls.AppendDate, Log: cfg.Logger, Metrics: g.metrics, Memory: g.memory,
-		MaxBody: cfg.MaxBody, MaxConnections: cfg.MaxConnections, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
+		MaxConnections: cfg.MaxConnections, AssuredConnections: cfg.AssuredConnections, ProcessMemory: cfg.ProcessMemory,
+		MaxBody: cfg.MaxBody, BodyRate: cfg.BodyRate, RequestTimeout: cfg.RequestTimeout,
 		BodyGrace: cfg.BodyGrace, HeaderTimeout: cfg.HeaderTimeout, IdleTimeout: cfg.IdleTimeout, CORSOrigins: cfg.CORSOrigins, Screen: screen, Site: site,
 		OwnHosts: cfg.ConsoleHosts,
 	})

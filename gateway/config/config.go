@@ -64,7 +64,7 @@ type Config struct {
 	// MaxBody limits a request's body, in bytes. Default 16 MiB, because a
 	// PutRecords of 10 MiB is 14 MiB of base64.
 	MaxBody int
-	// MemoryLimit is the bytes that the gateway may use. A low limit lowers the defaults of MaxEventBytes and MaxConnections.
+	// MemoryLimit is the bytes that the gateway may use. A low limit lowers the defaults of MaxEventBytes and AssuredConnections.
 	MemoryLimit int64
 	// MaxInFlight limits the total bytes of request and answer bodies in memory.
 	// Bodies above 1.5 MiB can use at most three quarters of it. Default 256 MiB.
@@ -84,10 +84,14 @@ type Config struct {
 	// limits the time between requests on a connection. Default 10 s and 3 min.
 	HeaderTimeout time.Duration
 	IdleTimeout   time.Duration
-	// MaxConnections limits the open connections. Further clients wait in the
-	// accept queue, or with Credentials replace connections that have carried no
-	// valid signature. Default 20,000, or less if the open file limit is low.
+	// MaxConnections limits the open connections. Further clients replace idle or unauthenticated connections, or wait in
+	// the accept queue. Default 20,000, or less if ProcessMemory is low. A low open file limit lowers any value.
 	MaxConnections int
+	// AssuredConnections takes the place of MaxConnections while over half of ProcessMemory is in use. It defaults to
+	// MaxConnections if that is set, and otherwise follows MemoryLimit.
+	AssuredConnections int
+	// ProcessMemory is the memory limit in bytes of the whole process, which may include a broker. Default MemoryLimit.
+	ProcessMemory int64
 	// TransitionDelay is the minimum time that streams and consumers stay
 	// CREATING, UPDATING or DELETING. Set it for clients that expect to see these
 	// states, as on AWS. Default 0.
@@ -155,7 +159,11 @@ func (c Config) WithDefaults() Config {
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
 	files := openfiles.Limit()
-	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, int(c.MemoryLimit/limitPerConnection), files-min(files/2, brokerFiles)))
+	c.ProcessMemory = cmp.Or(c.ProcessMemory, c.MemoryLimit)
+	assured := cmp.Or(c.AssuredConnections, c.MaxConnections, int(c.MemoryLimit/(2*connectionMemory)))
+	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, int(c.ProcessMemory/connectionMemory)))
+	c.MaxConnections = min(c.MaxConnections, files-min(files/2, brokerFiles))
+	c.AssuredConnections = min(assured, c.MaxConnections)
 	c.WatchSilence = cmp.Or(c.WatchSilence, 300*time.Millisecond)
 	c.QuotaInterval = cmp.Or(c.QuotaInterval, 2*time.Second)
 	if c.Node == nil {
@@ -170,9 +178,8 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// limitPerConnection is the part of the memory limit for which a gateway takes one connection. Each needs less than half of
-// that, for stacks and buffers.
-const limitPerConnection = 128 << 10
+// connectionMemory is a high estimate of the bytes for a connection's stacks and buffers. Most need less than half of that.
+const connectionMemory = 64 << 10
 
 // brokerFiles is how many open files the connections leave to a broker in the same process. Its record
 // log keeps at most 1,024 segments open.

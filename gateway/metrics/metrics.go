@@ -37,7 +37,7 @@ var (
 	descKeyCalls    = opts("key_service_calls_total", "Calls of the key service, by call (generate, unwrap) and by outcome: ok, failed, or the reason of a refusal.")
 	descInFlight    = opts("body_bytes_in_flight", "Bytes reserved for request and response bodies.")
 	descConnections = opts("connections", "Open client connections.")
-	descEvicted     = opts("evicted_connections_total", "Connections without a valid signature that were closed to make room.")
+	descEvicted     = opts("evicted_connections_total", "Idle or unauthenticated connections that were closed to make room.")
 	descSkew        = opts("clock_skew_seconds", "By how much this gateway's clock is ahead of the cluster's.")
 	descPaced       = opts("paced_reads_total", "Times that a connection without a valid signature waited for its turn to read.")
 )

@@ -24,6 +24,7 @@ type guard struct {
 	metrics *metrics.Metrics
 	proven  *membudget.Budget // counts the proven connections of each access key
 	turns   *turns
+	maxCost int64 // maxUnproven, or less under a memory limit
 
 	mu       sync.Mutex // protects the fields below
 	unproven map[*peer]struct{}
@@ -32,7 +33,15 @@ type guard struct {
 }
 
 func newGuard(connections int, m *metrics.Metrics) *guard {
-	return &guard{metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), unproven: make(map[*peer]struct{})}
+	return &guard{
+		metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), maxCost: maxUnproven, unproven: make(map[*peer]struct{}),
+	}
+}
+
+func (g *guard) countUnproven() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.unproven)
 }
 
 // peer is a guarded connection, below TLS. The methods that requests call accept a nil peer.
@@ -106,10 +115,10 @@ func (p *peer) charge(cost, work int) bool {
 	if there {
 		p.setCostLocked(max(connCost, p.cost+int64(cost)))
 	}
-	full := g.cost > maxUnproven
+	full := g.cost > g.maxCost
 	g.mu.Unlock()
 	if full {
-		g.evict(maxUnproven)
+		g.evict(g.maxCost)
 	}
 	return there || !p.isUnproven()
 }
@@ -153,7 +162,7 @@ func (g *guard) evict(limit int64) {
 	}
 	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(b.score, a.score) })
 	n := 0
-	for goal := min(g.cost, maxUnproven) / 16 * 15; g.cost > goal; n++ {
+	for goal := min(g.cost, g.maxCost) / 16 * 15; g.cost > goal; n++ {
 		all[n].removeLocked()
 	}
 	g.mu.Unlock()

@@ -70,6 +70,7 @@ type quickConn struct {
 	meter    meter
 
 	state atomic.Int32
+	idle  idleTimer
 }
 
 // These are the states of a quickConn. Close defers closing a busy connection,
@@ -345,7 +346,9 @@ func (q *quickConn) serveOne() (err error) {
 	if !q.state.CompareAndSwap(quickIdle, quickBusy) {
 		return net.ErrClosed
 	}
+	q.idle.stop()
 	defer func() {
+		q.idle.start()
 		// If Close was called during the request, end the connection now.
 		if !q.state.CompareAndSwap(quickBusy, quickIdle) {
 			q.state.CompareAndSwap(quickClosing, quickIdle)

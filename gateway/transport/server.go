@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +41,9 @@ type Config struct {
 	OwnHosts []string
 
 	CORSOrigins                                           []string
-	MaxBody, MaxConnections, BodyRate                     int
+	ProcessMemory                                         int64
+	MaxConnections, AssuredConnections                    int
+	MaxBody, BodyRate                                     int
 	RequestTimeout, BodyGrace, HeaderTimeout, IdleTimeout time.Duration
 }
 
@@ -96,6 +97,9 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, large: membudget.New(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: membudget.New(maxUnread), quick: newQuickSet()}
 	if cfg.Screen != nil {
 		s.guard, s.unproven, s.heads = newGuard(cfg.MaxConnections, cfg.Metrics), membudget.New(cfg.Memory.Size/2), membudget.New(maxHeads)
+		if cfg.ProcessMemory > 0 {
+			s.guard.maxCost = min(maxUnproven, cfg.ProcessMemory/2)
+		}
 		s.retries.seed = maphash.MakeSeed()
 	}
 	protocols := new(http.Protocols)
@@ -119,7 +123,7 @@ func New(cfg Config) *Server {
 			WriteByteTimeout: s.cfg.BodyGrace,
 			SendPingTimeout:  time.Minute,
 		},
-		ConnState: s.countConnections,
+		ConnState: s.trackConnection,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			ctx = context.WithValue(ctx, socketKey{}, c.(*quickConn).socket)
 			return context.WithValue(ctx, peerKey{}, c.(*quickConn).peer)
@@ -144,10 +148,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-func (s *Server) countConnections(_ net.Conn, state http.ConnState) {
+func (s *Server) trackConnection(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		s.cfg.Metrics.Connections.Inc()
+	case http.StateActive:
+		c.(*quickConn).idle.stop()
+	case http.StateIdle:
+		c.(*quickConn).idle.start()
 	case http.StateClosed, http.StateHijacked:
 		s.cfg.Metrics.Connections.Dec()
 	}
@@ -165,69 +173,10 @@ func (s *Server) Serve(l net.Listener, config *tls.Config) error {
 			}
 		}
 	}
-	l = &listener{Listener: l, server: s, tls: config, slots: make(chan struct{}, s.cfg.MaxConnections), closed: make(chan struct{})}
-	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	if err := s.http.Serve(s.newListener(l, config)); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
-}
-
-// listener limits the number of connections, and wraps each in the guard, TLS and the quick path.
-type listener struct {
-	net.Listener
-	server *Server
-	tls    *tls.Config
-	slots  chan struct{} // a semaphore with one element per open connection
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *listener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	g := l.server.guard
-	if g != nil && len(l.slots) == cap(l.slots) {
-		g.evict(0)
-	}
-	select {
-	case l.slots <- struct{}{}:
-	case <-l.closed:
-		c.Close()
-		return nil, net.ErrClosed
-	}
-	q := &quickConn{Conn: &boundedConn{Conn: tcp.Quiet(c), release: sync.OnceFunc(func() { <-l.slots })}, server: l.server}
-	q.socket = c
-	if g != nil {
-		q.peer = g.add(q.Conn)
-		q.peer.hasTLS = l.tls != nil
-		q.Conn = q.peer
-	}
-	if l.tls != nil {
-		// TLS ends below net/http, so that net/http detects HTTP/2 by its preface. Older Java SDKs send
-		// the preface without ALPN. The handshake runs in the first read, within HeaderTimeout.
-		q.Conn = tls.Server(q.Conn, l.tls)
-	}
-	if !l.server.quick.add(q) {
-		q.Close()
-	}
-	return q, nil
-}
-
-func (l *listener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return l.Listener.Close()
-}
-
-type boundedConn struct {
-	net.Conn
-	release func()
-}
-
-func (c *boundedConn) Close() error {
-	defer c.release()
-	return c.Conn.Close()
 }
 
 // Handler returns the handler for the Kinesis API and for the probes under

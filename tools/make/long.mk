@@ -37,9 +37,9 @@ test-long.overload:
 	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -run 'TestOverload' ./test/cluster
 
 # PROGRAM is the absolute path of another binary to measure. RUN selects floods.
-## Flood the API without a key, and print memory and the latency of good clients (two minutes).
+## Flood the API without a key, and print memory and the latency of good clients (four minutes).
 test-long.floods:
-	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run 'TestFloods/$(RUN)' ./test/flood
+	SHARDSTREAM_LONG=1 SHARDSTREAM_PROGRAM=$(PROGRAM) $(GO) test -v -count=1 -timeout 20m -run '(TestFloods|TestProducersBeyond)/$(RUN)' ./test/flood
 
 # Needs root, because it makes network namespaces and mounts. It prints its seed. CHAOS passes flags, such as
 # CHAOS='--queues --leases --report other.html'. CHAOS=--help lists them.

@@ -55,9 +55,10 @@ type gatewayFlags struct {
 
 	RequestTimeout time.Duration `default:"10s" help:"How long a request waits for a failover before its client gets a retryable error. At most 2m."`
 	MaxInFlight    int64         `default:"268435456" placeholder:"BYTES" help:"Memory for request and response bodies. Further requests wait (${default}, or a quarter of a lower memory limit)."`
+	MaxConnections int           `placeholder:"N" help:"Maximum number of client connections. Further clients replace idle connections, or wait (default: 20000, or fewer under a memory limit)."`
 	CORSOrigin     []string      `name:"cors-origin" placeholder:"ORIGIN" help:"Let web pages of these origins call the API, such as https://app.example.com. '*' allows all, as AWS does (default: none)."`
 
-	memoryLimit int64 // see fitMemory
+	memoryLimit, processMemory int64 // see fitMemory
 }
 
 // zoneFlags are the flags that gateway and broker share for their zone.
@@ -181,6 +182,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 		TransitionDelay: f.TransitionDelay, AwaitTransitions: f.TransitionDelay == 0,
 		RequestTimeout: f.RequestTimeout, MaxInFlight: f.MaxInFlight, CORSOrigins: f.CORSOrigin, Credentials: credentials,
 		SigningRegion: f.AuthRegion, StreamMetrics: f.StreamMetrics, Logger: e.Log, MemoryLimit: f.memoryLimit,
+		MaxConnections: f.MaxConnections, ProcessMemory: f.processMemory,
 	}
 	p.config.NoConsole, p.config.ConsoleHosts, p.config.Version = f.Console == "off", f.ConsoleHost, e.Build.Short()
 	p.config.Support, p.config.Tracer = e.Support, e.Tracer

@@ -26,7 +26,7 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 		}
 	}
 	if g != nil {
-		g.memoryLimit = limit
+		g.memoryLimit, g.processMemory = limit, membudget.Limit()
 		fit("max-in-flight", &g.MaxInFlight, limit/4)
 	}
 	if s != nil {

@@ -2,10 +2,13 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -14,8 +17,23 @@ import (
 	"shardstream/metadata"
 )
 
-// runOnTerminal runs a command line whose stdin is a pseudo-terminal, on which the user types one line.
+// asProgram is the environment variable that makes the test binary run main.
+const asProgram = "TEST_AS_SHARDSTREAM"
+
+func init() {
+	if os.Getenv(asProgram) != "" {
+		main()
+	}
+}
+
+// runOnTerminal runs a command line as an interactive shell does. The user types one line.
 func runOnTerminal(t *testing.T, line, typed string) (status int, stdout, stderr string) {
+	t.Helper()
+	return runInSession(t, `set -m; "$@"; exit`, line, typed) // the exit keeps sh from replacing itself
+}
+
+// runInSession runs a shell script in a new session, whose stdin and stderr are a pseudo-terminal. "$@" is the command line.
+func runInSession(t *testing.T, script, line, typed string) (status int, stdout, stderr string) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	must(t, err)
@@ -28,9 +46,18 @@ func runOnTerminal(t *testing.T, line, typed string) (status int, stdout, stderr
 	defer stdin.Close()
 	_, err = fmt.Fprintln(keyboard, typed)
 	must(t, err)
-	var out, errs output
-	status = run(t.Context(), strings.Fields(line), stdin, &out, &errs)
-	return status, out.String(), errs.String()
+	program, err := os.Executable()
+	must(t, err)
+	var out output
+	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "sh", program}, strings.Fields(line)...)...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, stdin
+	cmd.Env = append(os.Environ(), asProgram+"=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	must(t, cmd.Start())
+	stdin.Close()
+	screen, _ := io.ReadAll(keyboard) // ends with EIO when the session is over
+	_ = cmd.Wait()
+	return cmd.ProcessState.ExitCode(), out.String(), strings.ReplaceAll(string(screen), "\r", "")
 }
 
 // expectQuestion checks that a command describes a loss, fails after "no", and then succeeds after "yes".
@@ -58,12 +85,14 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	cli, gateway := n.at(t), " --endpoint "+n.endpoint
 	cli("queue create q orders", exitOK)
 	expectNoQuestion(t, "queue delete q --yes"+gateway)
+	cli("queue create j orders", exitOK)
+	expectNoQuestion(t, "queue delete j --json"+gateway)
 	cli("queue create r orders --from trim-horizon", exitOK)
 	cli("channel create c orders --bucket lake --from trim-horizon --freshness 24h", exitOK)
 	cli("mapping create charge orders --paused", exitOK)
 	n.expect("", "POST kinesis/PutRecord", `{"StreamName":"orders","PartitionKey":"k","Data":"e30="}`, "200")
 	n.until("queue describe r", "1 visible")
-	expectQuestion(t, "queue delete r --json"+gateway, "queue r .* 1 unacknowledged record and 0 dead letters")
+	expectQuestion(t, "queue delete r"+gateway, "queue r .* 1 unacknowledged record and 0 dead letters")
 	expectQuestion(t, "channel delete c"+gateway, "channel c .* 1 record will not reach s3://lake")
 	expectQuestion(t, "mapping delete charge"+gateway, "function charge .* checkpoints")
 	cli("stream delete orders --yes", exitOK)
@@ -94,7 +123,28 @@ func TestRetiringACAAsksOnATerminal(t *testing.T) {
 	expectQuestion(t, "certs rotate retire", "deletes the previous CA")
 }
 
-func TestPruningAndGivingUpAskOnATerminal(t *testing.T) {
+func TestUnattendedCommandOnATerminalDoesNotAsk(t *testing.T) {
+	for name, script := range map[string]string{
+		"script":                          `"$@"; exit`,
+		"session leader, as under ssh -t": `exec "$@"`,
+		"redirected stderr":               `set -m; "$@" 2>log; exit`,
+		"background job":                  `set -m; "$@" & wait $!`,
+		"no controlling terminal":         `setsid -w "$@"; exit`,
+		"foreground child of a wrapper":   `cp /bin/sh sudo; ./sudo -c 'set -m; "$@"; exit' sudo "$@"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			for _, line := range []string{"certs init", "certs rotate add", "certs rotate use"} {
+				expectCLI(t, line, exitOK)
+			}
+			if status, out, errs := runInSession(t, script, "certs rotate retire", "no"); status != exitOK {
+				t.Errorf("status %d:\n%s%s", status, out, errs)
+			}
+		})
+	}
+}
+
+func TestGivingUpAsksOnATerminalButPruningDoesNot(t *testing.T) {
 	t.Parallel()
 	data, location := t.TempDir(), t.TempDir()
 	node := startCommand(t, "dev", "--data-dir", data, "--listen", "127.0.0.1:0", "--grpc-listen", "127.0.0.1:0")
@@ -104,13 +154,11 @@ func TestPruningAndGivingUpAskOnATerminal(t *testing.T) {
 	must(t, err)
 	old := location + "/backups/20200101T000000.000Z"
 	must(t, os.Link(manifests[0], old))
-	for _, typed := range []string{"no", "yes"} {
-		status, out, errs := runOnTerminal(t, backup, typed)
-		_, err := os.Stat(old)
-		if status != exitOK || !strings.Contains(errs, "deletes 1 backup") || (err == nil) != (typed == "no") {
-			t.Errorf("after %s: status %d, old backup: %v\n%s%s", typed, status, err, out, errs)
-		}
+	expectNoQuestion(t, backup)
+	if _, err := os.Stat(old); err == nil {
+		t.Error("the expired backup remains")
 	}
+	expectNoQuestion(t, backup+" --yes")
 	node.stop()
 	<-node.ended
 	expectQuestion(t, "log give-up "+data, "unreadable or missing")

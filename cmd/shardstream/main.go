@@ -130,7 +130,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
 		life, end := context.WithCancel(ctx)
-		e := &cli.Env{Ctx: life, Stdin: stdin, Stdout: stdout, Stderr: stderr, Log: logger, Build: build}
+		e := &cli.Env{Ctx: life, Stdin: stdin, Stdout: stdout, Stderr: stderr, Log: logger, Build: build, JSON: printsJSON(command)}
 		e.Metrics, e.Tracer = newMetrics(build), tracer
 		e.Support = &support.Source{Version: build, Settings: settingsOf(command), Log: recent, Metrics: e.Metrics}
 		err = command.Run(e)
@@ -138,6 +138,10 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		e.Wait()
 	}
 	return parser.Finish(ctx, command, err)
+}
+
+func printsJSON(command *kong.Context) bool {
+	return slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == "json" && !f.Target.IsZero() })
 }
 
 // BeforeReset makes the command ignore AWS's variables if they are empty, as AWS's tools do. kong calls it.

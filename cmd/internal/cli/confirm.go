@@ -3,6 +3,8 @@ package cli
 import (
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -18,7 +20,7 @@ func Confirm(e *Env, loss, answer string) error {
 // ConfirmFlag adds --yes to an irreversible command that a release ran without confirmation, and that scripts
 // therefore call without --yes. A new command should instead fail if it can't ask.
 type ConfirmFlag struct {
-	Yes bool `short:"y" env:"-" help:"Do not ask for confirmation. The command asks only if you type it on a terminal."`
+	Yes bool `short:"y" env:"-" help:"Do not ask for confirmation. The command asks only if you type it at an interactive shell."`
 }
 
 // ConfirmIfInteractive asks for "yes" if the command is interactive and lacks --yes. It calls loss only
@@ -30,15 +32,31 @@ func (f ConfirmFlag) ConfirmIfInteractive(e *Env, loss func() string) error {
 	return Confirm(e, loss(), "yes")
 }
 
-// IsInteractive reports whether the command was typed on a terminal. A script passes its terminal on to its
-// commands, but keeps them in its own process group, whereas an interactive shell starts a group for each command.
+// IsInteractive reports whether a person has typed the command at an interactive shell, and would see a question.
+//
+// A terminal alone proves nothing. An interactive shell makes each command the leader of the terminal's foreground
+// process group, whereas a script keeps its commands in its own group. Under 'ssh -t' or 'docker run -t', the command
+// leads the whole session.
 func (e *Env) IsInteractive() bool {
 	stdin, isFile := e.Stdin.(*os.File)
-	if !isFile || !text.IsTerminal(stdin) {
+	if e.JSON || !isFile || !text.IsTerminal(e.Stderr) {
 		return false
 	}
-	if _, err := unix.IoctlGetInt(int(stdin.Fd()), unix.TIOCGPGRP); err != nil {
-		return true // the terminal has no job control, so the process group proves nothing
+	foreground, err := unix.IoctlGetInt(int(stdin.Fd()), unix.TIOCGPGRP)
+	if err != nil || foreground != os.Getpid() {
+		return false
 	}
-	return unix.Getpgrp() == os.Getpid()
+	session, err := unix.Getsid(0)
+	return err == nil && session != os.Getpid() && parentMayBeShell()
+}
+
+// parentMayBeShell rules out sudo and a container's init process, which also give a command the foreground.
+func parentMayBeShell() bool {
+	comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
+	if err != nil {
+		return true // only Linux has this file
+	}
+	name := strings.TrimRight(string(comm), "0123456789.-\n") // as in ksh93 and zsh-5.9
+	isScript := strings.Contains(name, ".")
+	return strings.HasSuffix(name, "sh") && !isScript || slices.Contains([]string{"nu", "busybox"}, name)
 }

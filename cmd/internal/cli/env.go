@@ -22,6 +22,7 @@ type Env struct {
 	Stderr io.Writer
 	Log    *slog.Logger
 	Build  BuildInfo
+	JSON   bool // the command has --json, so a program reads its output
 
 	Metrics *prometheus.Registry
 	Support *support.Source

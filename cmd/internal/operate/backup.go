@@ -61,7 +61,7 @@ type BackupCmd struct {
 
 	AlertAfter  time.Duration `env:"-" default:"25h" placeholder:"DURATION" want:"at least 0" help:"The cluster raises an alert if the location gets no complete backup for this long. 0 means never (${default})."`
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
-	Yes         bool          `short:"y" env:"-" help:"With --keep or --drop-cluster: do not ask for confirmation."`
+	Yes         bool          `short:"y" env:"-" help:"With --drop-cluster: do not ask for confirmation."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
 }
 
@@ -69,7 +69,7 @@ func (BackupCmd) Help() string {
 	return `Copies the metadata, the records, the queues and the consumers' checkpoints while the cluster runs. Each run copies only
 the records that the location lacks, so you can run it every few minutes, and retry it after an interruption.
 
-To list the backups, run 'shardstream restore LOCATION --list'. On a terminal, --keep asks before it deletes backups.
+To list the backups, run 'shardstream restore LOCATION --list'.
 
 If a shard is unreadable, the backup has everything else. The command then lists what is missing, and exits with status 1.
 
@@ -211,7 +211,7 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		r.say("%s %s, %s", verb, what, text.Bytes(d.Bytes))
 	}
 	if c.Keep > 0 {
-		d, err := c.prune(e, b, r.Cluster)
+		d, err := backup.Prune(e.Ctx, b, r.Cluster, time.Now().Add(-c.Keep), c.DryRun)
 		if err != nil {
 			return err
 		}
@@ -252,24 +252,6 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		}
 	}
 	return nil
-}
-
-// prune deletes the backups that are older than --keep. If the operator declines, it deletes none and
-// succeeds, because an error would raise an alert about a complete backup.
-func (c *BackupCmd) prune(e *cli.Env, b bucket.Bucket, cluster string) (backup.Deletion, error) {
-	before := time.Now().Add(-c.Keep)
-	if !c.Yes && !c.DryRun && e.IsInteractive() {
-		d, err := backup.Prune(e.Ctx, b, cluster, before, true)
-		if err != nil {
-			return backup.Deletion{}, err
-		}
-		loss := fmt.Sprintf("--keep permanently deletes %s from before %s (%s)",
-			text.Plural(d.Backups, "backup"), text.Time(before.UnixMilli()), text.Bytes(d.Bytes))
-		if d.Backups > 0 && cli.Confirm(e, loss, "yes") != nil {
-			return backup.Deletion{}, nil
-		}
-	}
-	return backup.Prune(e.Ctx, b, cluster, before, c.DryRun)
 }
 
 // drop deletes the backups of another cluster, once the operator has confirmed.

@@ -13,13 +13,13 @@ type mirrorReleaseCmd struct {
 	mirrorFlags
 	Table string `arg:"" help:"Name of the lease table."`
 	Force bool   `env:"-" help:"Keep the table as it is, without copying it one last time. Use this if the source's table is gone."`
-	yesFlag
+	cli.ConfirmFlag
 }
 
 func (mirrorReleaseCmd) Help() string {
 	return `Stop the table's application at the source first. After the release, start the application with this cluster's
 endpoint: it continues at its checkpoints, and the mirror continues to copy records.
-If a worker at the source still writes to the table, the command asks for 'yes' on a terminal, and otherwise warns.
+If a worker at the source still writes to the table, the command asks for 'yes' at an interactive shell, and otherwise warns.
 To undo a release, and discard the checkpoints made here: shardstream mirror update MIRROR --add-leases TABLE --replace
 
 Examples:
@@ -31,10 +31,10 @@ func (c *mirrorReleaseCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	warnings, err := c.release(e, m, !c.Yes && text.IsTerminal(e.Stdin))
+	warnings, err := c.release(e, m, !c.Yes && e.IsInteractive())
 	if sdk.CallCode(err) == sdk.TableIsActive {
 		const loss = "A worker at the source still writes to the table %s. After a release, both sites can process each record"
-		if err := c.ask(e, fmt.Sprintf(loss, cell(c.Table)), "yes"); err != nil {
+		if err := cli.Confirm(e, fmt.Sprintf(loss, cell(c.Table)), "yes"); err != nil {
 			return err
 		}
 		warnings, err = c.release(e, m, false)

@@ -220,7 +220,7 @@ type streamPurgeCmd struct {
 
 func (streamPurgeCmd) Help() string {
 	return `Brokers keep a deleted stream for --keep-deleted (24 hours). A purge ends that time now, and nobody can undo it. It
-never affects a stream that clients have not deleted. On a terminal, the command lists the streams and asks first.
+never affects a stream that clients have not deleted. At an interactive shell, the command lists the streams and asks first.
 
 Examples:
   shardstream stream list --deleted

@@ -144,7 +144,7 @@ func (c Cluster) Mirrors(ctx context.Context) []*Mirror {
 	nowMs := max(c.Meta.Cluster.GetNowMs(), time.Now().UnixMilli())
 	var all []*Mirror
 	for _, v := range streams {
-		all = append(all, MirrorWithStandbys(v.Stream, c.Meta.Deliveries(v), saved[v.Mirror.Id], err, nowMs))
+		all = append(all, MirrorWithStandbys(v, c.Meta.Deliveries(v), saved[v.Mirror.Id], err, nowMs))
 	}
 	return all
 }
@@ -155,12 +155,12 @@ func sortedMirrors(meta *metadata.View) []*metadata.Stream {
 
 // MirrorOf combines a mirror's metadata with its saved status, or with the error of reading that. nowMs counts only
 // for a mirror without a status.
-func MirrorOf(s *pb.Stream, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
-	stored := s.Mirror
+func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
+	s, stored := v.Stream, v.Mirror
 	m := &Mirror{
 		Stream: s.Name, Source: stored.Source, Role: stored.RoleArn, State: mirrorState(s), Broken: stored.Broken,
 		CreatedMs: stored.CreatedMs, FromMs: stored.FromMs, PollMs: stored.PollMs, Tables: []MirrorTable{},
-		ShardRate: stored.ShardRate, CoversRole: stored.CoversRole, Resumable: stored.Resumable,
+		ShardRate: stored.ShardRate, CoversRole: stored.CoversRole, Resumable: metadata.MirrorCanResume(stored, v.Shards),
 		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(), LagIsUnknown: saved.GetThroughMs() == 0, SourceIsMirror: saved.GetSourceIsMirror(),
 	}
 	if saved.MirrorStatus == nil {

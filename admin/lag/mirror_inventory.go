@@ -37,7 +37,7 @@ const (
 )
 
 // MirrorWithStandbys is like MirrorOf, and adds what the comparisons with the source have found. deliveries are those of the mirror.
-func MirrorWithStandbys(s *pb.Stream, deliveries []metadata.Delivery, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
+func MirrorWithStandbys(s *metadata.Stream, deliveries []metadata.Delivery, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
 	m := MirrorOf(s, saved, err, nowMs)
 	inventory := saved.GetInventory()
 	for _, d := range deliveries {

@@ -61,7 +61,7 @@ func MirrorsFromTotals(meta *metadata.View, totals *pb.LagTotals) (all []*Mirror
 		}
 	}
 	for _, v := range sortedMirrors(meta) {
-		m, troubles := MirrorOf(v.Stream, mirrorstate.SavedMirror{}, nil, 0), measured[v.Mirror.Id]
+		m, troubles := MirrorOf(v, mirrorstate.SavedMirror{}, nil, 0), measured[v.Mirror.Id]
 		if m.State != MirrorCopying {
 			troubles = slices.DeleteFunc(troubles, func(t Trouble) bool { return t.Reason != Expired })
 		}

@@ -14,6 +14,7 @@ import (
 
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/mirrorstate"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -77,7 +78,7 @@ func TestStateOfMirror(t *testing.T) {
 		if err != nil {
 			t.Fatal(c.name, err)
 		}
-		m := MirrorOf(stored, status, c.err, 100_000+c.age.Milliseconds())
+		m := MirrorOf(&metadata.Stream{Stream: stored}, status, c.err, 100_000+c.age.Milliseconds())
 		var ages []string
 		for _, table := range m.Tables {
 			age := strings.TrimSpace(fmt.Sprint(table.AgeSeconds, "s ", table.Error))

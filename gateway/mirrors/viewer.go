@@ -82,7 +82,7 @@ func (w viewer) describe(saved mirrorstate.SavedMirror, err error) *lag.Mirror {
 	if isRestricted {
 		w.redactNames(saved.MirrorStatus, deliveries)
 	}
-	m := lag.MirrorWithStandbys(w.stream.Stream, deliveries, saved, err, w.call.Clock.NowMs())
+	m := lag.MirrorWithStandbys(w.stream, deliveries, saved, err, w.call.Clock.NowMs())
 	if m.Coverage != nil {
 		m.Coverage.Partial = isRestricted
 	}

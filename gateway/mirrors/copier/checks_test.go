@@ -251,7 +251,7 @@ func (w *world) checkStatus(s *pb.MirrorStatus) {
 
 // troubles omits gaps, which are no reason to wait.
 func (w *world) troubles() []lag.Trouble {
-	return slices.DeleteFunc(lag.MirrorOf(w.stream(), w.saved(), nil, nowMs()).Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Expired })
+	return slices.DeleteFunc(lag.MirrorOf(&metadata.Stream{Stream: w.stream()}, w.saved(), nil, nowMs()).Troubles, func(t lag.Trouble) bool { return t.Reason == lag.Expired })
 }
 
 // checkShown requires that a mirror with a bad source shows a trouble. While its gateways fail, that may be only the lag.

@@ -186,7 +186,7 @@ func (s *sites) shown() *lag.Mirror {
 	s.Lock()
 	defer s.Unlock()
 	v := s.View.Stream(s.ID)
-	return lag.MirrorWithStandbys(v.Stream, s.View.Deliveries(v), s.saved(), nil, nowMs())
+	return lag.MirrorWithStandbys(v, s.View.Deliveries(v), s.saved(), nil, nowMs())
 }
 
 func (s *sites) count(call string) (n int) {

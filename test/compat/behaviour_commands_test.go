@@ -63,8 +63,8 @@ stream delete absent --yes
 nonsense
 version --nonsense`
 
-func (tr *trial) runCommandLines() {
-	for line := range strings.SplitSeq(commandLines, "\n") {
+func (tr *trial) runCommandLines(lines string) {
+	for line := range strings.SplitSeq(lines, "\n") {
 		command, pipe, _ := strings.Cut(line, " | ")
 		o := tr.execute(line, "one\ntwo\nthree\n", strings.Fields(command)...)
 		switch pipe {

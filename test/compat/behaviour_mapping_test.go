@@ -47,6 +47,7 @@ func (tr *trial) functions() (all []*scriptedFunction) {
 		emulator = "/2015-03-31/functions/function/invocations"
 		report   = `{"accepted":9,"skipped":1,"errorType":"validation"}`
 		document = `{"errorType":"KeyError","errorMessage":"id","stackTrace":[]}`
+		extended = `{"errorType":"Error","errorMessage":"the database is down","code":"ECONNREFUSED"}`
 		timeout  = "Task timed out after 3.00 seconds"
 	)
 	respond := func(kind, protocol, path string, status int, header, body string) {
@@ -59,6 +60,7 @@ func (tr *trial) functions() (all []*scriptedFunction) {
 		respond(responseMentionsError, "http", "/events", status, "", report)
 		respond(responseMentionsError, "http", "/events", status, "Error-Type: none", "")
 		respond(responseIsError, "http", "/events", status, "", document)
+		respond(functionErrorHeader, "http", "/events", status, "X-Amz-Function-Error: Unhandled", extended)
 	}
 	for _, body := range []string{report, document, timeout} {
 		respond(emulatorError, "http", emulator, 200, "", body)
@@ -90,7 +92,6 @@ func (tr *trial) serveFunctions() []*scriptedFunction {
 		file += fmt.Sprintf("      - {name: f%d, url: %q, protocol: %s}\n", i, server.URL+f.path, f.protocol)
 	}
 	tr.writeFile("roles.yaml", file)
-	tr.Env = append(tr.Env, "SHARDSTREAM_DELIVERY_ROLES="+tr.path("roles.yaml"))
 	return functions
 }
 
@@ -115,6 +116,12 @@ func (tr *trial) runMappings(functions []*scriptedFunction) {
 			}
 			return nil
 		})
-		tr.seen = append(tr.seen, observation{kind: f.kind, input: input, records: f.received()})
+		tr.note(f.kind, input, f.received()...)
 	}
+}
+
+// pauseAlias names a function of which only an alias has a mapping.
+func (tr *trial) pauseAlias() {
+	tr.run(tr.t, "mapping", "create", "charge:live", "single")
+	tr.seen = append(tr.seen, tr.execute(mappingOfAlias, "", "mapping", "pause", "charge"))
 }

@@ -37,6 +37,7 @@ func (tr *trial) putFiles() {
 			tr.putFile("put: a log", tr.log(), flags)
 		}
 	}
+	tr.putFile(unnamedColumns, ",,state\neu,web,up\neu,db,down\nus,web,up\n", "--format csv")
 }
 
 func (tr *trial) putFile(kind, content, flags string) {

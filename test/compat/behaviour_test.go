@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"go/version"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,76 +23,114 @@ type observation struct {
 	kind, input string // the kind names the input's generator
 	status      int
 	stdout      string
-	records     []string // stored or delivered
+	records     []string // stored or delivered, or other effects
 	stderr      string   // not compared, because messages may change
 }
 
-// A trial gives seeded inputs to one program, and collects the observations.
+// A scenario gives the same inputs to the program under test, and to all releases since one version.
+type scenario struct {
+	name, since string
+	run         func(*trial)
+}
+
+var scenarios = []scenario{
+	{"inputs", "1.0.0", (*trial).runInputs},
+	{"terminal", "1.1.0", (*trial).runOnTerminals},
+	{"memory", "1.1.0", (*trial).runWithMemoryLimit},
+	{"credentials", "1.1.0", (*trial).callRoutesWithOldKeys},
+	{"unfinished", "1.1.0", (*trial).continueUnfinishedWork},
+}
+
+// A trial runs one scenario with one program, and collects the observations.
 type trial struct {
 	*site
 	t       *testing.T
 	random  *rand.Rand
 	version string
+	oldest  program // the oldest release in the scenario
 	seen    []observation
 }
 
-// TestBehaviourOfReleases gives the same inputs to the program under test and to the last two releases.
+// TestBehaviourOfReleases compares the program under test with the releases in each scenario.
 func TestBehaviourOfReleases(t *testing.T) {
 	binaries := releases(t)
 	t.Parallel()
-	seed := uint64(proctest.Count(t, "SHARDSTREAM_SEED", 1))
-	var older, previous, current *trial
-	var wg sync.WaitGroup
-	start := func(name string, p program, result **trial) {
-		wg.Go(func() { t.Run(name, func(t *testing.T) { *result = observe(t, p, seed) }) })
-	}
-	start("older", program(binaries[len(binaries)-2]), &older)
-	start("previous", program(binaries[len(binaries)-1]), &previous)
-	start("current", today, &current)
-	wg.Wait()
-	if t.Failed() {
-		return
-	}
-	for _, release := range []*trial{older, previous} {
-		breaks, unused := current.compareWith(release)
-		for _, text := range breaks {
-			t.Error(text)
-		}
-		for _, d := range unused {
-			t.Errorf("%q does not differ from %s: remove it from permittedDifferences", d.kind, d.release)
-		}
-	}
-	if previous.version != "1.1.0" {
-		return
-	}
-	// The known breaks of 1.1.0 show that the inputs and the permitted differences hide too little to miss them.
-	breaks, _ := previous.compareWith(older)
-	for _, kind := range []string{responseMentionsError, totalWithNamedColumns, numberAgainstText} {
-		i := slices.IndexFunc(breaks, func(text string) bool { return strings.HasPrefix(text, kind) })
-		if i < 0 {
-			t.Fatalf("the comparison of 1.1.0 with 1.0.0 misses %q", kind)
-		}
-		t.Logf("one of %d breaks in %d inputs: %s", len(breaks), len(older.seen), breaks[i])
+	for _, sc := range scenarios {
+		t.Run(sc.name, func(t *testing.T) {
+			t.Parallel()
+			trials := sc.observe(t, append(sc.releases(t, binaries), today))
+			released, current := trials[:len(trials)-1], trials[len(trials)-1]
+			for i, release := range released {
+				breaks, unused := current.compareWith(release)
+				for _, text := range breaks {
+					t.Error(text)
+				}
+				for _, d := range unused {
+					t.Errorf("%q does not differ from %s: remove it from permittedDifferences", d.kind, d.release)
+				}
+				if i > 0 {
+					release.checkKnownBreaks(t, released[i-1])
+				}
+			}
+		})
 	}
 }
 
-func observe(t *testing.T, p program, seed uint64) *trial {
-	tr := &trial{site: newSite(t, p, features{}), t: t, random: rand.New(rand.NewPCG(seed, 0))}
-	tr.version = regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(tr.run(t, "version")))
+// releases returns the binaries that take part in the scenario.
+func (sc scenario) releases(t *testing.T, binaries []string) (programs []program) {
+	for _, binary := range binaries {
+		if p := program(binary); version.Compare("go"+p.version(t), "go"+sc.since) >= 0 { // our versions sort like Go's
+			programs = append(programs, p)
+		}
+	}
+	if len(programs) == 0 {
+		t.Fatalf("SHARDSTREAM_RELEASES has no release since %s", sc.since)
+	}
+	return programs
+}
+
+// observe runs the scenario with all programs at once.
+func (sc scenario) observe(t *testing.T, programs []program) []*trial {
+	seed := uint64(proctest.Count(t, "SHARDSTREAM_SEED", 1))
+	trials := make([]*trial, len(programs))
+	var wg sync.WaitGroup
+	for i, p := range programs {
+		wg.Go(func() {
+			t.Run(filepath.Base(string(p)), func(t *testing.T) {
+				tr := &trial{
+					site: newSite(t, p, features{channels: true, mappings: true, mirrors: true}), t: t,
+					random: rand.New(rand.NewPCG(seed, 0)), version: p.version(t), oldest: programs[0],
+				}
+				sc.run(tr)
+				must(t, tr.Terminate(t.Context()))
+				trials[i] = tr
+			})
+		})
+	}
+	wg.Wait()
+	if slices.Contains(trials, nil) {
+		t.Skip("nothing to compare, because a trial has failed or was skipped")
+	}
+	return trials
+}
+
+// runInputs tries command lines, files, searches, filters and the responses of handlers.
+func (tr *trial) runInputs() {
 	functions := tr.serveFunctions()
-	tr.start(t, p)
-	tr.runCommandLines()
+	tr.start(tr.t, tr.program)
+	tr.runCommandLines(commandLines)
 	tr.putFiles()
 	tr.putDocuments()
 	tr.searchDocuments()
 	tr.runMappings(functions)
-	must(t, tr.Terminate(t.Context()))
-	return tr
+	tr.pauseAlias()
 }
 
 // compareWith describes each result that differs from a release's without permission.
 func (tr *trial) compareWith(release *trial) (breaks []string, unused []difference) {
-	permitted := slices.DeleteFunc(slices.Clone(permittedDifferences), func(d difference) bool { return d.release != release.version })
+	permitted := slices.DeleteFunc(slices.Clone(permittedDifferences), func(d difference) bool {
+		return d.release != release.version || !tr.hasSeen(d.kind)
+	})
 	unused = slices.Clone(permitted)
 	for i, got := range tr.seen {
 		was := release.seen[i]
@@ -104,6 +144,26 @@ func (tr *trial) compareWith(release *trial) (breaks []string, unused []differen
 		}
 	}
 	return breaks, unused
+}
+
+// checkKnownBreaks checks that the comparison of a release with its predecessor finds the release's knownBreaks.
+func (tr *trial) checkKnownBreaks(t *testing.T, previous *trial) {
+	breaks, _ := tr.compareWith(previous)
+	for _, kind := range knownBreaks[tr.version] {
+		isFound := slices.ContainsFunc(breaks, func(text string) bool { return strings.HasPrefix(text, kind+": ") })
+		if tr.hasSeen(kind) && !isFound {
+			t.Errorf("the comparison of %s with %s misses %q", tr.version, previous.version, kind)
+		}
+	}
+}
+
+func (tr *trial) hasSeen(kind string) bool {
+	return slices.ContainsFunc(tr.seen, func(o observation) bool { return o.kind == kind })
+}
+
+// note adds an observation that does not come from a command.
+func (tr *trial) note(kind, input string, results ...string) {
+	tr.seen = append(tr.seen, observation{kind: kind, input: input, records: results})
 }
 
 func (o observation) String() string {

@@ -45,6 +45,14 @@ type request struct {
 
 // open sends a request. The caller must close the answer's body.
 func (s *site) open(t *testing.T, r request) (*http.Response, error) {
+	out, err := r.build(t)
+	if err != nil {
+		return nil, err
+	}
+	return s.http.Do(out)
+}
+
+func (r request) build(t *testing.T) (*http.Request, error) {
 	out, err := http.NewRequestWithContext(t.Context(), r.method, r.url, strings.NewReader(r.body))
 	if err != nil {
 		return nil, err
@@ -62,7 +70,7 @@ func (s *site) open(t *testing.T, r request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	return s.http.Do(out)
+	return out, nil
 }
 
 // send sends a request, and returns the answer's status and body.
@@ -83,6 +91,14 @@ func (s *site) operation(key, target string, in m) request {
 	return request{
 		method: http.MethodPost, url: s.endpoint + "/", body: string(body), key: key, service: service.name,
 		header: map[string]string{"X-Amz-Target": target, "Content-Type": service.contentType},
+	}
+}
+
+// callerIdentity returns the administrator's request for GetCallerIdentity of STS.
+func (s *site) callerIdentity() request {
+	return request{
+		method: http.MethodPost, url: s.endpoint + "/", body: "Action=GetCallerIdentity&Version=2011-06-15", key: admin, service: "sts",
+		header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"},
 	}
 }
 

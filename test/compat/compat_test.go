@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -59,10 +60,23 @@ func (p program) run(t *testing.T, env []string, args ...string) ([]byte, error)
 	return out, err
 }
 
-// features names the parts that the first release lacks.
-type features struct{ certs, tenants, queues, leases, channels, archive, backups, undelete, mappings, compression, mirrors bool }
+// version returns the program's version, or "" for the releases before 1.0.0.
+func (p program) version(t *testing.T) string {
+	t.Helper()
+	out, err := p.run(t, nil, "version")
+	must(t, err)
+	return string(regexp.MustCompile(`\b\d+\.\d+\.\d+`).Find(out))
+}
 
-// features finds the program's features in its help. Tenants came with certificates.
+// features names the parts that the first release lacks.
+type features struct {
+	certs, tenants, queues, leases, channels, archive, backups, undelete, mappings, compression, mirrors bool
+
+	trims, failback          bool // since 1.2.0
+	mirrorTrims, undoReplace bool // since 1.3.0
+}
+
+// features finds the program's features in its help. Tenants came with certificates, and trims of mirrors with --undo-replace.
 func (p program) features(t *testing.T) features {
 	t.Helper()
 	help := func(args ...string) string {
@@ -70,12 +84,15 @@ func (p program) features(t *testing.T) features {
 		must(t, err)
 		return string(out)
 	}
-	commands, dev := help(), help("dev")
+	commands, dev, stream := help(), help("dev"), help("stream")
+	failback := strings.Contains(stream, "stream fence")
+	undoReplace := failback && strings.Contains(help("stream", "undelete"), "--undo-replace")
 	has := func(command string) bool { return strings.Contains(commands, "\n  "+command+" ") }
 	return features{
 		certs: has("certs"), tenants: has("certs"), queues: has("queue"), leases: has("consumers"), channels: has("channel"), backups: has("backup"),
 		archive: strings.Contains(dev, "--archive="), undelete: strings.Contains(dev, "--keep-deleted="), mappings: has("mapping"),
 		compression: strings.Contains(dev, "--default-compression="), mirrors: has("mirror"),
+		trims: strings.Contains(stream, "stream trim"), failback: failback, mirrorTrims: undoReplace, undoReplace: undoReplace,
 	}
 }
 

@@ -44,6 +44,9 @@ func TestDataOfReleases(t *testing.T) {
 		if f.backups {
 			run("backup", func(t *testing.T) { restoreBackups(t, newSite(t, release, f)) })
 		}
+		if f.mirrors {
+			run("broken mirror", func(t *testing.T) { resumeBrokenMirror(t, newSite(t, release, f)) })
+		}
 		if f.mappings { // since 1.0.0, the oldest release whose level a broker can hold
 			if !testing.Short() { // the upgrade tests also roll a cluster back
 				run("hold/cluster", func(t *testing.T) { goBack(t, newSite(t, release, f, three...)) })
@@ -89,6 +92,9 @@ func takeOver(t *testing.T, s *site) {
 	s.stop(t, syscall.SIGKILL)
 	s.start(t, today)
 	w.shows(t, s, before, false)
+	if s.undoReplace {
+		w.undoReplacement(t, s)
+	}
 	s.awaitHealthy(t)
 }
 

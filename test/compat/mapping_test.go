@@ -7,16 +7,25 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
 // handler is the function of a site's mapping.
 type handler struct {
+	failing  atomic.Bool // makes all calls fail
+	failures atomic.Int64
+
 	mu  sync.Mutex
 	got []string
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.failing.Load() {
+		h.failures.Add(1)
+		http.Error(w, "the database is down", http.StatusInternalServerError)
+		return
+	}
 	var event struct {
 		Records []struct{ Kinesis struct{ Data []byte } }
 	}
@@ -50,17 +59,9 @@ func (w *work) startMapping(t *testing.T, s *site) {
 // drainMapping checks that the mapping delivers exactly the records after its checkpoints, and pauses it.
 func (w *work) drainMapping(t *testing.T, s *site) {
 	t.Helper()
-	await := func(path, want string) {
-		s.await(t, func() error {
-			if got := s.json(t, "mapping", "describe", w.mapping); text(got, path) != want {
-				return fmt.Errorf("the mapping's %s is not %s: %v", path, want, got)
-			}
-			return nil
-		})
-	}
-	await("progress.handled", fmt.Sprint(len(w.written["jobs"])))
+	s.awaitField(t, "progress.handled", fmt.Sprint(len(w.written["jobs"])), "mapping", "describe", w.mapping)
 	sameData(t, "the handler", s.handler.take(), w.written["jobs"][w.handled:])
 	w.handled = len(w.written["jobs"])
 	s.run(t, "mapping", "pause", w.mapping)
-	await("state", "Disabled")
+	s.awaitField(t, "state", "Disabled", "mapping", "describe", w.mapping)
 }

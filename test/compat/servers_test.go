@@ -93,6 +93,7 @@ func (f facts) addCommands(t *testing.T, s *site) {
 	command := func(line string, more ...string) {
 		f.addOutput(line, s.json(t, append(strings.Fields(line), more...)...))
 	}
+	s.awaitHealthy(t) // on a busy machine, a broker can leave the in-sync sets for a while
 	for _, line := range []string{"version", "cluster status", "cluster members", "cluster recover"} {
 		command(line)
 	}
@@ -142,10 +143,7 @@ func (f facts) addOperations(t *testing.T, s *site, targets []string) {
 			f.add("operation " + target)
 		}
 	}
-	status, body := s.send(t, request{
-		method: http.MethodPost, url: s.endpoint + "/", body: "Action=GetCallerIdentity&Version=2011-06-15", key: admin, service: "sts",
-		header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"},
-	})
+	status, body := s.send(t, s.callerIdentity())
 	if status == http.StatusOK && bytes.Contains(body, []byte("<Arn>")) {
 		f.add("behaviour GetCallerIdentity of STS")
 	}
@@ -155,9 +153,8 @@ func (f facts) addOperations(t *testing.T, s *site, targets []string) {
 // without a slash at its start belongs to the console's API, and counts only for a cluster.
 func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*cluster.Node) {
 	t.Helper()
-	values := strings.NewReplacer("{stream}", "orders", "{id}", "1", "{part}", "version")
 	for _, route := range routes {
-		method, path, _ := strings.Cut(values.Replace(route), " ")
+		method, path, _ := strings.Cut(routeValues.Replace(route), " ")
 		try := func(port string, r request) (answer []byte) {
 			status, body := s.send(t, r)
 			if status == http.StatusOK || strings.HasPrefix(path, "/") && status == http.StatusServiceUnavailable {
@@ -194,6 +191,7 @@ func (f facts) addRoutes(t *testing.T, s *site, routes []string, servers ...*clu
 
 // The input that some routes of the console need.
 var (
+	routeValues    = strings.NewReplacer("{stream}", "orders", "{id}", "1", "{part}", "version")
 	consoleQueries = map[string]string{"streams/orders/keys": "?shard=0", "consumers/shards": "?kind=queue&name=workers&stream=jobs"}
 	consoleBodies  = map[string]string{
 		"POST session": `{"proofHash":"` + strings.Repeat("0", 64) + `"}`, "POST faults": `{"kind":"throttle","stream":"again","rate":1e-9}`,

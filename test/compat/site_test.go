@@ -32,7 +32,7 @@ tenants:
 	// roles has the default role of channels, and a role whose source is the site itself.
 	roles = `roles:
   - {arn: "arn:aws:iam::000000000000:role/shardstream", endpoint: %q, buckets: [lake]}
-  - {arn: "arn:aws:iam::000000000000:role/self", access-key: ADMIN, secret-key: ` + secret + `, region: us-east-1, kinesis: {endpoint: %q, streams: [source]}}
+  - {arn: "arn:aws:iam::000000000000:role/self", access-key: ADMIN, secret-key: ` + secret + `, region: us-east-1, kinesis: {endpoint: %q, streams: [source, jobs]}}
 `
 )
 
@@ -132,6 +132,29 @@ func (s *site) awaitHealthy(t *testing.T) {
 	s.await(t, func() error {
 		_, err := s.program.run(t, s.operator, "cluster", "status")
 		return err
+	})
+}
+
+// awaitFeatureLevel waits until the feature level has stopped rising, which can be some seconds after the start.
+func (s *site) awaitFeatureLevel(t *testing.T) {
+	t.Helper()
+	s.await(t, func() error {
+		status := s.json(t, "cluster", "upgrade", "status")
+		if state := text(status, "state"); state != "finished" && state != "held" {
+			return fmt.Errorf("the upgrade is neither finished nor held: %v", status)
+		}
+		return nil
+	})
+}
+
+// awaitField repeats a command until its JSON has a value at a path.
+func (s *site) awaitField(t *testing.T, path, want string, args ...string) {
+	t.Helper()
+	s.await(t, func() error {
+		if got := s.json(t, args...); text(got, path) != want {
+			return fmt.Errorf("%q: %s is not %s: %v", args, path, want, got)
+		}
+		return nil
 	})
 }
 

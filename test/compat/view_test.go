@@ -83,10 +83,26 @@ func (w *work) view(t *testing.T, s *site) m {
 	if s.mappings {
 		command("mapping", "describe", "charge")
 	}
+	mirror := func(name string) {
+		v["records of "+name] = s.records(t, name)
+		call(kinesis+"DescribeStream", name, m{"StreamName": name})
+		command("mirror", "status", name)
+	}
 	if s.mirrors {
-		v["records of copy"] = s.records(t, "copy")
-		call(kinesis+"DescribeStream", "copy", m{"StreamName": "copy"})
-		command("mirror", "status", "copy")
+		mirror("copy")
+	}
+	if s.trims {
+		command("stream", "retention", "trimmed")
+	}
+	if s.mirrorTrims {
+		mirror("recent")
+		command("stream", "retention", "recent")
+		v["stream describe recent"] = s.describeWithOffsets(t, "recent")
+	}
+	if s.failback {
+		mirror("replaced")
+		call(kinesis+"ListTagsForStream", "replaced", m{"StreamName": "replaced"})
+		s.checkFence(t)
 	}
 	return v
 }

@@ -19,6 +19,7 @@ import (
 type work struct {
 	written  map[string][]string // the data of the acknowledged records, by stream
 	deleted  []string            // the data of the deleted stream
+	replaced []string            // the data of the stream that a mirror has replaced
 	consumer string              // an ARN
 	queue    string              // an ARN
 	received []string            // the data that the queue has delivered
@@ -26,6 +27,8 @@ type work struct {
 	mapping  string              // a UUID
 	handled  int                 // how many records of jobs the mapping has finished
 }
+
+func newWork() *work { return &work{written: make(map[string][]string)} }
 
 func (w *work) clone() *work {
 	c := *w
@@ -72,7 +75,7 @@ func (s *site) split(t *testing.T, stream string) {
 // begin creates the streams, and puts their first records.
 func begin(t *testing.T, s *site) *work {
 	t.Helper()
-	w := &work{written: make(map[string][]string)}
+	w := newWork()
 	s.change(t, "CreateStream", "orders", m{"ShardCount": 3, "Tags": m{"team": "shop", "removed": "soon"}})
 	s.change(t, "CreateStream", "jobs", m{"StreamModeDetails": m{"StreamMode": "ON_DEMAND"}})
 	s.change(t, "CreateStream", "again", m{"ShardCount": 2})
@@ -85,6 +88,9 @@ func begin(t *testing.T, s *site) *work {
 // fill uses all features of the site, and leaves queues, leases and the channel in mid-work.
 func (w *work) fill(t *testing.T, s *site) {
 	t.Helper()
+	if s.mirrors { // earlier releases do not report their feature level
+		s.awaitFeatureLevel(t)
+	}
 	s.call(t, kinesis+"UpdateAccountSettings", m{"MinimumThroughputBillingCommitment": m{"Status": "ENABLED"}})
 	s.change(t, "UpdateStreamWarmThroughput", "jobs", m{"WarmThroughputMiBps": 1})
 	w.fillOrders(t, s)
@@ -127,6 +133,15 @@ func (w *work) fill(t *testing.T, s *site) {
 	}
 	if s.mirrors {
 		w.startMirrors(t, s)
+	}
+	if s.trims {
+		w.trimStream(t, s)
+	}
+	if s.mirrorTrims {
+		s.trimMirror(t)
+	}
+	if s.failback {
+		w.startFailback(t, s)
 	}
 	if s.mappings {
 		w.startMapping(t, s)
@@ -278,6 +293,13 @@ func (w *work) goOn(t *testing.T, s *site) {
 	}
 	if s.mirrors && text(s.json(t, "mirror", "status", "copy"), "state") != "BROKEN" { // as it is after a restore
 		s.awaitMirror(t, "copy")
+		if s.failback {
+			s.awaitMirror(t, "replaced")
+		}
+		if s.mirrorTrims {
+			s.run(t, "mirror", "status", "recent", "--wait")
+			sameData(t, "the trimmed mirror", dataOf(t, s.records(t, "recent")), w.written["source"][batch:])
+		}
 	}
 }
 

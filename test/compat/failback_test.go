@@ -1,0 +1,36 @@
+package compat
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// startFailback leaves the stream fenced, and the mirror replaced, which has taken the place of a stream with records.
+func (w *work) startFailback(t *testing.T, s *site) {
+	t.Helper()
+	s.change(t, "CreateStream", "fenced", m{"ShardCount": 1})
+	s.change(t, "CreateStream", "replaced", m{"ShardCount": 1, "Tags": m{"site": "first"}})
+	w.put(t, s, "replaced")
+	w.replaced = w.written["replaced"]
+	delete(w.written, "replaced")
+	s.run(t, "stream", "fence", "fenced")
+	s.run(t, "stream", "fence", "replaced")
+	s.run(t, "mirror", "create", "replaced", "--role", "self", "--source", "source", "--replace", "--discard", fmt.Sprint(batch))
+	s.awaitMirror(t, "replaced")
+}
+
+func (s *site) checkFence(t *testing.T) {
+	t.Helper()
+	response, _ := s.try(t, admin, kinesis+"PutRecord", m{"StreamName": "fenced", "PartitionKey": "k", "Data": []byte("late")})
+	if !strings.Contains(text(response, "message"), "is fenced") {
+		t.Errorf("a put into the fenced stream: %v", response)
+	}
+}
+
+// undoReplacement checks that the replaced stream comes back with its records.
+func (w *work) undoReplacement(t *testing.T, s *site) {
+	t.Helper()
+	s.run(t, "stream", "undelete", "replaced", "--undo-replace")
+	sameData(t, "the replaced stream", dataOf(t, s.records(t, "replaced")), w.replaced)
+}

@@ -166,6 +166,7 @@ func restoreBackups(t *testing.T, s *site) {
 				t.Error("the restore has written no records to the archive")
 			}
 			r.start(t, today)
+			r.awaitFeatureLevel(t)
 			if len(r.Brokers) == 1 { // a restored cluster may use its predecessor's location
 				r.run(t, "backup", r.path("backups"))
 			}

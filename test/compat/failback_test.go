@@ -31,6 +31,7 @@ func (s *site) checkFence(t *testing.T) {
 // undoReplacement checks that the replaced stream comes back with its records.
 func (w *work) undoReplacement(t *testing.T, s *site) {
 	t.Helper()
+	s.awaitFeatureLevel(t)
 	s.run(t, "stream", "undelete", "replaced", "--undo-replace")
 	sameData(t, "the replaced stream", dataOf(t, s.records(t, "replaced")), w.replaced)
 }

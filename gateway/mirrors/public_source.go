@@ -30,8 +30,8 @@ func (s publicSource) Describe(ctx context.Context) (source.Summary, error) {
 	return markPublic(s.stream.Describe(ctx))
 }
 
-func (s publicSource) ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error) {
-	return markPublic(s.stream.ShardsWithTrimmed(ctx))
+func (s publicSource) Shards(ctx context.Context) ([]source.Shard, error) {
+	return markPublic(s.stream.Shards(ctx))
 }
 
 func (s publicSource) Iterator(ctx context.Context, shard uint32, p source.Position) (string, error) {

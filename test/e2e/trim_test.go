@@ -75,6 +75,7 @@ func (s *site) trimPastASplit(name string) (checkpoint string) {
 	s.t.Helper()
 	checkpoint = *s.put(name, "old", 5)[0].SequenceNumber
 	proctest.Split(s.t, s.k, name, shard0, middleHash)
+	s.put(name, "old", 20)
 	cutoff := nextSecond()
 	s.put(name, "kept", 20)
 	s.trim(name, cutoff)
@@ -116,6 +117,41 @@ func TestTrimKeepsLineage_I32(t *testing.T) {
 	s.run("stream retention orders 48h") // this saves the trim's time as that of the expiry, and waits for the controller
 	s.expectEmptyParent("orders", checkpoint)
 }
+
+// mirrorAfterATrim lets a program mirror a stream whose trim has emptied a parent and shortened its children.
+func mirrorAfterATrim(t *testing.T, binary string) (m *site, checkpoint string) {
+	t.Parallel()
+	source := startSite(t, "--stream", "orders")
+	checkpoint = source.trimPastASplit("orders")
+	m = startMirrorSite(t, source.Endpoint())
+	m.startEmpty(binary)
+	m.mirror("orders")
+	m.catchUp("orders") // without a gap
+	m.expectTags("orders", "kept:20")
+	return m, checkpoint
+}
+
+func (s *site) startEmpty(binary string) {
+	s.Kill(s.t)
+	s.Wipe(s.t)
+	s.Program = binary
+	cluster.Serve(s.t, s.Node)
+}
+
+func release120(t *testing.T) string {
+	binary := os.Getenv("SHARDSTREAM_120")
+	if binary == "" {
+		t.Skip("`make test ONLY=upgrade` runs it with release 1.2.0")
+	}
+	return binary
+}
+
+func TestNewMirrorOfATrimmedStreamHasItsLineage_M1(t *testing.T) {
+	m, checkpoint := mirrorAfterATrim(t, program)
+	m.expectEmptyParent("orders", checkpoint)
+}
+
+func TestPreviousReleaseMirrorsATrimmedStream(t *testing.T) { mirrorAfterATrim(t, release120(t)) }
 
 // The mirror copies all records of a stream as one batch, so the trim ends inside that batch.
 func TestTrimOfAMirrorReachesEveryReader_I32(t *testing.T) {
@@ -261,16 +297,10 @@ func TestSizeLimitIgnoresWhereRecordsAre_I32(t *testing.T) {
 
 // TestPreviousReleaseAndItsTrims upgrades a node on which 1.2.0 has left records that this release would have deleted.
 func TestPreviousReleaseAndItsTrims(t *testing.T) {
-	before := os.Getenv("SHARDSTREAM_120")
-	if before == "" {
-		t.Skip("`make test ONLY=upgrade` runs it with release 1.2.0")
-	}
+	before := release120(t)
 	t.Parallel()
 	source, s := newFailoverSites(t)
-	s.Kill(t)
-	s.Wipe(t)
-	s.Program = before
-	cluster.Serve(t, s.Node)
+	s.startEmpty(before)
 
 	s.run("stream create split --shards 1")
 	checkpoint := s.trimPastASplit("split")

@@ -27,7 +27,7 @@ const (
 // Source is source.Stream.
 type Source interface {
 	Describe(ctx context.Context) (source.Summary, error)
-	ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error)
+	Shards(ctx context.Context) ([]source.Shard, error)
 	Iterator(ctx context.Context, shard uint32, p source.Position) (string, error)
 	Records(ctx context.Context, iterator string, limit int, reserve source.Reserve) (source.Page, error)
 	RecordsWithLatestTrim(ctx context.Context, iterator string, limit int, reserve source.Reserve) (source.Page, error)

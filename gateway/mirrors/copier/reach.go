@@ -84,7 +84,7 @@ func (c *copier) probe(ctx context.Context, view *metadata.View, target string) 
 			continue
 		}
 		if from, err := c.cfg.Source(v.Mirror); err == nil {
-			_, err = from.ShardsWithTrimmed(ctx)
+			_, err = from.Shards(ctx)
 			return err
 		}
 	}

@@ -331,7 +331,7 @@ func (p *process) Describe(ctx context.Context) (source.Summary, error) {
 	})
 }
 
-func (p *process) ShardsWithTrimmed(ctx context.Context) ([]source.Shard, error) {
+func (p *process) Shards(ctx context.Context) ([]source.Shard, error) {
 	return ask(ctx, p, func(r *remote) ([]source.Shard, error) {
 		if nowMs() < r.staleUntilMs {
 			return r.listings[0].shards, nil

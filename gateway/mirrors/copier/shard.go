@@ -35,7 +35,7 @@ type shard struct {
 	number  uint32
 	created int64 // Unix seconds
 	renewed int64 // the latest second of creation that a record may have without a raft entry
-	isFirst bool  // the mirror has begun with this shard
+	isFirst bool  // see beginsCopy
 	stop    context.CancelFunc
 
 	end   stream.Offset // where the next record goes
@@ -75,10 +75,29 @@ func copyOf(o stream.Origin, key, data []byte) *copied {
 func (m *mirror) newShardLocked(v *metadata.Stream, sh *pb.Shard) *shard {
 	s := &shard{cfg: m.cfg, mirror: m, attempts: attempts{mirror: m}, number: sh.Number, created: metadata.CreatedSecond(sh)}
 	s.renewed = max(s.created, sh.RenewedS)
-	s.isFirst = !slices.ContainsFunc(sh.Parents, func(p uint32) bool { return v.Shard(p).GetMirrored() })
+	s.isFirst = beginsCopy(v, sh)
 	s.throughMs = max(m.status.ThroughMs, min(m.stored.FromMs, m.cfg.NowMs()))
 	s.checkedMs = m.status.CheckedMs
 	return s
+}
+
+// beginsCopy reports whether the copy of a shard's keys begins in that shard. That holds for the mirror's first shards. It also
+// holds for a shard from before the mirror whose ancestors had no records left, as after a trim of the source.
+func beginsCopy(v *metadata.Stream, sh *pb.Shard) bool {
+	predatesMirror := metadata.CreatedSecond(sh)*1000 <= v.Mirror.GetCreatedMs()
+	seen := make(map[uint32]bool)
+	for left := slices.Clone(sh.Parents); len(left) > 0; left = left[1:] {
+		ancestor := v.Shard(left[0])
+		if !ancestor.GetMirrored() || seen[ancestor.Number] {
+			continue
+		}
+		if !predatesMirror || ancestor.FinalOffset > 0 {
+			return false
+		}
+		seen[ancestor.Number] = true
+		left = append(left, ancestor.Parents...)
+	}
+	return true
 }
 
 // run continues after the shard's end, because a restore of the source can give the shard another one (M4).

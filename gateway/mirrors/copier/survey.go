@@ -76,7 +76,7 @@ func (m *mirror) survey(ctx context.Context, began time.Time, beganMs int64) err
 	if err != nil || v == nil {
 		return err
 	}
-	listed, err := from.ShardsWithTrimmed(ctx)
+	listed, err := from.Shards(ctx)
 	if err != nil {
 		return err
 	}

@@ -147,21 +147,14 @@ func (l listedShard) parse() (Shard, error) {
 }
 
 // Shards lists all shards, by number. It uses no filter, because older servers ignore those.
-func (s *Stream) Shards(ctx context.Context) ([]Shard, error) { return s.list(ctx, "") }
-
-// ShardsWithTrimmed is like Shards, but adds the closed shards that a trim has expired, while the source remembers them.
-func (s *Stream) ShardsWithTrimmed(ctx context.Context) ([]Shard, error) {
-	return s.list(ctx, trimsCached)
-}
-
-func (s *Stream) list(ctx context.Context, trims string) (shards []Shard, _ error) {
+func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
 	for in := (map[string]any{}); ; {
 		var out struct {
 			Shards    []listedShard
 			NextToken string
 		}
 		r := s.request("ListShards", in)
-		r.trims = trims
+		r.trims = trimsCached // or the source would omit the closed shards that a trim has emptied
 		if err := s.call(ctx, r, &out); err != nil {
 			return nil, err
 		}

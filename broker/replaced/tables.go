@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"shardstream/admin/lag"
 	"shardstream/internal/ownstore/mirrorstate"
@@ -95,6 +98,8 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 		return "", err
 	case local.GetCreatedMs() == content.Table.CreatedMs && local.GetMirror() == content.Table.Mirror:
 		return "", store.DeleteSnapshot(ctx, saved)
+	case owner.Name == saved.StreamName && hasContent(ctx, store, local, content): // another stream of the table has restored it
+		return name, store.DeleteSnapshot(ctx, saved)
 	case owner.Name != saved.StreamName || isInUse(m, local):
 		name = fmt.Sprintf("%.230s.restored-%d", name, saved.SavedMs)
 		if local, err = store.Copy("", name).Describe(ctx); err != nil {
@@ -111,6 +116,15 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 	}
 	k.Logger.Info("restored a lease table", "table", saved.Table, "as", name, "stream", owner.Name)
 	return name, store.DeleteSnapshot(ctx, saved)
+}
+
+// hasContent reports whether a table of clients is known to have exactly the items of a snapshot. t may be nil.
+func hasContent(ctx context.Context, store mirrorstate.Store, t *pb.Table, want *pb.TableSnapshot) bool {
+	if t.GetItems() == 0 || t.GetMirror() != "" {
+		return false
+	}
+	got, err := store.ReadTable(ctx, t)
+	return err == nil && slices.EqualFunc(got.Items, want.Items, func(x, y *pb.Item) bool { return proto.Equal(x, y) })
 }
 
 // isInUse reports whether a table has items of clients, or a mirror copies it. t may be nil.

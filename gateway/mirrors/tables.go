@@ -100,7 +100,7 @@ type claim struct {
 
 	isShared bool                  // a mirror copies the table already
 	replaced *pb.TableSnapshot     // nil unless the claim has replaced a table
-	saved    *mirrorstate.Snapshot // nil unless the lease store holds replaced
+	saved    *mirrorstate.Snapshot // nil unless the claim has saved a snapshot
 }
 
 func (cl *claim) run() *kinesis.Error {
@@ -241,6 +241,9 @@ func (cl *claim) share(ctx context.Context, owner *metadata.Stream) error {
 		return conflict(kinesis.CodeResourceInUse, "The table %s exists in this cluster, and a mirror with another role copies it. Leave that table out.", cl.table.Name)
 	}
 	cl.isShared = true
+	if err := cl.shareSnapshot(ctx); err != nil {
+		return fmt.Errorf("cannot save its checkpoints: %w", err)
+	}
 	if len(cl.table.Tags) == 0 {
 		return nil
 	}
@@ -248,11 +251,39 @@ func (cl *claim) share(ctx context.Context, owner *metadata.Stream) error {
 	return cl.store.Copy(owner.Mirror.Id, cl.table.Name).Tag(ctx, cl.table.Tags)
 }
 
+// shareSnapshot gives a replaced stream its own snapshot of a table that was replaced with another stream, because
+// either stream can be purged or undeleted alone (M10).
+func (cl *claim) shareSnapshot(ctx context.Context) error {
+	if cl.replace.stream == nil || cl.saved != nil {
+		return nil
+	}
+	snapshots, err := cl.store.Snapshots(ctx)
+	for _, other := range snapshots {
+		if other.Table != cl.table.Name {
+			continue
+		}
+		content, err := cl.store.LoadSnapshot(ctx, other)
+		if errors.Is(err, mirrorstate.ErrIncomplete) {
+			continue
+		}
+		if err != nil || other.StreamID == cl.replace.stream.Id {
+			return err
+		}
+		saved, err := cl.store.SaveSnapshot(ctx, cl.replace.stream, content)
+		cl.saved = &saved
+		return err
+	}
+	return err
+}
+
 func (cl *claim) undo() {
+	ctx := cl.c.Context()
 	if cl.isShared {
+		if cl.saved != nil && cl.replaced == nil {
+			_ = cl.store.DeleteSnapshot(ctx, *cl.saved) // the other stream keeps its snapshot
+		}
 		return
 	}
-	ctx := cl.c.Context()
 	_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Delete(ctx) // otherwise the next mirror or client takes it
 	if cl.replaced == nil {
 		return

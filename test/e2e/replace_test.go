@@ -138,3 +138,27 @@ func TestMirrorCreateWarnsOfTheSourcesSizeLimit(t *testing.T) {
 	_, stderr, _ := proctest.Command(program, nil, "mirror", "create", "copy", "--source", "orders", "--role", proctest.SourceRole, "--endpoint", a.Endpoint())
 	must(t, lacks(stderr, "warning: the source of copy has a size limit"))
 }
+
+func TestSharedTableStaysWithEachReplacedStream_M10(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t, "--keep-deleted", "24h", "--stream", "one", "--stream", "two", "--stream", "three")
+	for checkpoint, s := range map[string]*failoverSite{"LATEST": a, "TRIM_HORIZON": b} {
+		s.createLeaseTables("app")
+		s.putLease("app", shard0, checkpoint)
+	}
+	a.run("stream retention two --max-size 1MiB --yes")
+	b.putLarge("two", "0", "large", 64)
+	for _, name := range []string{"one", "two", "three"} {
+		a.run("stream fence " + name)
+		a.mirror(name, "--replace --leases app")
+	}
+	a.catchUp("two")
+	a.awaitFewer("two", "large", 40) // the mirror has inherited the limit
+
+	a.operate("stream purge one --yes")
+	a.run("stream delete one --yes")
+	for _, name := range []string{"two", "three"} {
+		must(t, lacks(a.operate("stream undelete --undo-replace "+name), "lease table app is back;"))
+	}
+	a.awaitItem("app", "LATEST")
+}

@@ -49,6 +49,12 @@ func TestBubbleTrimOfAnArchivedMirror_I32(t *testing.T) {
 		m.copy(0, 300)
 		c.await("the records are archived", func() bool { time.Sleep(5 * time.Second); return metadata.ArchivedEnd(shard()) == 300 })
 		time.Sleep(5 * time.Second)
+		cluster := c.nodes[0].broker().lagCluster()()
+		all, _ := cluster.BytesSince(c.t.Context(), cluster.Meta.Stream(m.ref.StreamId), 1)
+		half, problem := cluster.BytesSince(c.t.Context(), cluster.Meta.Stream(m.ref.StreamId), originAt(151).ArrivalMs)
+		if all != int64(shard().Archive.Size.Bytes) || half < all*45/100 || half > all*52/100 {
+			c.t.Errorf("a size limit counts %d bytes of %v, and %d for the newer half: %s", all, shard().Archive.Size, half, problem)
+		}
 		m.trim(31, 0)
 		m.expectStart(31)
 		if start := shard().Archive.Start; start < 20 || start > 30 {

@@ -146,6 +146,8 @@ func TestOlderVersionsGetNoNewField(t *testing.T) {
 // fill sets a field of a message to a value that is not zero.
 func fill(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	switch {
+	case f.IsMap() && f.MapValue().Message() != nil:
+		m.Mutable(f).Map().Mutable(nonZero(f.MapKey()).MapKey())
 	case f.IsMap():
 		m.Mutable(f).Map().Set(nonZero(f.MapKey()).MapKey(), nonZero(f.MapValue()))
 	case f.IsList() && f.Message() != nil:

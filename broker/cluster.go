@@ -15,6 +15,7 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/broker/access"
+	"shardstream/broker/autoupgrade"
 	"shardstream/broker/controller"
 	"shardstream/broker/diskhealth"
 	"shardstream/broker/link"
@@ -71,6 +72,7 @@ type clusterService struct {
 	lags       lag.Exporter
 	relay      relay.Service
 	older      gatewayWatches
+	finisher   *autoupgrade.Finisher
 	comparer   *metacheck.Comparer // nil on a lone node
 
 	acknowledgeTwo  bool
@@ -91,6 +93,10 @@ func (s *clusterService) Propose(ctx context.Context, req *pb.ProposeRequest) (*
 	}
 	if size := proto.Size(c); size > maxCallerCommand {
 		return nil, stream.Errorf(stream.Invalid, "broker.Propose", "the command has %d bytes, and the limit is %d", size, maxCallerCommand)
+	}
+	if r := c.GetRemoveBroker(); r != nil && s.finisher.IsLastHolder(ctx, r.NodeId) {
+		detail := "only broker " + r.NodeId + " holds the upgrade: restart another broker with --hold-upgrade, or finish the upgrade"
+		return &pb.ProposeResponse{Result: &pb.CommandResult{Error: pb.ErrorKind_ERROR_KIND_INVALID, Detail: detail}}, nil
 	}
 	result, err := s.control.Propose(ctx, c)
 	if err != nil {

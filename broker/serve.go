@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"shardstream/broker/autoupgrade"
 	"shardstream/broker/ballast"
 	"shardstream/broker/collectors"
 	"shardstream/broker/controller"
@@ -107,9 +106,8 @@ func (b *Broker) finishUpgrade(ctx, running context.Context) {
 	if !b.cluster.finishesUpgrade {
 		return
 	}
-	finisher := &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
-	finisher.Try(ctx)
-	b.running.Go(func() { finisher.Run(running) })
+	b.cluster.finisher.Try(ctx)
+	b.running.Go(func() { b.cluster.finisher.Run(running) })
 }
 
 func (b *Broker) statusOf(ctx context.Context, node string) (*pb.NodeStatusResponse, error) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/broker/archive/spill"
+	"shardstream/broker/autoupgrade"
 	"shardstream/broker/ballast"
 	"shardstream/broker/controller"
 	"shardstream/broker/datadir"
@@ -322,6 +323,7 @@ func (b *Broker) connectServices(running context.Context, incarnation uint64) {
 	b.data.Host, b.data.Queues, b.data.Leases, b.push.Host = b.host, b.queues, b.leases, b.host
 	b.cluster.meta, b.cluster.control, b.cluster.records, b.cluster.host = b.meta, b.control, b.records, b.host
 	b.cluster.syncs, b.cluster.placement = b.syncs, b.controller.Placement
+	b.cluster.finisher = &autoupgrade.Finisher{Control: b.control, Status: b.statusOf, Logger: b.logger}
 	b.cluster.incarnation, b.cluster.stalled = incarnation, b.watchdog.Stalled
 	if b.group != nil {
 		b.cluster.answered = b.session.SinceAnswered

@@ -38,32 +38,39 @@ func releaseAt(level uint32) string {
 
 // OlderGateways returns the connected gateways that do not support a level, sorted by name.
 func (v *View) OlderGateways(level uint32) []OlderProgram {
-	addresses := make(map[uint32][]string) // by level
+	older := []OlderProgram{}
+	add := func(names []string, release string, has uint32) {
+		if has >= level {
+			return
+		}
+		failures := []string{}
+		for next := has + 1; next <= level; next++ {
+			if failure := gatewayFailures[next]; failure != "" {
+				failures = append(failures, failure)
+			}
+		}
+		for _, name := range names {
+			older = append(older, OlderProgram{name, release, has, failures})
+		}
+	}
+	addresses := map[uint32][]string{metadata.FeatureFailover: nil} // by level
+	hasOlderBroker := false
 	for _, n := range v.Nodes {
 		for _, w := range n.Status.GetGatewayWatches() {
 			addresses[w.FeatureLevel] = append(addresses[w.FeatureLevel], w.Address)
 		}
-		if len(n.Status.GetGatewayWatches()) == 0 { // a broker of 1.2.0 has only this list
-			addresses[metadata.FeatureMirrors] = append(addresses[metadata.FeatureMirrors], n.Status.GetOlderGateways()...)
+		if n.Status.GetFeatureLevel() == metadata.FeatureFailover { // it lists gateways of 1.2.0 only by their reports
+			add(n.Status.OlderGateways, "1.1.0 or earlier", metadata.FeatureMirrors)
+			hasOlderBroker = true
 		}
 	}
-	older := []OlderProgram{}
 	for has, names := range addresses {
-		if has >= level {
-			continue
-		}
-		g := OlderProgram{Release: releaseAt(has), Level: has, Failures: []string{}}
-		for next := has + 1; next <= level; next++ {
-			if failure := gatewayFailures[next]; failure != "" {
-				g.Failures = append(g.Failures, failure)
-			}
-		}
-		if reported := v.gatewayNames(g.Release); len(reported) == len(names) {
+		// A report outlasts its gateway by some seconds, so the watches decide if all are known.
+		reported := v.gatewayNames(releaseAt(has))
+		if len(reported) == len(names) || hasOlderBroker && len(reported) > len(names) {
 			names = reported
 		}
-		for _, g.Name = range names {
-			older = append(older, g)
-		}
+		add(names, releaseAt(has), has)
 	}
 	slices.SortFunc(older, func(x, y OlderProgram) int { return cmp.Compare(x.Name, y.Name) })
 	return older
@@ -90,7 +97,7 @@ func olderBackups(c *pb.ClusterInfo, level uint32) []OlderProgram {
 		}
 		failures := []string{"that release can't restore the new backups"}
 		if has < metadata.FeatureFailover {
-			failures = []string{"a release before 1.2.0 can't back up promoted streams, and drops newer settings in a restore"}
+			failures = []string{"check that job, because a release before 1.2.0 can't back up promoted streams, and drops newer settings in a restore"}
 		}
 		older = append(older, OlderProgram{text.Printable([]byte(n.Location)), releaseAt(has), has, failures})
 	}

@@ -69,30 +69,50 @@ func (f *Finisher) Try(ctx context.Context) {
 
 // survey returns the highest level to which the cluster may rise now, or 0.
 func (f *Finisher) survey(ctx context.Context) uint32 {
+	level := uint32(metadata.FeatureLevel)
+	for _, status := range f.statuses(ctx) {
+		if !status.GetFinishesUpgrade() { // older releases never set that field
+			return 0
+		}
+		level = min(level, status.FeatureLevel)
+		for _, w := range status.GatewayWatches {
+			level = min(level, w.FeatureLevel)
+		}
+	}
+	return level
+}
+
+// IsLastHolder reports whether a running broker holds the upgrade, and all others would finish it. The command line
+// of an older release can't tell, because all those brokers have the same level in the metadata.
+func (f *Finisher) IsLastHolder(ctx context.Context, node string) bool {
+	state := f.Control.Meta.State()
+	if state.AllHave(metadata.FeatureLevel) {
+		return false
+	}
+	statuses := f.statuses(ctx)
+	for other, status := range statuses {
+		if status.GetFinishesUpgrade() == (other == node) {
+			return false
+		}
+	}
+	return statuses[node].GetFeatureLevel() > state.Broker(node).GetFeatureLevel()
+}
+
+// statuses asks each broker of the cluster. A status is nil unless the registered process has responded.
+func (f *Finisher) statuses(ctx context.Context) map[string]*pb.NodeStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	isGone := func(b *pb.Broker) bool { return b.State == pb.BrokerState_BROKER_STATE_GONE }
 	brokers := slices.DeleteFunc(slices.Clone(f.Control.Meta.State().Brokers()), isGone)
-	if len(brokers) == 0 {
-		return 0
-	}
-	levels := make([]uint32, len(brokers))
+	responses := make([]*pb.NodeStatusResponse, len(brokers))
 	parallel.Each(brokers, brokersAtOnce, func(i int, b *pb.Broker) {
-		status, _ := f.Status(ctx, b.NodeId) // without a response, the broker's release and its gateways are unknown
-		levels[i] = supportedLevel(b, status)
+		if status, err := f.Status(ctx, b.NodeId); err == nil && status.NodeId == b.NodeId && status.Incarnation == b.Incarnation {
+			responses[i] = status
+		}
 	})
-	return slices.Min(levels)
-}
-
-// supportedLevel returns the highest level that a broker and the gateways that watch it allow. status may be nil.
-func supportedLevel(b *pb.Broker, status *pb.NodeStatusResponse) uint32 {
-	isSameProcess := status.GetNodeId() == b.NodeId && status.GetIncarnation() == b.Incarnation
-	if !isSameProcess || !status.GetFinishesUpgrade() { // older releases never set that field
-		return 0
+	byNode := make(map[string]*pb.NodeStatusResponse)
+	for i, b := range brokers {
+		byNode[b.NodeId] = responses[i]
 	}
-	level := status.FeatureLevel
-	for _, w := range status.GatewayWatches {
-		level = min(level, w.FeatureLevel)
-	}
-	return level
+	return byNode
 }

@@ -122,6 +122,9 @@ func TestPreviousReleaseKeepsItsLastHolder(t *testing.T) {
 	}
 	c.awaitUpgrade(t, fmt.Sprint("update: held at metadata level ", levelOf(t, before)))
 	c.refused(t, "only broker node-1 holds", "remove", "node-1")
+	if _, errs, code := proctest.Command(before, nil, "cluster", "remove", "node-1", "--broker", c.Addresses()); code != 1 || !strings.Contains(errs, "only broker node-1 holds") {
+		t.Errorf("the previous release's command has status %d: %s", code, errs)
+	}
 }
 
 func TestAdviceFinishesAnOldHold(t *testing.T) {

@@ -193,9 +193,10 @@ func TestPreviousReleaseIsNamedInGatewaysAndBackups(t *testing.T) {
 	if _, stderr, status := proctest.Command(before, nil, "backup", location, "--broker", c.Addresses()); status != 0 {
 		t.Fatal(stderr)
 	}
+	const gateway = "(release 1.2.0): it can return trimmed records"
+	c.awaitUpgrade(t, gateway)
 	restart(t, c.Brokers[0], program)
 	c.Brokers[0].AwaitReady(t)
-	const gateway = "(release 1.2.0): it can return trimmed records"
 	backup := location + " (release 1.2.0)"
 	for _, want := range []string{"it finishes when the older gateways", gateway, backup} {
 		c.awaitUpgrade(t, want)

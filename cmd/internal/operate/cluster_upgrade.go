@@ -76,7 +76,7 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
 		list("Before you roll back, pause these mappings", u.Risks)
 		list("Before the upgrade can be finished", u.Blockers)
-		list(fmt.Sprint("Upgrade these, because they do not support level ", u.TargetLevel), u.OlderPrograms())
+		list(fmt.Sprint("These have not shown that they support level ", u.TargetLevel), u.OlderPrograms())
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
 			fmt.Fprintln(w, "\nTo finalize the upgrade, after which you can't roll back: shardstream cluster upgrade finish")
 		}
@@ -115,7 +115,7 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 		return err
 	}
 	for _, line := range u.OlderPrograms() {
-		fmt.Fprintf(e.Stderr, "warning: level %d is too new for %s\n", u.TargetLevel, line)
+		fmt.Fprintf(e.Stderr, "warning: not known to support level %d: %s\n", u.TargetLevel, line)
 	}
 	if u.State != health.UpgradeFinished && !c.Yes && e.IsInteractive() {
 		u, err = c.confirm(e, u)

@@ -102,7 +102,7 @@ func Losses(v *View, damage map[string][]*pb.Damage, gone []string) []*Loss {
 		if l.Refounded {
 			l.Waits = append(l.Waits, unexaminedBrokers(v, gone)...)
 		}
-		l.compare()
+		l.compare(trimmedEnd(v.Meta.Stream(s.StreamId), s))
 		l.qualify(v.Meta)
 		losses = append(losses, l)
 	})
@@ -162,8 +162,8 @@ func (l *Loss) ReadOnly() bool {
 //
 // The copy with the newest epoch has the shard's true history, as far as that copy goes, unless a
 // sound member contradicts it. Another copy may end in uncommitted records, so it counts only up to
-// the offset where the two copies diverge.
-func (l *Loss) compare() {
+// the offset where the two copies diverge. The records below the offset trimmed are no known loss.
+func (l *Loss) compare(trimmed uint64) {
 	if len(l.Copies) == 0 { // count as for an empty copy
 		l.Copies = []Copy{{}}
 		defer func() { l.Copies = l.Copies[:0] }()
@@ -194,12 +194,21 @@ func (l *Loss) compare() {
 			cmp.Compare(x.rank(), y.rank()), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Replica, y.Replica))
 	})
 	l.Most = l.Copies[0].Lacks
+	start = max(start, min(trimmed, committed))
 	l.Known = l.Copies[0].lacks(start, committed)
 	for _, r := range l.shard.Recoveries {
 		if !r.BehindEnd { // an operator has given up this range before
 			l.Known -= min(l.Known, Records(max(r.Start, start, l.Copies[0].Shared), min(r.End, committed)))
 		}
 	}
+}
+
+// trimmedEnd returns the offset up to which the metadata alone shows that trims have deleted a shard's records.
+func trimmedEnd(of *metadata.Stream, s *pb.Shard) uint64 {
+	if s.State == pb.ShardState_SHARD_STATE_CLOSED && s.ClosedMs < of.TrimmedBeforeMs {
+		return s.FinalOffset
+	}
+	return metadata.TrimmedOffset(s)
 }
 
 // recordedEnd returns the offset up to which the metadata knows of a shard's records. final reports
@@ -249,7 +258,8 @@ func (l *Loss) qualify(m *metadata.View) {
 	}
 	of := m.Stream(l.shard.StreamId).Stream
 	compacted := metadata.IsLedger(of) && best.End == 0 // no copy may show where the ledger starts
-	l.SomeExpired = l.Most > 0 && (compacted || max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs()))
+	expired := max(l.shard.CreatedMs, best.lastMs) < metadata.ExpiredBefore(m.Cluster, of, m.Cluster.GetNowMs())
+	l.SomeExpired = l.Most > 0 && (compacted || expired || best.End < metadata.TrimmedOffset(l.shard))
 }
 
 func (c *Copy) rank() int {

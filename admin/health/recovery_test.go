@@ -35,6 +35,12 @@ func TestLossesUseWhatTheMetadataKnows(t *testing.T) {
 		"a share that is older than the retention": {healthtest.MissingShare, func(v *health.View, _ *pb.Shard) {
 			v.Meta.Cluster.NowMs = 25 * 3600_000
 		}, "50 to 50, end known, restore node-3, some expired"},
+		"a share that is trimmed by offsets": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
+			s.Trimmed = &pb.TrimOffset{Offset: 20}
+		}, "30 to 50, end known, restore node-3, some expired"},
+		"a closed shard that a trim has emptied": {healthtest.MissingShare, func(v *health.View, s *pb.Shard) {
+			s.State, s.FinalOffset, s.ClosedMs, v.Meta.Stream(1).TrimmedBeforeMs = pb.ShardState_SHARD_STATE_CLOSED, 50, 5, 9
+		}, "0 to 50, end known, restore node-3, some expired"},
 		"a restored ledger without a second copy": {healthtest.MissingShare, func(_ *health.View, s *pb.Shard) {
 			s.State, s.MinInSync = pb.ShardState_SHARD_STATE_OPEN, 2
 		}, "50 to 50, end known, restore node-3"},

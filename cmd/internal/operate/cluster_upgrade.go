@@ -111,13 +111,7 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 		}
 	}()
 	u, err := c.look(e)
-	if err != nil {
-		return err
-	}
-	for _, line := range u.OlderPrograms() {
-		fmt.Fprintf(e.Stderr, "warning: not known to support level %d: %s\n", u.TargetLevel, line)
-	}
-	if u.State != health.UpgradeFinished && !c.Yes && e.IsInteractive() {
+	if err == nil && len(u.Blockers) == 0 {
 		u, err = c.confirm(e, u)
 	}
 	switch {
@@ -132,8 +126,15 @@ func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 	return c.Change(e, c.JSON, finish, fmt.Sprintf("the update is finished: the cluster has metadata level %d", u.TargetLevel))
 }
 
-// confirm asks the user, and then checks the brokers again, because one may be rolled back while the user decides.
+// confirm warns about older programs, and asks an interactive user. It then checks the brokers again,
+// because one may be rolled back while the user decides.
 func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade, error) {
+	for _, line := range u.OlderPrograms() {
+		fmt.Fprintf(e.Stderr, "warning: not known to support level %d: %s\n", u.TargetLevel, line)
+	}
+	if u.State == health.UpgradeFinished || c.Yes || !e.IsInteractive() {
+		return u, nil
+	}
 	const loss = "This permanently raises the cluster at %s to metadata level %d. You can then no longer roll back to the previous release"
 	if err := cli.Confirm(e, fmt.Sprintf(loss, strings.Join(c.Broker, ","), u.TargetLevel), "yes"); err != nil {
 		return u, err

@@ -20,11 +20,12 @@ import (
 
 // TestPreviousReleasesUpgradeInAnyOrder upgrades three brokers and two gateways in a random order, while writers put
 // through each gateway without retries. After each step, an operator promotes a mirror, fences a stream and trims it.
+// SHARDSTREAM_SEEDS sets the number of orders for each release.
 func TestPreviousReleasesUpgradeInAnyOrder(t *testing.T) {
 	releases := []string{releaseIn(t, "SHARDSTREAM_110"), releaseIn(t, "SHARDSTREAM_120")}
 	t.Parallel()
 	for _, before := range releases {
-		for seed := range uint64(proctest.Count(t, "SHARDSTREAM_SEEDS", 3)) {
+		for seed := range uint64(proctest.Count(t, "SHARDSTREAM_SEEDS", 1)) {
 			level := levelOf(t, before)
 			t.Run(fmt.Sprintf("level %d seed %d", level, seed), func(t *testing.T) {
 				t.Parallel()

@@ -121,7 +121,7 @@ func TestReadFromLeader(t *testing.T) {
 // The first zone has an older broker, and the second an older gateway.
 func TestPreviousReleaseInZones(t *testing.T) {
 	t.Parallel()
-	before := previousRelease(t)
+	before := releaseIn(t, "SHARDSTREAM_110")
 	c := startZoned(t, func(c *zonedCluster) {
 		c.BrokerFlags = append(c.BrokerFlags, "--hold-upgrade")
 		c.Brokers[0].Program, c.zones[1].gateway.Program = before, before

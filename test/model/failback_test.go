@@ -131,6 +131,12 @@ func (w *world) undeleteReplaced(s *stream) {
 	case strings.Contains(err.Error(), "without --as"): // encryption keys and policies are bound to the name
 		w.note("under its own name")
 		old.name = s.name
+		// The replaced stream's lease table would take the place of a deleted mirror's copy.
+		if w.isCopied(s) && s.stage == copying {
+			w.releaseTable(s)
+		} else if w.isCopied(s) {
+			delete(w.apps, s.name)
+		}
 		w.detach(s)
 		w.deleteStream(s)
 		w.undelete(old)

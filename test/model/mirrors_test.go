@@ -99,11 +99,7 @@ func mirrors(w *world) {
 		w.createMirror(next)
 		next = nil
 	})
-	w.offerOn(releaseTable, 2, func(s *stream) bool { return is(copying)(s) && w.isCopied(s) }, func(s *stream) {
-		w.finishAtSource(s)
-		w.use("mirror", "release", s.name, s.origin.app.table)
-		w.takeOver(s)
-	})
+	w.offerOn(releaseTable, 2, func(s *stream) bool { return is(copying)(s) && w.isCopied(s) }, w.releaseTable)
 	w.offerOn(promoteMirror, 0.7, is(copying), func(s *stream) {
 		w.finishAtSource(s)
 		w.promote(s, "mirror", "promote", s.name)
@@ -309,6 +305,12 @@ func (w *world) finishAtSource(s *stream) {
 	w.upstream.consume(s.origin.stream, s.origin.app)
 	w.putAtSource(s, 4)
 	w.expectCopy(s)
+}
+
+func (w *world) releaseTable(s *stream) {
+	w.finishAtSource(s)
+	w.use("mirror", "release", s.name, s.origin.app.table)
+	w.takeOver(s)
 }
 
 // takeOver starts a mirror's application in production, where it must continue at its checkpoints.

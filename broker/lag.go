@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"shardstream/admin/lag"
 	"shardstream/metadata"
@@ -24,7 +25,12 @@ func (b *Broker) lagCluster() func() lag.Cluster {
 // dataOf returns a client of a node's Data service.
 func (b *Broker) dataOf(ctx context.Context, node string) (pb.DataClient, error) {
 	if node == b.control.Node {
-		return b.Data(), nil
+		select {
+		case <-b.ready:
+			return b.Data(), nil
+		default: // a node can lead raft before it has opened its shards
+			return nil, errors.New("this broker is starting")
+		}
 	}
 	conn, err := b.conns.To(ctx, node, b.grpcAddressOf(node))
 	return pb.NewDataClient(conn), err

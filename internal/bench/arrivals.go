@@ -15,9 +15,9 @@ import (
 )
 
 // EndToEnd measures the time from a put until a polling reader gets the record. Each shard has one
-// reader, which pauses for poll after an empty answer.
-func (s *Stream) EndToEnd(ctx context.Context, l Load, poll time.Duration) (*Result, error) {
-	p := s.newPuts(l, 0)
+// reader, which pauses for poll after an empty answer. batch has the same meaning as in Put.
+func (s *Stream) EndToEnd(ctx context.Context, l Load, batch int, poll time.Duration) (*Result, error) {
+	p := s.newPuts(l, batch)
 	a, err := startPolling(ctx, p, poll)
 	if err != nil {
 		return nil, err

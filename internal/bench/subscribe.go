@@ -17,9 +17,9 @@ import (
 
 // Subscribe measures the time from a put until its event arrives. It registers consumers,
 // and subscribes each of them to every shard. The subscriptions share connections with
-// HTTP/2, and have one connection each with HTTP/1.1.
-func (s *Stream) Subscribe(ctx context.Context, l Load, consumers int, http2 bool) (*Result, error) {
-	p := s.newPuts(l, 0)
+// HTTP/2, and have one connection each with HTTP/1.1. batch has the same meaning as in Put.
+func (s *Stream) Subscribe(ctx context.Context, l Load, batch, consumers int, http2 bool) (*Result, error) {
+	p := s.newPuts(l, batch)
 	a, err := startSubscribers(ctx, p, consumers, http2)
 	defer a.deregister(ctx)
 	if err != nil {

@@ -11,7 +11,9 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/discard"
+	"shardstream/gateway/kinesis"
 	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
 	"shardstream/internal/text"
 )
 
@@ -43,6 +45,7 @@ Examples:
   shardstream bench queue --workers 256 --batch 1
   shardstream bench e2e --rate 200 --json
   shardstream bench subscribe --consumers 20 --shards 50 --rate 500
+  shardstream bench subscribe --consumers 2 --batch 100 --rate 10000
   shardstream bench ceiling --batch 500`
 }
 
@@ -206,8 +209,31 @@ func (c *benchQueue) Run(e *cli.Env) error {
 	})
 }
 
+// benchBatch is the --batch of e2e and subscribe. It ignores the environment and the config file,
+// where a value for put-batch would change what these commands measure.
+type benchBatch struct {
+	Batch *int `env:"-" placeholder:"N" want:"1 to 500" help:"Records in one PutRecords, 1 to 500 (default: one PutRecord per record)."`
+}
+
+// batchSize returns the number of records in one PutRecords, or 0 for PutRecord.
+// It returns a usage error if the request would be too large.
+func (f benchBatch) batchSize(recordSize int, auto bool) (int, error) {
+	if f.Batch == nil {
+		return 0, nil
+	}
+	if !auto {
+		recordSize += len(client.PartitionKey(0, 0)) // all keys have the same length
+	}
+	if total := int64(*f.Batch) * int64(recordSize); total > kinesis.MaxRequestSize {
+		return 0, cli.Usagef("--batch %d: %s bytes of data and partition keys exceed the PutRecords limit of %d MiB; lower --batch or --size",
+			*f.Batch, text.Count(total), kinesis.MaxRequestSize>>20)
+	}
+	return *f.Batch, nil
+}
+
 type benchE2E struct {
 	benchTarget
+	benchBatch
 	Connections int           `short:"c" default:"1" want:"1 to 100000" help:"Connections that put. Each shard has one more that reads (${default})."`
 	Duration    time.Duration `short:"d" default:"10s" want:"more than 0" help:"How long to put (${default})."`
 	Size        int           `default:"1024" placeholder:"BYTES" want:"30 to 10485760" help:"Size of a record's data in bytes, at least 30 (${default})."`
@@ -218,14 +244,19 @@ type benchE2E struct {
 }
 
 func (c *benchE2E) Run(e *cli.Env) error {
+	batch, err := c.batchSize(c.Size, c.Auto)
+	if err != nil {
+		return err
+	}
 	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, c.Verify}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
-		return s.EndToEnd(ctx, bench.Load(l), c.Poll)
+		return s.EndToEnd(ctx, bench.Load(l), batch, c.Poll)
 	})
 }
 
 type benchSubscribe struct {
 	benchTarget
+	benchBatch
 	Consumers   int           `default:"20" want:"at least 1" help:"Consumers to register. Each subscribes to every shard (${default})."`
 	HTTP2       bool          `name:"http2" env:"SHARDSTREAM_HTTP_2,SHARDSTREAM_HTTP2" help:"Subscribe over HTTP/2, not over one HTTP/1.1 connection per subscription."`
 	Connections int           `short:"c" default:"4" want:"1 to 100000" help:"Connections that put (${default})."`
@@ -236,9 +267,13 @@ type benchSubscribe struct {
 }
 
 func (c *benchSubscribe) Run(e *cli.Env) error {
+	batch, err := c.batchSize(c.Size, c.Auto)
+	if err != nil {
+		return err
+	}
 	l := benchLoad{c.Connections, c.Duration, c.Size, c.Keys, c.Rate, false}
 	return c.measure(e, func(ctx context.Context, s *bench.Stream) (*bench.Result, error) {
-		return s.Subscribe(ctx, bench.Load(l), c.Consumers, c.HTTP2)
+		return s.Subscribe(ctx, bench.Load(l), batch, c.Consumers, c.HTTP2)
 	})
 }
 

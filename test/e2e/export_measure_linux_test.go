@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"shardstream/test/bench/servers"
 	"shardstream/test/harness/form"
 	"shardstream/test/harness/proctest"
 )
@@ -30,7 +29,7 @@ func peakMemory(t *testing.T, stdout io.Writer, args ...string) (peak int) {
 			must(t, err)
 			return peak
 		case <-time.After(10 * time.Millisecond):
-			size, _ := servers.PeakMemoryOf(cmd.Process.Pid) // 0 once the process has ended
+			size, _ := proctest.PeakMemory(cmd.Process.Pid) // 0 once the process has ended
 			peak = max(peak, size>>20)
 		}
 	}

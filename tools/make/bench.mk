@@ -6,10 +6,10 @@ bench:
 	@$(MAKE) -j1 $(call parts,node)
 
 # QUICK=1 only checks that a part works, in a minute or two. Its figures mean nothing.
-QUICK_COMPARE     := -rounds 1 -duration 300ms -journal-budget 16777216
-QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream -shards 1 -stall-period 1s
-QUICK.compression := $(QUICK_COMPARE) -only node,jetstream -shards 1 -loads 500 -memory-gb 0.4
-QUICK.deployed    := -rounds 2 -duration 200ms -journal-budget 8388608 -only all,jetstream -jetstream-streams 1 -shards 4 -shard-counts 4,8
+QUICK_COMPARE     := -rounds 1 -duration 400ms -confirm 1s -journal-budget 8388608 -kafka-warm-up 0s
+QUICK.compare     := $(QUICK_COMPARE) -tables cluster,node,stall,burst,drain -only all,node,jetstream
+QUICK.compression := $(QUICK_COMPARE) -only all,node,jetstream -memory-gb 0.4
+QUICK.deployed    := $(QUICK_COMPARE) -tables pipeline,agents,aggregates,ingest,keys,singles,latency,shards -only all -shards 4
 QUICK.growth      := -quick
 QUICK.queues      := -duration 200ms -idle 100 -long-poll 2s
 QUICK.leases      := -duration 1s -few-leases
@@ -47,30 +47,34 @@ $(PEERS)/kafka/installed: test/bench/kafka/pom.xml
 	rm -rf $(@D) && mvn --quiet -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
 	touch $@
 
-# The release that the benchmarks compare with. A clone without the releases' commits leaves it out.
+# The releases that the benchmarks compare with. A clone without the releases' commits leaves them out.
+BEFORE         ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-$(PREVIOUS))
 GROWTH_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-ba39108)
 
-# COMPARE passes flags, such as COMPARE='-tables cluster -loads 16 -only two,jetstream -rounds 1'. COMPARE=-help lists
-# them. The program names the peers that could not be installed, and leaves them out.
-## Measure puts, a stalling disk and a burst in both modes beside NATS JetStream and ferrokinesis, and check the aims (12 minutes).
-bench.compare: build $(GROWTH_RELEASE) $(KAFKA_JARS)
-	-@$(MAKE) -k -s --no-print-directory $(NATS) $(if $(QUICK),,$(KINESALITE) $(FERROKINESIS))
-	@$(GO) run ./test/bench/compare -shardstream $(BIN) -before '$(GROWTH_RELEASE)' \
-	  -nats-server $(NATS) -kinesalite $(KINESALITE) -ferrokinesis $(FERROKINESIS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(COMPARE)
+bin/compare: build $(BEFORE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
+	$(GO) build -o $@ ./test/bench/compare
 
-# Release 1.0.0 is the last one that does not compress.
-PLAIN_RELEASE ?= $(if $(UNKNOWN),,$(RELEASED)/shardstream-254df38)
+# COMPARE and DEPLOYED pass flags, such as COMPARE='-tables cluster -only two,jetstream -rounds 1'. COMPARE=-help lists them.
+RUN_COMPARE = exec bin/compare -shardstream $(BIN) -before '$(BEFORE)' -before-name "$(if $(BEFORE),$$($(BEFORE) version | awk '{ print $$2; exit }'))" \
+  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $1 $(quick) $(COMPARE) $(DEPLOYED)
 
-## Measure real JSON, random records, reads and memory beside release 1.0.0 and NATS JetStream, and check the aims (20 minutes, 11 GB).
-bench.compression: build $(PLAIN_RELEASE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
-	@$(GO) run ./test/bench/compare -shardstream $(BIN) -release '$(PLAIN_RELEASE)' -tables json,random,shards,reads,memory \
-	  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(COMPARE)
+# TUNE=1 measures only the pipeline beside the previous release, with shorter confirmations. It takes about three minutes.
+TUNING := -tables pipeline -only all$(if $(BEFORE),$(comma)before) -confirm 8s -rounds 2
 
-# DEPLOYED passes flags, such as DEPLOYED='-tables batches -only all,before -before /tmp/old'. DEPLOYED=-help lists them.
-## Measure three zones with TLS, authentication and 64 shards beside NATS JetStream (root, iptables, six minutes, twice that with KAFKA=1).
-bench.deployed: build $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
-	$(GO) build -o bin/deployed ./test/bench/deployed
-	@exec bin/deployed -shardstream $(BIN) -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $(quick) $(DEPLOYED)
+## Measure four workloads in three zones beside the previous release and NATS JetStream (root, iptables, two hours with KAFKA=1).
+bench.deployed: bin/compare
+	@$(call RUN_COMPARE,$(if $(TUNE),$(TUNING)))
+
+# An emulator that cannot be installed is left out.
+## Measure puts, a stalling disk and a burst without TLS, beside NATS JetStream and ferrokinesis (20 minutes).
+bench.compare: bin/compare
+	$(if $(QUICK),,-@$(MAKE) -k -s --no-print-directory $(KINESALITE) $(FERROKINESIS))
+	@$(call RUN_COMPARE,-tables cluster$(comma)node$(comma)stall$(comma)burst \
+	  -kinesalite "$$(command -v $(KINESALITE))" -ferrokinesis "$$(command -v $(FERROKINESIS))")
+
+## Measure the compression of real JSON beside NATS JetStream, and the memory of readers (15 minutes, 11 GB).
+bench.compression: bin/compare
+	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).

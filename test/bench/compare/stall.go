@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,79 +11,78 @@ import (
 	"slices"
 	"time"
 
-	"shardstream/internal/bench"
 	"shardstream/test/bench/servers"
+	"shardstream/test/bench/workload"
 	"shardstream/test/chaos/powerfs"
 )
 
-const (
-	stallLength = 300 * time.Millisecond
+const stallLength = 300 * time.Millisecond
 
-	rowWorstP99, rowWorstP999 = "worst turn: p99 ms", "worst turn: p99.9 ms"
-)
+// stallTable measures one period for each server, with the stall of that server's disk in its middle.
+func stallTable(columns []column) table {
+	const puts = 500 // per second
+	// Each producer rests for longer than a stall, so the puts keep coming at their rate.
+	l := workload.Load{Producers: 201, Batch: 1, Rate: cmp.Or(*rate, puts), Duration: max(*duration*5/2, 3*stallLength)}
+	var disks map[int]*powerfs.Mount
+	return table{
+		name: "stall", columns: columns, records: randomRecords, producers: l.Producers, unavailable: powerfs.Available(),
+		caption: fmt.Sprintf("%g puts per second, while one disk stalls for %s in %s. Each of the three servers has a turn. "+
+			"The disks are FUSE file systems.", l.Rate, stallLength, l.Duration),
+		prepare: func(g *servers.Group) (err error) {
+			disks, err = mountDisks(g)
+			return err
+		},
+		measure: func(ctx context.Context, t *trial) error { return measureStalls(ctx, t, l, disks) },
+	}
+}
 
-// stall measures one period for each server, with the stall of that server's disk in its middle.
-func stall(ctx context.Context, g *servers.Group, sys system) ([]figure, error) {
-	disks, err := mountDisks(g)
-	if err != nil {
-		return nil, err
+func measureStalls(ctx context.Context, t *trial, l workload.Load, disks map[int]*powerfs.Mount) error {
+	if err := t.warm(ctx, l); err != nil {
+		return err
 	}
-	s, err := sys.start(ctx, g)
-	if err != nil {
-		return nil, err
+	calm := l
+	calm.Duration /= 4
+	if err := t.measureLoad(ctx, "no stall", calm); err != nil { // shows what the machine and FUSE cost
+		return err
 	}
-	var singles load
-	// Each connection rests for longer than a stall, so the puts keep coming at their rate.
-	l := bench.Load{Connections: int(float64(*stallRate)*stallLength.Seconds()*4/3) + 1, Duration: time.Second / 2, Rate: float64(*stallRate)}
-	if _, err := singles.put(ctx, s, l); err != nil {
-		return nil, err
-	}
-	l.Duration = *stallPeriod / 4
-	calm, err := singles.put(ctx, s, l) // shows what the machine and FUSE cost
-	if err != nil {
-		return nil, err
-	}
-	l.Duration = *stallPeriod
+	const anyServer = "any server"
 	var played turns
-	worst := make(map[string]bench.Latency) // by the roles of the stalled server; "turn" has all turns
+	latencies := make(map[string][]*workload.Latency) // by the roles of the stalled server
 	for {
-		r, err := sys.roles(ctx, g)
+		r, err := t.roles(ctx)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		server, roles := played.next(r)
 		if server == 0 {
 			break
 		}
-		timer := time.AfterFunc(*stallPeriod/2, func() {
+		timer := time.AfterFunc(l.Duration/2, func() {
 			disks[server].Hang()
 			time.Sleep(stallLength)
 			disks[server].Heal()
 		})
-		result, err := singles.put(ctx, s, l)
-		if timer.Stop(); err != nil {
-			return nil, err
+		u, err := t.run(ctx, l)
+		timer.Stop()
+		if err != nil {
+			return err
 		}
-		fmt.Fprintf(os.Stderr, "%s, server %d %q: %d puts, %v\n", sys.name, server, roles, result.Records, result.Latency)
-		for _, role := range append(roles, "turn") {
-			a, b := worst[role], result.Latency
-			worst[role] = bench.Latency{P99: max(a.P99, b.P99), P999: max(a.P999, b.P999), Max: max(a.Max, b.Max)}
-		}
-	}
-	w := worst["turn"]
-	figures := []figure{
-		{"no stall: p50 ms", calm.Latency.P50},
-		{"no stall: p99 ms", calm.Latency.P99},
-		{rowWorstP99, w.P99},
-		{rowWorstP999, w.P999},
-		{"worst turn: max ms", w.Max},
-	}
-	for _, role := range []string{shardLeader, raftLeader, follower} {
-		if w, ok := worst[role]; ok {
-			figures = append(figures, figure{"under " + role + ": p99 ms", w.P99}, figure{"under " + role + ": p99.9 ms", w.P999})
+		for _, role := range append(roles, anyServer) {
+			latencies[role] = append(latencies[role], u.Put)
 		}
 	}
-	return figures, nil
+	for _, role := range []string{anyServer, shardLeader, raftLeader, follower} {
+		for _, percentile := range []float64{99, 99.9, 100} {
+			worst := 0.0
+			for _, latency := range latencies[role] {
+				worst = max(worst, latency.Percentile(percentile))
+			}
+			if worst > 0 {
+				t.note(fmt.Sprintf("worst stall of %s: put p%g, ms", role, percentile), worst)
+			}
+		}
+	}
+	return nil
 }
 
 // mountDisks puts a disk that can stall below the data directory of the servers 1 to 3.
@@ -106,8 +106,6 @@ func mountDisks(g *servers.Group) (map[int]*powerfs.Mount, error) {
 	}
 	return disks, nil
 }
-
-const shardLeader, raftLeader, follower = "a leader of shards", "the raft leader", "a follower"
 
 // turns records the servers and the roles that have had a stall.
 type turns struct {

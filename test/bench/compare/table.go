@@ -3,125 +3,136 @@
 package main
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strings"
+	"time"
 
 	"shardstream/internal/text"
+	"shardstream/test/bench/report"
+	"shardstream/test/bench/servers"
+	"shardstream/test/bench/systems"
+	"shardstream/test/bench/workload"
 )
 
-// A figure is one measured value for a row of a table.
-type figure struct {
-	row   string // ends with "/s" if more is better
-	value float64
+// A table is the plan for measuring the same work on several systems.
+type table struct {
+	name, caption string
+	columns       []column // the ratios divide the first by the others
+	zoned         bool     // three zones with TLS and authentication, instead of 127.0.0.1
+	shards        int      // 0: the default for zoned
+	unavailable   error    // why this machine cannot run the table
+
+	records      func() workload.Records
+	producers    int
+	machines     int             // the client machines that share the producers; 0: one for each
+	applications []workload.Kind // each runs in another zone
+
+	prepare func(*servers.Group) error // see systems.Setup
+	// score returns a rate by which to choose among a column's candidates.
+	score   func(context.Context, *trial) (float64, error)
+	measure func(context.Context, *trial) error
 }
 
-// A column holds the figures of one system from all rounds.
-type column struct {
-	key, name string
-	peer      bool // the system is another product
-	figures   []figure
+// A comparison is a running table.
+type comparison struct {
+	table
+	setup      systems.Setup
+	data       workload.Records
+	figures    *report.Table
+	conditions *report.Table      // figures about the measurement itself
+	warmUpLeft time.Duration      // of -kafka-warm-up
+	lastRates  map[string]float64 // by column: the last result of a search, where the next one begins
 }
 
-// median returns the median of a row's figures, or 0 if the column has none.
-func (c column) median(row string) float64 { return median(c.values(row)) }
-
-// values returns a row's figures in the order of the rounds.
-func (c column) values(row string) (values []float64) {
-	for _, f := range c.figures {
-		if f.row == row {
-			values = append(values, f.value)
+// run prints the table. A system's failure does not end the rounds of the others.
+func (t table) run(ctx context.Context, site *servers.Site) error {
+	fmt.Printf("## %s\n\n%s\n\n", t.name, t.caption)
+	if t.unavailable != nil {
+		fmt.Printf("NOTE: this table is skipped: %v.\n\n", t.unavailable)
+		return nil
+	}
+	if !slices.ContainsFunc(t.columns, func(c column) bool { return c.program == *kafkaJars }) {
+		sharedKafka.Close()
+	}
+	c := t.newComparison(site)
+	var failures []error
+	chosen := make([]systems.System, len(t.columns))
+	for i, column := range t.columns {
+		var err error
+		chosen[i], err = c.choose(ctx, column)
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
+		failures = append(failures, err)
 	}
-	return values
-}
-
-func median(values []float64) float64 {
-	if len(values) == 0 {
-		return 0
-	}
-	values = slices.Sorted(slices.Values(values))
-	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
-}
-
-// table formats the medians as Markdown. Shardstream's cells also show their ratio to the best peer.
-func table(columns []column) string {
-	var b strings.Builder
-	var rows []string
-	b.WriteString("| |")
-	for _, c := range columns {
-		fmt.Fprintf(&b, " %s |", c.name)
-		for _, f := range c.figures {
-			if !slices.Contains(rows, f.row) {
-				rows = append(rows, f.row)
+	// Each round begins with another system, so that a slow period of the machine does not hit one system alone.
+	for round := range *rounds {
+		for turn := range t.columns {
+			i := (round + turn) % len(t.columns)
+			progress("%s, round %d: %s", t.name, round+1, t.columns[i].name)
+			failures = append(failures, c.try(ctx, t.columns[i], chosen[i], t.measure))
+			if ctx.Err() != nil {
+				return ctx.Err()
 			}
 		}
 	}
-	fmt.Fprintf(&b, "\n| --- |%s\n", strings.Repeat(" ---: |", len(columns)))
-	for _, row := range rows {
-		fmt.Fprintf(&b, "| %s |", row)
-		best := bestPeer(columns, row)
-		for _, c := range columns {
-			if c.peer {
-				fmt.Fprintf(&b, " %s |", cell(c.median(row), 0))
-			} else {
-				fmt.Fprintf(&b, " %s |", cell(c.median(row), best))
-			}
+	fmt.Print(c.figures, c.figures.Ratios(t.columns[0].name), c.conditions)
+	return errors.Join(failures...)
+}
+
+func (t table) newComparison(site *servers.Site) *comparison {
+	var names []string
+	for _, c := range t.columns {
+		names = append(names, c.name)
+	}
+	setup := systems.Setup{
+		Shards:  cmp.Or(t.shards, *shards, 4),
+		Mapping: slices.Contains(t.applications, workload.Mapping),
+		Prepare: t.prepare,
+	}
+	if t.zoned {
+		setup.Site = site
+		setup.Shards = cmp.Or(t.shards, *shards, 64)
+	}
+	return &comparison{
+		table:      t,
+		setup:      setup,
+		data:       t.records(),
+		figures:    report.NewTable(t.name, names...),
+		conditions: report.NewTable("conditions", names...),
+		warmUpLeft: *kafkaWarmUp,
+		lastRates:  make(map[string]float64),
+	}
+}
+
+// choose prints the score of each of a column's candidates, and returns the best one. The rounds measure it again,
+// so a lucky score does not become a result.
+func (c *comparison) choose(ctx context.Context, col column) (best systems.System, err error) {
+	best = col.candidates[0]
+	if len(col.candidates) == 1 {
+		return best, nil
+	}
+	var highest float64
+	for _, candidate := range col.candidates {
+		progress("%s, tuning: %s, %s", c.name, col.name, candidate.Settings())
+		var score float64
+		err := c.try(ctx, col, candidate, func(ctx context.Context, t *trial) (err error) {
+			score, err = c.score(ctx, t)
+			return err
+		})
+		if err != nil {
+			return best, err
 		}
-		b.WriteString("\n")
-	}
-	return b.String()
-}
-
-// bestPeer returns the best median of a row among the peers, or 0 if no peer has one.
-func bestPeer(columns []column, row string) (best float64) {
-	for _, c := range columns {
-		if v := c.median(row); c.peer && isBetter(row, v, best) {
-			best = v
-		}
-	}
-	return best
-}
-
-// best returns the column with the best median of a row among those with a key. It is empty if none has the row.
-func best(columns []column, key, row string) (found column) {
-	for _, c := range columns {
-		if c.key == key && isBetter(row, c.median(row), found.median(row)) {
-			found = c
-		}
-	}
-	return found
-}
-
-func isBetter(row string, v, other float64) bool {
-	return v > 0 && (other == 0 || (v > other) == strings.HasSuffix(row, "/s"))
-}
-
-// cell formats a figure with its ratio to base. 0 stands for a figure that was not measured.
-func cell(v, base float64) string {
-	switch {
-	case v == 0:
-		return "-"
-	case base == 0:
-		return number(v)
-	}
-	return fmt.Sprintf("%s (%.2f ×)", number(v), v/base)
-}
-
-// rates lists the rates among figures.
-func rates(figures []figure) (list string) {
-	for _, f := range figures {
-		if strings.HasSuffix(f.row, "/s") {
-			list += " " + number(f.value)
+		fmt.Printf("- %s, with %s: %s records/s in short turns\n", col.name, candidate.Settings(), text.Count(int(score)))
+		if score > highest {
+			best = candidate
+			highest = score
 		}
 	}
-	return list
-}
-
-func number(v float64) string {
-	if v < 100 && v != math.Trunc(v) {
-		return fmt.Sprintf("%.2f", v)
-	}
-	return text.Count(int(math.Round(v)))
+	c.lastRates[col.name] = highest
+	fmt.Printf("\nThe column %q has %s.\n\n", col.name, best.Settings())
+	return best, nil
 }

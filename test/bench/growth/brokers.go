@@ -8,6 +8,7 @@ import (
 
 	"shardstream/internal/bench"
 	"shardstream/internal/wait"
+	"shardstream/test/bench/report"
 )
 
 // smallJournal keeps many brokers from filling the disk with their spare journal files.
@@ -94,6 +95,7 @@ func (s *system) steadyPuts(ctx context.Context, name string) (putCosts, error) 
 		records += float64(r.Records)
 	}
 	after, err := s.journalSyncs(ctx)
+	median := func(values []float64) float64 { return report.Quantile(values, 0.5) }
 	return putCosts{median(net), median(idle), median(gateway), median(p50), (after - before) * batch / records}, err
 }
 

@@ -1,8 +1,7 @@
 //go:build linux
 
 // Command growth measures how Shardstream's costs grow with shards, streams, queues, channels, mappings, mirrors,
-// stored bytes, age and brokers. It prints Markdown tables, and whether each aim is met. `make bench ONLY=growth`
-// runs this command. It needs Linux.
+// stored bytes, age and brokers. It prints Markdown tables. `make bench ONLY=growth` runs this command. It needs Linux.
 //
 // The sizes of a dimension take turns in rounds, so that a busy minute of the machine does not hit one
 // size alone.
@@ -21,13 +20,14 @@ import (
 	"time"
 
 	"shardstream/internal/text"
+	"shardstream/test/bench/report"
 )
 
 var (
 	program  = flag.String("shardstream", "bin/shardstream", "the program to measure")
 	release  = flag.String("release", "", "the program of a release, for the dimension \"release\"")
 	only     = flag.String("only", "", "the dimensions to measure, of shards,release,streams,queues,channels,mappings,handler,mirror,stored,age,brokers,start (default: all)")
-	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their median")
+	rounds   = flag.Int("rounds", 3, "measurements of each figure; the tables show their mean")
 	short    = flag.Bool("short", false, "run one round, and each load for a third of its time")
 	quick    = flag.Bool("quick", false, "only check that each dimension works: one round of the smallest size, with brief loads")
 	small    = flag.Bool("small", false, "leave out the largest of three sizes")
@@ -40,7 +40,7 @@ type dimension struct {
 	name, caption string
 	sizes         []int
 	labels        []string // the columns' names, if the sizes are not counts
-	turns         int      // if set, each round measures so often, for an aim that is close to the machine's noise
+	turns         int      // if set, each round measures so often, for a difference that is close to the machine's noise
 
 	// prepare builds the system of a size once, for all rounds. Without prepare, measure gets an empty
 	// system in each round.
@@ -79,12 +79,11 @@ func main() {
 	}
 }
 
-// run reports whether all measurements succeeded. A missed aim is no failure.
+// run reports whether all measurements succeeded.
 func run(ctx context.Context, dimensions []dimension) (ok bool) {
-	fmt.Printf("Servers and load share %d cores. Records have %s. Figures are medians of %s, and ratios compare with the first column.\n",
+	fmt.Printf("Servers and load share %d cores. Records have %s. Figures are means of %s, ± one standard error.\n",
 		runtime.NumCPU(), text.Bytes(recordSize), text.Plural(*rounds, "round"))
 	ok = true
-	tables := map[string]*table{}
 	for _, d := range dimensions {
 		fmt.Printf("\n%s\n\n", d.caption)
 		if d.name == releaseDimension.name && *release == "" {
@@ -92,42 +91,46 @@ func run(ctx context.Context, dimensions []dimension) (ok bool) {
 			continue
 		}
 		began := time.Now()
-		t, err := d.run(ctx)
+		tables, err := d.run(ctx)
 		if ctx.Err() != nil {
 			return false
 		}
-		tables[d.name] = t
-		fmt.Printf("%s\nThat took %s.\n", t, time.Since(began).Round(time.Second))
+		fmt.Printf("%sThat took %s.\n", tables, time.Since(began).Round(time.Second))
 		if err != nil {
 			fmt.Printf("FAILED: %v\n", err)
 			ok = false
 		}
 	}
-	fmt.Print("\n", verdicts(tables))
 	return ok
 }
 
-// run measures all sizes. After an error, the table has the figures up to then.
-func (d dimension) run(ctx context.Context) (*table, error) {
+// run returns the figures of all sizes, and the ratios of the last size. After an error, it returns the figures up to then.
+func (d dimension) run(ctx context.Context) (tables string, err error) {
 	if *small {
 		d.sizes = d.sizes[:2]
 	}
 	if *quick && d.labels == nil { // labelled sizes run different code
 		d.sizes = d.sizes[:1]
 	}
-	t := &table{name: d.name}
-	systems := make([]*system, len(d.sizes))
-	for i, size := range d.sizes {
-		c := &column{size: size, label: text.Count(size), values: map[string][]float64{}}
-		if d.labels != nil {
-			c.label = d.labels[i]
+	if d.labels == nil {
+		for _, size := range d.sizes {
+			d.labels = append(d.labels, text.Count(size))
 		}
-		t.columns = append(t.columns, c)
-		systems[i] = &system{note: func(row string, value float64) { t.add(c, row, value) }}
+	}
+	t := report.NewTable(d.name)
+	err = d.fill(ctx, t)
+	return t.String() + t.Ratios(d.labels[len(d.sizes)-1]), err
+}
+
+// fill measures all sizes.
+func (d dimension) fill(ctx context.Context, t *report.Table) error {
+	systems := make([]*system, len(d.sizes))
+	for i := range systems {
+		systems[i] = &system{note: func(row string, value float64) { t.Add(row, d.labels[i], value) }}
 		defer systems[i].close()
 	}
 	step := func(i int, what string, f func(context.Context, *system, int) error) error {
-		what = fmt.Sprintf("%s, %s, %s", d.name, t.columns[i].label, what)
+		what = fmt.Sprintf("%s, %s, %s", d.name, d.labels[i], what)
 		defer text.Progress(os.Stderr, func(time.Duration) string { return what })()
 		if d.prepare == nil {
 			defer systems[i].close()
@@ -139,22 +142,22 @@ func (d dimension) run(ctx context.Context) (*table, error) {
 	}
 	for i := 0; i < len(systems) && d.prepare != nil; i++ {
 		if err := step(i, "preparing", d.prepare); err != nil {
-			return t, err
+			return err
 		}
 	}
 	for round := range *rounds * max(1, d.turns) {
 		for i := range systems {
 			if err := step(i, fmt.Sprint("round ", round+1), d.measure); err != nil {
-				return t, err
+				return err
 			}
 		}
 	}
 	if *profiles == "" {
-		return t, nil
+		return nil
 	}
 	last := len(systems) - 1
 	systems[last].note, systems[last].profile = func(string, float64) {}, d.name
-	return t, step(last, "profiles", d.measure)
+	return step(last, "profiles", d.measure)
 }
 
 // fixed returns a time that a valid figure depends on, so only -quick shortens it.

@@ -17,8 +17,8 @@ import (
 	"shardstream/internal/bench"
 	"shardstream/internal/wait"
 	"shardstream/stream"
-	"shardstream/test/bench/servers"
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/proctest"
 )
 
 const (
@@ -60,7 +60,7 @@ var mirrorDimension = dimension{
 		if err != nil {
 			return err
 		}
-		peak, err := servers.PeakMemoryOf(s.group.PIDs()[1])
+		peak, err := proctest.PeakMemory(s.group.PIDs()[1])
 		s.note(rowCopierMemory, float64(peak)/(1<<20))
 		if err := cmp.Or(err, s.idle(ctx, seconds(5))); err != nil {
 			return err

@@ -1,14 +1,19 @@
-// Package kafka runs Apache Kafka for the benchmarks, and has a producer and a consumer for it. They speak
-// the protocol directly, so that they leave most of the CPU time to the servers. They never retry.
+// Package kafka runs a cluster of Apache Kafka for the benchmarks, and connects franz-go clients to it.
 package kafka
 
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"shardstream/test/bench/servers"
 	"shardstream/test/harness/cluster"
@@ -39,7 +44,7 @@ var javaFlags = strings.Fields("-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPaus
 type Cluster struct {
 	*servers.Group
 	addresses [brokers]string // by node id
-	control   [brokers]*conn  // for call; nil until it is needed
+	admin     *kadm.Client    // stays connected, because TLS handshakes keep Java's compiler busy
 	topics    int
 }
 
@@ -88,58 +93,49 @@ func (c *Cluster) start(ctx context.Context, jars string) error {
 			return err
 		}
 	}
-	return c.await(ctx, func(id int) error {
-		_, err := c.call(id, apiVersions, nil) // a broker answers only after the controller has unfenced it
+	client, err := c.Connect(0)
+	if err != nil {
+		return err
+	}
+	c.Cleanup(client.Close)
+	c.admin = kadm.NewClient(client)
+	return c.await(ctx, func(ctx context.Context) error {
+		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client) // kadm would return a cached response
+		if err == nil && len(metadata.Brokers) < brokers {
+			err = fmt.Errorf("the cluster has %d of %d brokers", len(metadata.Brokers), brokers)
+		}
 		return err
 	})
 }
 
-// await waits until check passes for each broker.
-func (c *Cluster) await(ctx context.Context, check func(id int) error) error {
-	return cluster.Poll(ctx, cluster.CommandPause, func(context.Context) error {
-		for id, n := range c.Nodes() {
-			if err := n.Err(); err != nil {
-				return fmt.Errorf("%w: %w", cluster.ErrFinal, err)
-			}
-			if err := check(id); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// call makes a call that is not measured. The response is valid until the next call. The connection stays open,
-// because TLS handshakes would keep Java's compiler busy during measurements.
-func (c *Cluster) call(id int, a api, body message) (response *answer, err error) {
-	if c.control[id] == nil {
-		c.control[id], err = c.dial(zones.Of(id), id)
+// Connect returns a client in a zone, which the caller must close.
+func (c *Cluster) Connect(zone zones.Zone, options ...kgo.Opt) (*kgo.Client, error) {
+	dial := func(_ context.Context, _, address string) (net.Conn, error) {
+		conn, err := c.Site.Dial(zone, address)
 		if err != nil {
 			return nil, err
 		}
+		_ = conn.SetDeadline(time.Time{}) // franz-go sets its own deadlines
+		return conn, nil
 	}
-	err = c.control[id].send(a, body)
-	if err == nil {
-		response, err = c.control[id].receive()
-	}
-	if err != nil {
-		c.disconnect(id)
-	}
-	return response, err
+	common := []kgo.Opt{kgo.SeedBrokers(c.addresses[zone]), kgo.Dialer(dial), kgo.ConnIdleTimeout(15 * time.Minute)}
+	return kgo.NewClient(append(common, options...)...)
 }
 
-func (c *Cluster) disconnect(id int) {
-	if c.control[id] != nil {
-		_ = c.control[id].Close()
-		c.control[id] = nil
-	}
+// await waits until check passes or a broker exits.
+func (c *Cluster) await(ctx context.Context, check func(context.Context) error) error {
+	return cluster.Poll(ctx, cluster.CommandPause, func(ctx context.Context) error {
+		for _, n := range c.Nodes() {
+			if err := n.Err(); err != nil {
+				return fmt.Errorf("%w: %w", cluster.ErrFinal, err)
+			}
+		}
+		return check(ctx)
+	})
 }
 
-// Close kills the brokers, because the last one would wait for a majority. It removes their data.
+// Close kills the brokers, because the last one would wait for a quorum. It removes their data.
 func (c *Cluster) Close() {
 	c.Kill()
-	for id := range brokers {
-		c.disconnect(id)
-	}
 	c.Group.Close()
 }

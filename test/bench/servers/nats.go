@@ -121,8 +121,10 @@ var ErrPullExpired = errors.New("NATS: the pull has expired")
 // Next sends what was published, reads one message into c.Body, and returns its reply subject.
 func (c *NATSConn) Next() (reply string, err error) {
 	for {
+		if len(c.out) > 0 || c.in.Buffered() == 0 {
+			_ = c.conn.SetDeadline(time.Now().Add(client.Timeout)) // if this fails, the I/O fails too
+		}
 		if len(c.out) > 0 {
-			_ = c.conn.SetDeadline(time.Now().Add(client.Timeout)) // if this fails, the write fails too
 			if _, err := c.conn.Write(c.out); err != nil {
 				return "", err
 			}
@@ -144,7 +146,7 @@ func (c *NATSConn) Next() (reply string, err error) {
 				return f[3], err
 			}
 			// Only status messages have headers here.
-			if strings.HasPrefix(string(c.Body), "NATS/1.0 408") {
+			if bytes.HasPrefix(c.Body, []byte("NATS/1.0 408")) || bytes.HasPrefix(c.Body, []byte("NATS/1.0 404")) {
 				return "", ErrPullExpired
 			}
 			return "", fmt.Errorf("NATS: %q", c.Body)

@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"shardstream/test/harness/cluster"
+	"shardstream/test/harness/proctest"
 )
 
 // Profile starts a CPU profile of each Shardstream server, for the file PREFIX-NAME.pprof. It rounds d up to seconds.
@@ -39,24 +39,13 @@ func (g *Group) Profile(ctx context.Context, prefix string, d time.Duration) (wa
 // PeakMemory returns the sum of each server's highest resident memory since its start, in bytes.
 func (g *Group) PeakMemory() (sum int, err error) {
 	for _, pid := range g.PIDs() {
-		peak, err := PeakMemoryOf(pid)
+		peak, err := proctest.PeakMemory(pid)
 		if err != nil {
 			return 0, err
 		}
 		sum += peak
 	}
 	return sum, nil
-}
-
-// PeakMemoryOf returns the highest resident memory of a process since its start, in bytes.
-func PeakMemoryOf(pid int) (int, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	_, rest, _ := strings.Cut(string(status), "VmHWM:")
-	var kib int
-	if _, missing := fmt.Sscan(rest, &kib); missing != nil {
-		return 0, fmt.Errorf("the memory of process %d: %w", pid, cmp.Or(err, missing))
-	}
-	return kib << 10, nil
 }
 
 var socketLine = regexp.MustCompile(`(\S+) +(\S+) +users:.*?pid=(\d+)(?:.* bytes_received:(\d+))?`)

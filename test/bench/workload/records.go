@@ -2,7 +2,6 @@ package workload
 
 import (
 	"bytes"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -11,33 +10,36 @@ import (
 	"shardstream/internal/bench/client"
 )
 
-// A Source returns a function that yields the records of one connection. A record is valid until the next call.
-type Source func() (next func() []byte)
+// FullBatch is the largest number of records in a PutRecords request.
+const FullBatch = 500
 
-// RandomBytes returns a source of incompressible records.
-func RandomBytes(size int) Source {
-	return func() func() []byte {
-		data := make([]byte, size)
-		return func() []byte {
-			client.Fill(data, rand.Uint64())
-			return data
-		}
+// Records holds the data that a load sends in turn. With at least FullBatch distinct records, no call has one twice,
+// which would flatter compression.
+type Records [][]byte
+
+func (r Records) at(serial uint64) []byte { return r[serial%uint64(len(r))] }
+
+// MeanSize returns the mean size of a record in bytes.
+func (r Records) MeanSize() float64 {
+	sum := 0
+	for _, record := range r {
+		sum += len(record)
 	}
+	return float64(sum) / float64(len(r))
 }
 
-// InTurn returns a source that begins anywhere in the records, and repeats one only after all others.
-func InTurn(records ...[]byte) Source {
-	return func() func() []byte {
-		i := rand.IntN(len(records))
-		return func() []byte {
-			i = (i + 1) % len(records)
-			return records[i]
-		}
+// Random returns incompressible records.
+func Random(size int) Records {
+	records := make(Records, 8*FullBatch)
+	for i := range records {
+		records[i] = make([]byte, size)
+		client.Fill(records[i], rand.Uint64())
 	}
+	return records
 }
 
 // ReadFeatures returns the distinct features of a GeoJSON file, without white space.
-func ReadFeatures(file string) (features [][]byte, err error) {
+func ReadFeatures(file string) (features Records, err error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -60,13 +62,17 @@ func ReadFeatures(file string) (features [][]byte, err error) {
 	return features, nil
 }
 
-// AppendUUID appends a new UUID of version 4, without an allocation.
-func AppendUUID(b []byte) []byte {
-	var u [16]byte
-	client.Fill(u[:], rand.Uint64())
-	u[6], u[8] = u[6]&0x0f|0x40, u[8]&0x3f|0x80
-	for _, group := range [...][]byte{u[:4], u[4:6], u[6:8], u[8:10]} {
-		b = append(hex.AppendEncode(b, group), '-')
+// Aggregates joins consecutive records, as the KPL does. The results have evenly spread sizes in a random order.
+func (r Records) Aggregates(smallest, largest int) Records {
+	aggregates := make(Records, FullBatch)
+	var serial uint64
+	for i, rank := range rand.Perm(len(aggregates)) {
+		size := smallest + (largest-smallest)*rank/(len(aggregates)-1)
+		for len(aggregates[i]) < size {
+			aggregates[i] = append(aggregates[i], r.at(serial)...)
+			serial++
+		}
+		aggregates[i] = aggregates[i][:size]
 	}
-	return hex.AppendEncode(b, u[10:])
+	return aggregates
 }

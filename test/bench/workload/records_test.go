@@ -4,38 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
-	"github.com/google/uuid"
 	"github.com/klauspost/compress/s2"
 )
 
-// recorder is a producer that keeps what it gets.
-type recorder struct {
-	t    *testing.T
-	seen map[string]bool // in this request
-	data []byte
-}
-
-func (r *recorder) Add(key, data []byte) {
-	if id, _ := uuid.ParseBytes(key); id.Version() != 4 || r.seen[string(key)] || r.seen[string(data)] {
-		r.t.Fatalf("the key %q is no UUID, or the request has it or %q twice", key, data)
-	}
-	r.seen[string(key)], r.seen[string(data)], r.data = true, true, append(r.data, data...)
-}
-
-func (r *recorder) Flush() error { clear(r.seen); return nil }
-func (r *recorder) Close()       {}
-
-func twoRequests(t *testing.T, records Source) []byte {
-	r := &recorder{t: t, seen: map[string]bool{}}
-	send := Requests(r, FullBatch, records)
-	_, _ = send(), send()
-	return r.data
-}
-
 func TestRandomRecordsDoNotCompress(t *testing.T) {
-	if data := twoRequests(t, RandomBytes(100)); len(s2.EncodeBetter(nil, data)) < len(data) {
+	if data := slices.Concat(Random(100)...); len(s2.EncodeBetter(nil, data)) < len(data) {
 		t.Error("the records compress")
 	}
 }
@@ -49,10 +25,19 @@ func TestNoFeatureIsTwiceInARequest(t *testing.T) {
 		if err := os.WriteFile(file, append(content, "]}"...), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if features, err := ReadFeatures(file); (err != nil) != (distinct < FullBatch) {
-			t.Errorf("%d features: error %v", distinct, err)
-		} else if err == nil {
-			twoRequests(t, InTurn(features...))
+		features, err := ReadFeatures(file)
+		if (err != nil) != (distinct < FullBatch) || err == nil && len(features) != distinct {
+			t.Errorf("%d distinct features: got %d, error %v", distinct, len(features), err)
 		}
+	}
+}
+
+func TestAggregatesSpanTheirSizes(t *testing.T) {
+	var sizes []int
+	for _, aggregate := range Random(700).Aggregates(5000, 50_000) {
+		sizes = append(sizes, len(aggregate))
+	}
+	if slices.Min(sizes) != 5000 || slices.Max(sizes) != 50_000 {
+		t.Errorf("the sizes are %d to %d", slices.Min(sizes), slices.Max(sizes))
 	}
 }

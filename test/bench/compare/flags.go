@@ -1,0 +1,85 @@
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+var (
+	program       = flag.String("shardstream", "bin/shardstream", "the program to measure")
+	before        = flag.String("before", "", "a second Shardstream program to compare with")
+	beforeName    = flag.String("before-name", "before", "the name of that program in the tables")
+	brokerFlags   = flag.String("broker-flags", "", "more flags for the brokers of -shardstream")
+	gatewayFlags  = flag.String("gateway-flags", "", "more flags for the gateways of -shardstream")
+	journalBudget = flag.Int("journal-budget", 256<<20, "bytes of each journal, which is filled once before batches are measured at full speed")
+	features      = flag.String("features", "", "a GeoJSON file whose features are the real records")
+
+	natsServer   = flag.String("nats-server", "", "the NATS server program; adds JetStream")
+	kafkaJars    = flag.String("kafka", "", "a folder with Kafka's jars; adds Kafka")
+	kafkaWarmUp  = flag.Duration("kafka-warm-up", 20*time.Minute, "how long each table may repeat turns because Kafka's JIT compilers are busy")
+	ferrokinesis = flag.String("ferrokinesis", "", "the program of that emulator")
+	kinesalite   = flag.String("kinesalite", "", "the program of that emulator")
+
+	tableNames = flag.String("tables", "pipeline,agents,aggregates,ingest",
+		"the tables to print; there are also keys, singles, latency, shards, cluster, node, stall, burst, drain, json, memory and memory-zeros")
+	only = flag.String("only", "", "the systems to measure instead of each table's usual ones: all, two, leader-reads, before, all-spread, "+
+		"two-spread, small, off, node, node-before, kafka, kafka-default, kafka-synced, jetstream, ferrokinesis, kinesalite")
+	rounds   = flag.Int("rounds", 3, "how often each system is started and measured")
+	duration = flag.Duration("duration", 4*time.Second, "the length of a short turn; some figures take a multiple of it")
+	confirm  = flag.Duration("confirm", time.Minute, "how long a system must sustain its highest rate")
+	rate     = flag.Float64("rate", 0, "the records per second of all loads with a fixed rate, instead of each table's own")
+	profiles = flag.String("profiles", "", "a directory for CPU profiles of Shardstream's servers, from an extra turn after each measured one")
+
+	roundTrip = flag.Duration("round-trip", time.Millisecond, "the round trip between two zones")
+	shards    = flag.Int("shards", 0, "shards of the stream and partitions of the topic, instead of 64 in three zones and 4 otherwise")
+	memoryGB  = flag.Float64("memory-gb", 10, "gigabytes of records in the tables memory and memory-zeros")
+)
+
+func split(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+}
+
+// selectTables checks the flags, and returns the tables to measure, with only the columns to measure.
+func selectTables(all []table) (selected []table, err error) {
+	if flag.NArg() > 0 {
+		return nil, fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	}
+	if *rounds < 1 || *duration <= 0 || *confirm <= 0 || *memoryGB <= 0 || *rate < 0 || *shards < 0 {
+		return nil, errors.New("counts, rates and durations must be positive")
+	}
+	unused := split(*only)
+	for _, name := range split(*tableNames) {
+		i := slices.IndexFunc(all, func(t table) bool { return t.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("-tables: there is no table %q", name)
+		}
+		t := all[i]
+		t.columns = slices.DeleteFunc(slices.Clone(t.columns), func(c column) bool { return !c.isSelected() })
+		for _, c := range t.columns {
+			unused = slices.DeleteFunc(unused, func(key string) bool { return key == c.key })
+		}
+		if len(t.columns) > 0 {
+			selected = append(selected, t)
+		}
+	}
+	if len(unused) > 0 {
+		return nil, fmt.Errorf("-only: the selected tables have no system %q, or its program is not set", unused[0])
+	}
+	return selected, nil
+}
+
+func (c column) isSelected() bool {
+	switch {
+	case c.program == "":
+		return false
+	case *only == "":
+		return !c.optional
+	}
+	return slices.Contains(split(*only), c.key)
+}

@@ -1,0 +1,78 @@
+package systems
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"shardstream/internal/bench"
+	"shardstream/internal/bench/client"
+	"shardstream/test/bench/workload"
+)
+
+const functionName = "verify"
+
+// A function is the Lambda handler of a mapping. It passes the records of each event to an application.
+type function struct {
+	application atomic.Pointer[workload.Application]
+	invocations sync.Pool // of *invocation
+}
+
+// An invocation holds the buffers for one event.
+type invocation struct {
+	event  bytes.Buffer
+	reader shardReader
+}
+
+// startFunction returns the function's URL.
+func (k *Kinesis) startFunction() string {
+	k.function = &function{invocations: sync.Pool{New: func() any { return new(invocation) }}}
+	server := httptest.NewServer(k.function)
+	k.onClose(server.Close)
+	return server.URL
+}
+
+// createMapping creates a mapping with the default settings.
+func (k *Kinesis) createMapping(ctx context.Context, stream *bench.Stream, a *workload.Application) error {
+	k.function.application.Store(a)
+	_, err := k.group.Run(ctx, "mapping", "create", functionName, streamName, "--from", "trim-horizon",
+		"--endpoint", stream.Target.URL().String())
+	return err
+}
+
+// ServeHTTP finds the fields without encoding/json, which would use more CPU time than the servers.
+// If it misses a record, the turn fails.
+func (f *function) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+	in := f.invocations.Get().(*invocation)
+	defer f.invocations.Put(in)
+	in.reader.application = f.application.Load()
+	in.event.Reset()
+	if _, err := in.event.ReadFrom(r.Body); err != nil {
+		in.reader.application.Fail(err)
+		return
+	}
+	for rest := in.event.Bytes(); ; {
+		var record client.Got
+		record.PartitionKey, rest, _ = stringAfter(rest, `"partitionKey":"`)
+		record.Data, rest, _ = stringAfter(rest, `"data":"`)
+		eventID, after, found := stringAfter(rest, `"eventID":"shardId-`)
+		if !found {
+			return
+		}
+		rest = after
+		shard, _, _ := bytes.Cut(eventID, []byte(":"))
+		in.reader.shard, _ = strconv.Atoi(string(shard)) // a wrong shard fails the check of the order
+		in.reader.deliver(record)
+	}
+}
+
+// stringAfter returns the JSON string that begins with a prefix such as `"key":"`, and the bytes after it.
+// The string must have no escapes.
+func stringAfter(b []byte, prefix string) (value, rest []byte, found bool) {
+	_, rest, _ = bytes.Cut(b, []byte(prefix))
+	return bytes.Cut(rest, []byte(`"`))
+}

@@ -44,11 +44,6 @@ func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
 // each function repeatedly in its own goroutine. A call must store the given number of records.
 func (l Load) Call(ctx context.Context, records int, connections []func() error) (*Result, error) {
 	l.Connections = len(connections)
-	return l.CallTimed(ctx, records, func(i int, _ time.Time) error { return connections[i]() })
-}
-
-// CallTimed is like Call, with one function for all of l.Connections. start is when the request's latency begins.
-func (l Load) CallTimed(ctx context.Context, records int, call func(connection int, start time.Time) error) (*Result, error) {
 	began := time.Now()
 	ctx, cancel := context.WithDeadline(ctx, began.Add(l.Duration))
 	defer cancel()
@@ -61,7 +56,7 @@ func (l Load) CallTimed(ctx context.Context, records int, call func(connection i
 	for i := range l.Connections {
 		wg.Go(func() {
 			for start := range l.starts(ctx, began, i, records) {
-				if errs[i] = call(i, start); errs[i] != nil {
+				if errs[i] = connections[i](); errs[i] != nil {
 					return
 				}
 				took := time.Since(start)

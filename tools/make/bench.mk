@@ -56,25 +56,25 @@ bin/compare: build $(BEFORE) $(EARTHQUAKES) $(NATS) $(KAFKA_JARS)
 
 # COMPARE and DEPLOYED pass flags, such as COMPARE='-tables cluster -only two,jetstream -rounds 1'. COMPARE=-help lists them.
 RUN_COMPARE = exec bin/compare -shardstream $(BIN) -before '$(BEFORE)' -before-name "$(if $(BEFORE),$$($(BEFORE) version | awk '{ print $$2; exit }'))" \
-  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $1 $(quick) $(COMPARE) $(DEPLOYED)
+  -features $(EARTHQUAKES) -nats-server $(NATS) -kafka '$(dir $(KAFKA_JARS))' $1 $(quick)
 
 # TUNE=1 measures only the pipeline beside the previous release, with shorter confirmations. It takes about three minutes.
 TUNING := -tables pipeline -only all$(if $(BEFORE),$(comma)before) -confirm 8s -rounds 2
 
 ## Measure four workloads in three zones beside the previous release and NATS JetStream (root, iptables, two hours with KAFKA=1).
 bench.deployed: bin/compare
-	@$(call RUN_COMPARE,$(if $(TUNE),$(TUNING)))
+	@$(call RUN_COMPARE,$(if $(TUNE),$(TUNING))) $(DEPLOYED)
 
 # An emulator that cannot be installed is left out.
 ## Measure puts, a stalling disk and a burst without TLS, beside NATS JetStream and ferrokinesis (20 minutes).
 bench.compare: bin/compare
 	$(if $(QUICK),,-@$(MAKE) -k -s --no-print-directory $(KINESALITE) $(FERROKINESIS))
 	@$(call RUN_COMPARE,-tables cluster$(comma)node$(comma)stall$(comma)burst \
-	  -kinesalite "$$(command -v $(KINESALITE))" -ferrokinesis "$$(command -v $(FERROKINESIS))")
+	  -kinesalite "$$(command -v $(KINESALITE))" -ferrokinesis "$$(command -v $(FERROKINESIS))") $(COMPARE)
 
 ## Measure the compression of real JSON beside NATS JetStream, and the memory of readers (15 minutes, 11 GB).
 bench.compression: bin/compare
-	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros)
+	@$(call RUN_COMPARE,-tables json$(comma)memory$(comma)memory-zeros) $(COMPARE)
 
 # GROWTH passes flags, such as GROWTH='-only shards,age -short -profiles /tmp/profiles'. GROWTH=-help lists them.
 ## Measure how costs grow with shards, streams, queues, channels, stored bytes, age and brokers (45 minutes, 6 GB).

@@ -86,7 +86,7 @@ type kafkaSettings struct {
 	linger, fetchWait int
 }
 
-// kafkaDefault has the settings of Kafka's Java clients.
+// kafkaDefault has the codec and the linger time of Kafka's Java clients. Unlike them, franz-go allows batches of 1 MB.
 func kafkaDefault() column {
 	c := kafka(false, kafkaSettings{codec: "none", linger: 5})
 	c.key = "kafka-default"

@@ -22,7 +22,7 @@ var (
 
 	natsServer   = flag.String("nats-server", "", "the NATS server program; adds JetStream")
 	kafkaJars    = flag.String("kafka", "", "a folder with Kafka's jars; adds Kafka")
-	kafkaWarmUp  = flag.Duration("kafka-warm-up", 20*time.Minute, "how long each table may repeat turns because Kafka's JIT compilers are busy")
+	kafkaWarmUp  = flag.Duration("kafka-warm-up", 20*time.Minute, "how long each table may repeat turns because Kafka's JIT compilers are busy; 0 accepts a cold Kafka")
 	ferrokinesis = flag.String("ferrokinesis", "", "the program of that emulator")
 	kinesalite   = flag.String("kinesalite", "", "the program of that emulator")
 
@@ -70,6 +70,9 @@ func selectTables(all []table) (selected []table, err error) {
 	}
 	if len(unused) > 0 {
 		return nil, fmt.Errorf("-only: the selected tables have no system %q, or its program is not set", unused[0])
+	}
+	if len(selected) == 0 {
+		return nil, errors.New("there is nothing to measure")
 	}
 	return selected, nil
 }

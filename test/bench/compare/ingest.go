@@ -40,7 +40,6 @@ func measureIngest(ctx context.Context, t *trial) error {
 		if err != nil {
 			return err
 		}
-		t.coldKafka = t.coldKafka || u.isCold()
 		t.note(fmt.Sprint(producers, " producers: records/s"), u.Rate())
 		t.note(fmt.Sprint(producers, " producers: server CPU, µs/record"), u.perRecord(u.cpu.servers))
 		if u.Rate() > highest {

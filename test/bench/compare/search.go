@@ -39,16 +39,13 @@ func searchRate(guess, lowest float64, sustains rateTest) (float64, error) {
 }
 
 // confirmRate returns the first rate from highest downwards that passes the test, or 0 if the rates down to lowest fail.
-// Each test is long, so the steps grow slowly, and it does not bisect.
+// It does not bisect, because a passed test takes long, and a failed one ends early.
 func confirmRate(highest, lowest float64, sustains rateTest) (float64, error) {
-	step := resolution
-	for rate := highest; rate >= lowest; {
+	for rate := highest; rate >= lowest; rate /= resolution {
 		ok, err := sustains(rate)
 		if ok || err != nil {
 			return rate, err
 		}
-		rate /= step
-		step += resolution - 1
 	}
 	return 0, nil
 }

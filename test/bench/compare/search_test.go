@@ -18,9 +18,9 @@ func TestSearchFindsTheCapacity(t *testing.T) {
 }
 
 func TestOnlyAPassedRateIsConfirmed(t *testing.T) {
-	got, _ := confirmRate(1000, 100, func(rate float64) (bool, error) { return rate <= 900, nil })
-	if got > 900 || got < 800 {
-		t.Errorf("confirmed %v with a capacity of 900", got)
+	got, _ := confirmRate(1000, 100, func(rate float64) (bool, error) { return rate <= 600, nil })
+	if got > 600 || got*resolution < 600 {
+		t.Errorf("confirmed %v with a capacity of 600", got)
 	}
 }
 

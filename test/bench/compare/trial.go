@@ -29,7 +29,6 @@ type trial struct {
 	column     column
 	deployment systems.Deployment
 	traffic    *workload.Traffic
-	coldKafka  bool // a noted figure is from a turn in which Kafka's JIT compilers were busy
 }
 
 // try starts a system, calls f, and stops the system. It prints an error at once, because a table can take long.
@@ -49,9 +48,6 @@ func (c *comparison) try(ctx context.Context, col column, s systems.System, f fu
 	err = t.connect(ctx)
 	if err == nil {
 		err = f(ctx, t)
-	}
-	if t.coldKafka {
-		fmt.Printf("WARNING: Kafka's JIT compilers were busy while %q was measured. Do not publish this table. Raise -kafka-warm-up.\n\n", col.name)
 	}
 	return errors.Join(err, d.Close(ctx))
 }
@@ -86,16 +82,17 @@ func (u turn) percentOfCore(cpu time.Duration) float64 {
 
 func (u turn) perRecord(cpu time.Duration) float64 { return 1e6 * cpu.Seconds() / float64(u.Records) }
 
-func (u turn) isCold() bool { return u.percentOfCore(u.cpu.compilers) > warmCompilers }
-
-// run runs a load. It discards and repeats the turn while Kafka is warming up.
+// run runs a load. It discards and repeats the turn while Kafka is warming up, so no figure is from a cold Kafka.
 func (t *trial) run(ctx context.Context, l workload.Load) (turn, error) {
 	for {
 		u, err := t.runOnce(ctx, l)
-		if err != nil || !u.isCold() || t.warmUpLeft <= 0 {
+		if err != nil || *kafkaWarmUp == 0 || u.percentOfCore(u.cpu.compilers) <= warmCompilers {
 			return u, err
 		}
 		t.warmUpLeft -= u.elapsed
+		if t.warmUpLeft < 0 {
+			return u, errors.New("the JIT compilers of Kafka are still busy; raise -kafka-warm-up")
+		}
 	}
 }
 
@@ -176,7 +173,6 @@ func (t *trial) noteTurn(ctx context.Context, label string, l workload.Load, u t
 	if sharedKafka.Cluster != nil {
 		condition("idle Kafka, % of a core", u.percentOfCore(u.cpu.idleKafka))
 		condition("Kafka's JIT, % of a core", u.percentOfCore(u.cpu.compilers))
-		t.coldKafka = t.coldKafka || u.isCold()
 	}
 	r, err := t.roles(ctx)
 	if err != nil {

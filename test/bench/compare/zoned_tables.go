@@ -29,7 +29,7 @@ func zonedTables(json workload.Records) []table {
 			caption: fmt.Sprintf("200 machines send calls of 25 records with random keys. One fan-out application reads all records, "+
 				"and another polls each shard every %s, which it may add to the limit.", workload.PollInterval),
 			producers: 200, applications: []workload.Kind{workload.FanOut, workload.Polling},
-		}, 25, 1000, []kafkaSettings{{"snappy", 0, 0}, {"snappy", 0, 50}, {"snappy", 0, 120}}),
+		}, 25, 1000, []kafkaSettings{{"snappy", 5, 0}, {"snappy", 5, 50}, {"snappy", 5, 120}}),
 		pipelineTable(table{
 			name: "aggregates",
 			caption: "48 producers send calls of 16 records of 5 to 50 KB. One fan-out application and one mapping read all records. " +

@@ -85,7 +85,8 @@ func (t *kafkaTopic) Servers() *servers.Group { return t.cluster.Group }
 func (t *kafkaTopic) Producer(machine int) (workload.Producer, error) {
 	if t.machines[machine] == nil {
 		c, err := t.cluster.Connect(zones.Of(machine), kgo.DefaultProduceTopic(t.name), kgo.ProducerLinger(t.Linger),
-			kgo.ProducerBatchCompression(kafkaCodecs[t.Codec]), kgo.RecordDeliveryTimeout(4*client.Timeout))
+			kgo.ProducerBatchCompression(kafkaCodecs[t.Codec]), kgo.RecordDeliveryTimeout(4*client.Timeout),
+			kgo.AllowIdempotentProduceCancellation()) // otherwise a put to a dead cluster never ends
 		if err != nil {
 			return nil, err
 		}

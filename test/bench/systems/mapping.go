@@ -3,6 +3,8 @@ package systems
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 
 	"shardstream/internal/bench"
 	"shardstream/internal/bench/client"
+	"shardstream/internal/mtls"
 	"shardstream/test/bench/workload"
 )
 
@@ -28,12 +31,28 @@ type invocation struct {
 	reader shardReader
 }
 
-// startFunction returns the function's URL.
-func (k *Kinesis) startFunction() string {
+// startFunction serves the function with HTTPS in one zone of the site, and lets the gateways call it.
+func (k *Kinesis) startFunction() error {
+	g := k.group
+	cert, err := tls.LoadX509KeyPair(g.Site.CertFile(mtls.Gateway), g.Site.KeyFile(mtls.Gateway))
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp4", g.Site.Address(0, 0))
+	if err != nil {
+		return err
+	}
 	k.function = &function{invocations: sync.Pool{New: func() any { return new(invocation) }}}
-	server := httptest.NewServer(k.function)
+	server := &httptest.Server{
+		Listener: listener,
+		Config:   &http.Server{Handler: k.function},
+		TLS:      &tls.Config{Certificates: []tls.Certificate{cert}},
+	}
+	server.StartTLS()
 	k.onClose(server.Close)
-	return server.URL
+	g.GatewayFlags = append(g.GatewayFlags, "--function", functionName+"="+server.URL)
+	g.Env = append(g.Env, "SSL_CERT_FILE="+g.Site.CAFile())
+	return nil
 }
 
 // createMapping creates a mapping with the default settings.

@@ -57,7 +57,9 @@ func (s Shardstream) start(ctx context.Context, setup Setup, k *Kinesis) error {
 	g.BrokerFlags = slices.Concat([]string{"--pprof"}, s.BrokerFlags)
 	g.GatewayFlags = slices.Concat([]string{"--pprof", "--transition-delay", "0s"}, s.GatewayFlags)
 	if setup.Mapping {
-		g.GatewayFlags = append(g.GatewayFlags, "--function", functionName+"="+k.startFunction())
+		if err := k.startFunction(); err != nil {
+			return err
+		}
 	}
 	secretKey := rand.Text()
 	var gateways []*cluster.Node

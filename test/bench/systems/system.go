@@ -24,7 +24,7 @@ type System interface {
 type Setup struct {
 	Site    *servers.Site // three zones with TLS and authentication; nil for 127.0.0.1 without them
 	Shards  int
-	Mapping bool                       // an application of the kind workload.Mapping will read the stream
+	Mapping bool                       // an application of the kind workload.Mapping will read the stream; it needs a site
 	Prepare func(*servers.Group) error // if set, it runs before the servers start; Kafka does not support it
 }
 

@@ -178,11 +178,7 @@ func (p *puts) run(ctx context.Context, mode string) {
 
 func (w *writer) run(ctx context.Context, number int) {
 	p := w.puts
-	target := p.stream.Target
-	if gateways := p.stream.Gateways; len(gateways) > 0 {
-		target = gateways[number%len(gateways)]
-	}
-	conn := target.NewConn()
+	conn := p.stream.Target.NewConn()
 	defer conn.Close()
 	for start := range p.starts(ctx, p.began, number, w.put.Count()) {
 		if p.most > 0 && p.acknowledged.Load() >= p.most {

@@ -47,24 +47,6 @@ func countingTarget(t *testing.T, op string, count func()) *client.Target {
 	return target
 }
 
-func TestPutsUseAllGateways(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var used atomic.Int32 // one bit per gateway
-	s := &Stream{}
-	for i := range 3 {
-		s.Gateways = append(s.Gateways, countingTarget(t, "PutRecord", func() {
-			if used.Or(1<<i)|1<<i == 0b111 {
-				cancel()
-			}
-		}))
-	}
-	s.Target = s.Gateways[0]
-	if _, err := s.Put(ctx, Load{Connections: 3, Duration: time.Hour, Size: MinSize}, 0); err != nil || used.Load() != 0b111 {
-		t.Errorf("used gateways %03b; error: %v", used.Load(), err)
-	}
-}
-
 func TestDrainRepeatsOnlyIfAsked(t *testing.T) {
 	for repeat, want := range map[bool]int32{false: 1, true: 3} {
 		ctx, cancel := context.WithCancel(t.Context())

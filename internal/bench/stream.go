@@ -27,9 +27,6 @@ type Config struct {
 	Auto     bool      // the stream's record distribution is AUTO, and records have no keys
 	Keep     bool      // Close does not delete a created stream
 	Progress io.Writer // a terminal for the progress line; other writers get nothing
-
-	// Gateways share the connections of puts evenly. If there are none, puts go to Target.
-	Gateways []*client.Target
 }
 
 type Stream struct {

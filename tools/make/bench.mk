@@ -61,7 +61,7 @@ RUN_COMPARE = exec bin/compare -shardstream $(BIN) -before '$(BEFORE)' -before-n
 # TUNE=1 measures only the pipeline beside the previous release, with shorter confirmations. It takes about three minutes.
 TUNING := -tables pipeline -only all$(if $(BEFORE),$(comma)before) -confirm 8s -rounds 2
 
-## Measure four workloads in three zones beside the previous release and NATS JetStream (root, iptables, two hours with KAFKA=1).
+## Measure four workloads in three zones beside the previous release and NATS JetStream (root, iptables, 2.5 hours with KAFKA=1).
 bench.deployed: bin/compare
 	@$(call RUN_COMPARE,$(if $(TUNE),$(TUNING))) $(DEPLOYED)
 

@@ -87,6 +87,7 @@ func (p pipeline) measure(ctx context.Context, t *trial) error {
 	if err != nil {
 		return err
 	}
+	t.note("short turns, by the p90: records/s", t.lastRates[t.column.name]) // pauses of the machine affect this figure less
 	t.note("sustained: records/s", highest.Rate)
 	if highest.Rate == 0 {
 		return nil

@@ -126,7 +126,7 @@ func (c *comparison) choose(ctx context.Context, col column) (best systems.Syste
 		if err != nil {
 			return best, err
 		}
-		fmt.Printf("- %s, with %s: %s records/s in short turns\n", col.name, candidate.Settings(), text.Count(int(score)))
+		fmt.Printf("- %s, with %s: %s records/s while tuning\n", col.name, candidate.Settings(), text.Count(int(score)))
 		if score > highest {
 			best = candidate
 			highest = score

@@ -20,7 +20,7 @@ import (
 
 // Behaviour: GetRecords returns records from the iterator's position, up to Limit (10,000) and 10
 // MiB. It returns at least one record if any exists. A busy gateway returns at most 1,500 records and
-// 768 KiB, or one larger record.
+// 768 KiB, or one larger record. A reader at the tip of its shard then usually still gets 2 MiB.
 //   - NextShardIterator points after the last returned record. An empty answer
 //     also has a new iterator. At the end of a closed shard, ChildShards
 //     replaces the iterator. That answer has no records, because Telegraf drops
@@ -43,6 +43,8 @@ const (
 	// single record is larger.
 	busyReadBytes   = shardread.OrdinaryBatch
 	busyReadRecords = 1500
+	// tipReadBytes holds what a shard takes between two polls of the KCL: 1 MiB per second for 1.5 s.
+	tipReadBytes = 2 << 20
 )
 
 func getRecords(c *operation.Call) *kinesis.Error {
@@ -172,7 +174,7 @@ func answerRead(
 	// UpdateShardCount have no leader to ask.
 	if !IsAtEnd(t.Shard, i.Offset) {
 		err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-			if limit, held, err = holdRead(c, reads, limit); err != nil {
+			if limit, held, err = holdRead(c, reads, limit, atTip); err != nil {
 				about = operation.Subject{} // the gateway is busy, not the shard
 				return 0, "", err
 			}
@@ -232,9 +234,12 @@ func answerRead(
 // holdRead reserves memory for a read, and returns how many records and bytes
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
-func holdRead(c *operation.Call, reads membudget.Share, limit int) (records, bytes int, err error) {
+func holdRead(c *operation.Call, reads membudget.Share, limit int, atTip bool) (records, bytes int, err error) {
 	if c.HasRoom(maxReadBytes) && reads.Has(c.ReadMemory.Reads.Size/2) && reads.TryAcquire(maxReadBytes) {
 		return limit, maxReadBytes, nil
+	}
+	if atTip && c.HasRoom(tipReadBytes) && reads.TryAcquire(tipReadBytes) {
+		return limit, tipReadBytes, nil
 	}
 	if err := reads.Acquire(c.Context(), busyReadBytes); err != nil {
 		return limit, 0, err

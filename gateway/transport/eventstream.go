@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"hash/crc32"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"shardstream/gateway/kinesis"
+	"shardstream/internal/tcp"
 )
 
 // The frames of application/vnd.amazon.eventstream, big-endian:
@@ -89,6 +91,7 @@ type EventWriter struct {
 	server *Server
 	w      http.ResponseWriter
 	rc     *http.ResponseController
+	conn   *combiningConn
 	grace  time.Duration
 	Spoke  time.Time // when the last frame was written
 	by     time.Time // the current write deadline
@@ -101,15 +104,20 @@ type Events struct {
 	Run     func(*EventWriter)
 }
 
-func (s *Server) serveEvents(w http.ResponseWriter, e *Events) {
+func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, e *Events) {
 	h := w.Header()
 	h["Content-Type"] = []string{contentTypeEventStream}
 	h["X-Accel-Buffering"] = []string{"no"} // nginx would hold events back until its buffer is full
 	ew := &EventWriter{
 		server: s, w: w, rc: http.NewResponseController(w),
+		conn: new(combiningConn), // has no effect, for a request that did not come through the listener
 		// Allow for the silence between frames, because HTTP/2 resets even an idle
 		// stream at its write deadline.
 		grace: max(s.cfg.BodyGrace, 2*e.Silence),
+	}
+	if q, ok := r.Context().Value(connKey{}).(*quickConn); ok {
+		tcp.LimitUnsent(q.socket)
+		ew.conn = q.combiner
 	}
 	w.WriteHeader(http.StatusOK)
 	e.Run(ew)
@@ -126,10 +134,12 @@ func (w *EventWriter) Write(frame []byte) bool {
 		w.by = by.Add(w.grace / 2)
 		_ = w.rc.SetWriteDeadline(w.by)
 	}
+	w.conn.beginEvent()
 	_, err := w.w.Write(frame)
 	if err == nil {
 		err = w.rc.Flush()
 	}
+	err = cmp.Or(err, w.conn.endEvent())
 	if err != nil {
 		w.server.cfg.Log.Debug("cannot write an event to the client", "error", err)
 		w.Failed = true

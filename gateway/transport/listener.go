@@ -50,9 +50,9 @@ func (l *listener) Accept() (net.Conn, error) {
 		c.Close()
 		return nil, err
 	}
-	q := &quickConn{socket: c, server: l.server}
+	q := &quickConn{socket: c, combiner: &combiningConn{Conn: tcp.Quiet(c)}, server: l.server}
 	q.idle.start()
-	q.Conn = &boundedConn{Conn: tcp.Quiet(c), release: func() { l.release(q) }}
+	q.Conn = &boundedConn{Conn: q.combiner, release: func() { l.release(q) }}
 	l.mu.Lock() // the guard may close the connection at once, and release must find it
 	if g := l.server.guard; g != nil {
 		q.peer = g.add(q.Conn)

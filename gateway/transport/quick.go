@@ -52,9 +52,10 @@ type quickSet struct {
 // returns bytes to net/http only from the first request that is not plain.
 type quickConn struct {
 	net.Conn
-	socket net.Conn // below all wrappers
-	server *Server
-	peer   *peer // nil without authentication
+	socket   net.Conn       // below all wrappers
+	combiner *combiningConn // below TLS
+	server   *Server
+	peer     *peer // nil without authentication
 
 	// Only the reading goroutine uses these fields.
 	given    bool   // net/http has taken over the connection

@@ -19,7 +19,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/metrics"
 	"shardstream/internal/membudget"
-	"shardstream/internal/tcp"
+	"shardstream/internal/memplan"
 )
 
 // Config configures a Server. operation.Config documents the limits.
@@ -72,8 +72,8 @@ const (
 // peerKey is the context key of a request's *peer.
 type peerKey struct{}
 
-// socketKey is the context key of a request's net.Conn, below all wrappers.
-type socketKey struct{}
+// connKey is the context key of a request's *quickConn.
+type connKey struct{}
 
 // Server serves HTTP/1.1 and HTTP/2 on one port.
 type Server struct {
@@ -125,7 +125,7 @@ func New(cfg Config) *Server {
 		},
 		ConnState: s.trackConnection,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			ctx = context.WithValue(ctx, socketKey{}, c.(*quickConn).socket)
+			ctx = context.WithValue(ctx, connKey{}, c)
 			return context.WithValue(ctx, peerKey{}, c.(*quickConn).peer)
 		},
 	}
@@ -193,9 +193,7 @@ func (s *Server) Handler() http.Handler {
 		}
 		// An event stream runs for minutes, so it starts after route has released the request's memory.
 		if events := s.route(w, r); events != nil {
-			socket, _ := r.Context().Value(socketKey{}).(net.Conn)
-			tcp.LimitUnsent(socket)
-			s.serveEvents(w, events)
+			s.serveEvents(w, r, events)
 		}
 	})
 }

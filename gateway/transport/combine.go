@@ -1,0 +1,94 @@
+package transport
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// combinedBytes is the size from which collected bytes are written at once.
+	combinedBytes = 32 << 10
+	// maxCombineDelay bounds the wait for an event that can't be written, because its HTTP/2 stream has a full window.
+	maxCombineDelay = time.Millisecond
+)
+
+// A combiningConn turns the events that are ready for a connection into few system calls. While an event is on its way through
+// net/http and TLS, it collects all writes. The last event to finish writes them, so a lone event waits for nothing.
+type combiningConn struct {
+	net.Conn
+	events atomic.Int32 // between beginEvent and endEvent
+
+	mu      sync.Mutex // held during writes to Conn
+	pending []byte     // from GetBuffer; nil if there are no bytes
+	timer   *time.Timer
+	err     error // of an earlier write, which its caller did not see
+}
+
+func (c *combiningConn) beginEvent() { c.events.Add(1) }
+
+func (c *combiningConn) endEvent() error {
+	if c.events.Add(-1) > 0 {
+		return nil
+	}
+	return c.flush()
+}
+
+func (c *combiningConn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isLast := c.events.Load() == 0
+	if c.err != nil || len(p) >= combinedBytes || isLast && c.pending == nil {
+		if err := c.flushLocked(); err != nil {
+			return 0, err
+		}
+		return c.Conn.Write(p)
+	}
+	c.collectLocked(p)
+	if isLast || len(c.pending) >= combinedBytes {
+		if err := c.flushLocked(); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}
+
+func (c *combiningConn) collectLocked(p []byte) {
+	if c.pending == nil {
+		c.pending = GetBuffer(len(p))
+		if c.timer == nil {
+			c.timer = time.AfterFunc(maxCombineDelay, func() { _ = c.flush() })
+		} else {
+			c.timer.Reset(maxCombineDelay)
+		}
+	}
+	if size := len(c.pending) + len(p); size > cap(c.pending) {
+		larger := append(GetBuffer(size), c.pending...)
+		PutBuffer(c.pending)
+		c.pending = larger
+	}
+	c.pending = append(c.pending, p...)
+}
+
+func (c *combiningConn) flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.flushLocked()
+}
+
+// flushLocked writes the collected bytes. An HTTP/2 connection may have no write deadline at that moment. But net/http sets
+// one for its next write, at the latest when it resets the event's stream, and that deadline ends this write too.
+func (c *combiningConn) flushLocked() error {
+	if c.pending == nil {
+		return c.err
+	}
+	c.timer.Stop()
+	_, c.err = c.Conn.Write(c.pending)
+	PutBuffer(c.pending)
+	c.pending = nil
+	if c.err != nil {
+		c.Conn.Close() // net/http takes the bytes as sent
+	}
+	return c.err
+}

@@ -24,6 +24,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replaced"
 	"shardstream/broker/shards"
+	"shardstream/internal/memplan"
 	"shardstream/internal/openfiles"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -279,7 +280,7 @@ func (b *Broker) openShards(ctx, running context.Context, incarnation uint64) er
 	}
 	cfg := shards.Config{
 		Control: b.control, Incarnation: incarnation, Records: b.records, ShardLimits: b.cfg.ShardLimits, CatchUpRate: b.cfg.CatchUpRate,
-		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: min(b.cfg.MemoryLimit/8, shards.DefaultReadMemory),
+		AcknowledgeTwo: b.cfg.AcknowledgeTwo, HighWater: b.cfg.HighWater, ReadMemory: memplan.ForBroker(b.cfg.MemoryLimit).Reads,
 		LoadsEvery: b.cfg.OnDemand.Interval / controller.ReportsPerInterval, Archive: b.cfg.Archive, Logger: b.logger,
 	}
 	if b.group != nil {

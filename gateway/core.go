@@ -33,7 +33,7 @@ type core struct {
 func (g *Gateway) startCore() *core {
 	cfg := g.cfg
 	served := make(operation.Table)
-	for _, family := range families(g.destinations) {
+	for _, family := range families(cfg.MemoryPlan(), g.destinations) {
 		maps.Copy(served, family)
 	}
 	cloudWatch, reported := cloudwatch.API(cfg.Now)
@@ -41,7 +41,7 @@ func (g *Gateway) startCore() *core {
 		cfg.Registerer.MustRegister(reported)
 	}
 	draining, end := context.WithCancel(g.draining)
-	c := &core{service: operation.New(cfg, g.metrics, draining, served, mappings.API(g.destinations), leases.API(), cloudWatch, sts.API()), reported: reported, end: end}
+	c := &core{service: operation.New(cfg, g.metrics, draining, served, mappings.API(g.destinations), leases.API(cfg.MemoryPlan()), cloudWatch, sts.API()), reported: reported, end: end}
 	c.service.Audit = startAudit(c.service)
 	if !cfg.NoConsole {
 		c.console = console.New(c.service)

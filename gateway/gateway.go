@@ -24,6 +24,7 @@ import (
 	"shardstream/gateway/streams"
 	"shardstream/gateway/transport"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/metadata"
 	"shardstream/stream"
 )
@@ -33,8 +34,11 @@ type Config = config.Config
 
 // families returns the operations that a gateway serves. To add a family of
 // operations, create a package and list it here.
-func families(destinations func() *deliveryroles.Set) []operation.Table {
-	return []operation.Table{streams.Operations(), resources.Operations(), queues.Operations(), channels.Operations(destinations), records.Operations(), consumers.Operations()}
+func families(plan memplan.Gateway, destinations func() *deliveryroles.Set) []operation.Table {
+	return []operation.Table{
+		streams.Operations(), resources.Operations(), queues.Operations(int(plan.QueueCache)), channels.Operations(destinations),
+		records.Operations(), consumers.Operations(),
+	}
 }
 
 // Gateway serves the Kinesis API.

@@ -16,6 +16,7 @@ import (
 	"shardstream/broker/recordlog"
 	"shardstream/broker/replica"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -198,7 +199,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 		node: node, incarnation: incarnation, records: records, meta: meta, env: e, clock: e.clock, logger: logger,
 		Memory: &replica.Memory{Limit: requestMemory}, wakeRestore: make(chan struct{}, 1),
 		wakeDamage: make(chan struct{}, 1), wakeTrims: make(chan struct{}, 1),
-		ReadMemory: membudget.New(DefaultReadMemory / 2), TipMemory: membudget.New(DefaultReadMemory / 2),
+		ReadMemory: membudget.New(memplan.ForBroker(0).Reads / 2), TipMemory: membudget.New(memplan.ForBroker(0).Reads / 2),
 		shards:    make(shardTable),
 		streams:   make(map[stream.StreamID]*hostedStream),
 		leftovers: make(map[stream.ReplicaKey]*pb.KeepCopy), wakeLeftovers: make(chan struct{}, 1),

@@ -11,12 +11,8 @@ import (
 	"shardstream/stream"
 )
 
-const (
-	// DefaultReadMemory is the default of Config.ReadMemory.
-	DefaultReadMemory = 512 << 20
-	// readMemoryWait is how long a read waits for memory. Its caller then retries.
-	readMemoryWait = 3 * time.Second
-)
+// readMemoryWait is how long a read waits for memory. Its caller then retries.
+const readMemoryWait = 3 * time.Second
 
 // A boundedRead reads a shard within the node's budget for responses.
 type boundedRead struct {

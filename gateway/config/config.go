@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/kms"
 	"shardstream/gateway/rejections"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/internal/openfiles"
 	"shardstream/internal/tracing"
 	pb "shardstream/proto/shardstream/v1"
@@ -64,7 +65,7 @@ type Config struct {
 	// MaxBody limits a request's body, in bytes. Default 16 MiB, because a
 	// PutRecords of 10 MiB is 14 MiB of base64.
 	MaxBody int
-	// MemoryLimit is the bytes that the gateway may use. A low limit lowers the defaults of MaxEventBytes and AssuredConnections.
+	// MemoryLimit is the bytes that the gateway may use. It sizes the budgets; see MemoryPlan.
 	MemoryLimit int64
 	// MaxInFlight limits the total bytes of request and answer bodies in memory.
 	// Bodies above 1.5 MiB can use at most three quarters of it. Default 256 MiB.
@@ -77,9 +78,6 @@ type Config struct {
 	// the interval of events on an idle shard; clients disconnect after at most
 	// 10 s of silence. Default 5 min and 4 s.
 	SubscriptionLife, SubscriptionBeat time.Duration
-	// MaxEventBytes limits the total memory of subscription events above 16 KiB,
-	// counting both records and JSON. Default 128 MiB.
-	MaxEventBytes int64
 	// HeaderTimeout limits the time to read a request's header. IdleTimeout
 	// limits the time between requests on a connection. Default 10 s and 3 min.
 	HeaderTimeout time.Duration
@@ -150,18 +148,18 @@ func (c Config) WithDefaults() Config {
 	c.OfflineWait = cmp.Or(c.OfflineWait, 3*time.Second)
 	c.MaxBody = cmp.Or(c.MaxBody, 16<<20)
 	c.MemoryLimit = cmp.Or(c.MemoryLimit, membudget.Unlimited)
-	c.MaxInFlight = cmp.Or(c.MaxInFlight, 256<<20)
+	c.ProcessMemory = cmp.Or(c.ProcessMemory, c.MemoryLimit)
+	plan := c.MemoryPlan()
+	c.MaxInFlight = plan.Bodies
 	c.BodyGrace = cmp.Or(c.BodyGrace, 20*time.Second)
 	c.BodyRate = cmp.Or(c.BodyRate, 64<<10)
 	c.SubscriptionLife = cmp.Or(c.SubscriptionLife, 5*time.Minute)
 	c.SubscriptionBeat = cmp.Or(c.SubscriptionBeat, 4*time.Second)
-	c.MaxEventBytes = cmp.Or(c.MaxEventBytes, min(128<<20, c.MemoryLimit/8))
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 3*time.Minute)
 	files := openfiles.Limit()
-	c.ProcessMemory = cmp.Or(c.ProcessMemory, c.MemoryLimit)
-	assured := cmp.Or(c.AssuredConnections, c.MaxConnections, int(c.MemoryLimit/(2*connectionMemory)))
-	c.MaxConnections = cmp.Or(c.MaxConnections, min(20_000, int(c.ProcessMemory/connectionMemory)))
+	assured := cmp.Or(c.AssuredConnections, c.MaxConnections, plan.AssuredConnections)
+	c.MaxConnections = cmp.Or(c.MaxConnections, plan.Connections)
 	c.MaxConnections = min(c.MaxConnections, files-min(files/2, brokerFiles))
 	c.AssuredConnections = min(assured, c.MaxConnections)
 	c.WatchSilence = cmp.Or(c.WatchSilence, 300*time.Millisecond)
@@ -178,8 +176,10 @@ func (c Config) WithDefaults() Config {
 	return c
 }
 
-// connectionMemory is a high estimate of the bytes for a connection's stacks and buffers. Most need less than half of that.
-const connectionMemory = 64 << 10
+// MemoryPlan returns the sizes of the gateway's budgets.
+func (c Config) MemoryPlan() memplan.Gateway {
+	return memplan.ForGateway(memplan.Limits{Own: c.MemoryLimit, Process: c.ProcessMemory, Bodies: c.MaxInFlight})
+}
 
 // brokerFiles is how many open files the connections leave to a broker in the same process. Its record
 // log keeps at most 1,024 segments open.
@@ -204,8 +204,8 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("%s is negative", name))
 		}
 	}
-	if c.MaxEventBytes < 0 || c.MaxBody < 0 || c.BodyRate < 0 || c.MaxConnections < 0 {
-		errs = append(errs, errors.New("MaxEventBytes, MaxBody, BodyRate and MaxConnections must not be negative"))
+	if c.MaxBody < 0 || c.BodyRate < 0 || c.MaxConnections < 0 {
+		errs = append(errs, errors.New("MaxBody, BodyRate and MaxConnections must not be negative"))
 	}
 	if c.MaxInFlight < int64(c.MaxBody) {
 		errs = append(errs, fmt.Errorf("MaxInFlight of %d bytes cannot hold a body of %d", c.MaxInFlight, c.MaxBody))

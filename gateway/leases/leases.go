@@ -15,6 +15,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/internal/ownstore"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -22,30 +23,27 @@ import (
 const (
 	targetPrefix = "DynamoDB_20120810."
 
-	// maxParsed limits the memory of parsed requests. Each counts parsedFactor times its body, and an
-	// allowance for the store's response.
-	maxParsed     = 256 << 20
+	// A parsed request counts parsedFactor times its body, and an allowance for the store's response.
 	parsedFactor  = 100
 	itemAllowance = 128 << 10
 	pageAllowance = 1 << 20
 	// The leader decodes a value again for each use of its placeholder, at substitutedFactor times its size.
 	substitutedFactor = 40
 
-	// maxRendering limits the memory of responses while they become JSON. Each counts renderFactor
-	// times its size, because an escape has six bytes and buffers grow by copying.
-	maxRendering = 64 << 20
+	// A response counts renderFactor times its size while it becomes JSON, because an escape has six
+	// bytes and buffers grow by copying.
 	renderFactor = 20
 )
 
 type budgets struct{ parsed, rendering *membudget.Budget }
 
 // API returns the DynamoDB API of one gateway.
-func API() *operation.API {
+func API(plan memplan.Gateway) *operation.API {
 	classes := make(map[string]operation.Class)
 	for _, op := range dynamodb.Operations {
 		classes[op] = classOf(op)
 	}
-	b := budgets{membudget.New(maxParsed), membudget.New(maxRendering)}
+	b := budgets{membudget.New(plan.LeaseRequests), membudget.New(plan.LeaseResponses)}
 	return &operation.API{
 		Prefix: "dynamodb:", Service: "dynamodb", Operations: classes, Routine: "ConditionalCheckFailedException",
 		Serves: serves, Operation: operationOf, Reply: reply, Serve: b.serve,
@@ -88,7 +86,7 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 		cost += pageAllowance
 	}
 	if !acquire(c, share, cost) {
-		return transport.Busy()
+		return busy()
 	}
 	defer share.Release(cost)
 	m, failure := c.Cached()
@@ -104,7 +102,7 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 	}
 	if more := substitutedFactor*int64(r.Substituted()) - cost; more > 0 {
 		if !share.TryAcquire(more) { // waiting while holding memory could deadlock
-			return transport.Busy()
+			return busy()
 		}
 		defer share.Release(more)
 	}
@@ -128,10 +126,10 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 }
 
 func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.LeaseResponse) *kinesis.Error {
-	if cost := min(maxRendering, renderFactor*int64(proto.Size(response))); cost > itemAllowance {
+	if cost := min(b.rendering.Size, renderFactor*int64(proto.Size(response))); cost > itemAllowance {
 		share := b.rendering.For(c.Owner)
 		if !acquire(c, share, cost) {
-			return transport.Busy()
+			return busy()
 		}
 		defer share.Release(cost)
 	}
@@ -142,6 +140,13 @@ func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.Lea
 		response = ownTables(c, response.Tables)
 	}
 	return keep(c, r.AppendAnswer(c.Out[:0], response, c.ARN("table", "")))
+}
+
+// busy returns the error for a request that gets no memory from the lease store's budgets.
+func busy() *kinesis.Error {
+	e := kinesis.ServiceUnavailable()
+	e.Message = "Too many bytes of requests to the lease store are in flight. An operator can add a gateway."
+	return e
 }
 
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {

@@ -83,7 +83,7 @@ func (s *Service) connect() {
 		}
 	}
 	s.Tokens = token.NewSealer(s.Clock, s.Log)
-	s.ReadMemory = readmemory.New(cfg)
+	s.ReadMemory = readmemory.New(cfg.MemoryPlan())
 	countKeyCall := func(call, outcome string) { s.Metrics.KeyCalls.WithLabelValues(call, outcome).Inc() }
 	s.Keys = kms.StreamKeys{Keys: kms.NewKeys(cfg.KeyProvider, cfg.Now, countKeyCall), UpToDate: s.Metacache.Linearizable}
 }

@@ -12,8 +12,7 @@ import (
 )
 
 const (
-	maxCacheBytes = 64 << 20
-	maxChunks     = 8 // for one shard of one queue
+	maxChunks = 8 // for one shard of one queue
 	// maxIdle is the time without a read after which a shard leaves the cache, because its key may never be used again.
 	maxIdle = time.Minute
 

@@ -33,7 +33,7 @@ func TestCacheKeepsTheNewestChunksWithinItsLimit(t *testing.T) {
 
 func TestCacheDropsShardsThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCache(maxCacheBytes)
+		c := newCache(64 << 20)
 		for ledger := range uint64(100) {
 			time.Sleep(maxIdle / 2)
 			c.add(cacheKey{ledger: ledger}, chunk{records: []record{{}}, cost: 1})

@@ -19,8 +19,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-func Operations() operation.Table {
-	cache := newCache(maxCacheBytes)
+// Operations returns the operations of queues, which share a cache of records.
+func Operations(cacheBytes int) operation.Table {
+	cache := newCache(cacheBytes)
 	return operation.Table{
 		kinesis.CreateQueue:   operation.Typed(createQueue),
 		kinesis.DeleteQueue:   operation.Typed(deleteQueue),

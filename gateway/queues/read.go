@@ -158,7 +158,7 @@ func (r *reader) read(from *pb.Receipt, count uint32, large *shardread.LargeBatc
 	source := r.queue.Source
 	id := stream.ShardID{Stream: stream.StreamID(source.Id), Number: from.Shard}
 	err := r.OnceAtLeader(r.queue.Metadata, id, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
-		size := min(aheadBytes, maxCacheBytes/4/len(source.Shards))
+		size := min(aheadBytes, r.cache.limit/4/len(source.Shards))
 		request := shardread.Request{Shard: id, From: from.Offset, Records: int(count), Bytes: size, Large: large, Counted: true}
 		stored, err = shardread.Read(ctx, data, request)
 		return 0, "", err

@@ -4,18 +4,9 @@ package readmemory
 import (
 	"hash/maphash"
 
-	"shardstream/gateway/config"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/internal/shardread"
-	"shardstream/stream"
-)
-
-const (
-	// A gateway takes one subscription for each such part of its memory limit. Each needs less than half of that, for
-	// stacks, buffers and small events.
-	limitPerSubscription = 192 << 10
-	// maxFeeds is the size of Budgets.Feeds if memory is ample.
-	maxFeeds = 1 << 30
 )
 
 // Budgets has the budgets of a gateway's readers. A reader that needs several takes them in the order of the fields.
@@ -25,7 +16,7 @@ type Budgets struct {
 	LargeBatches *membudget.Budget // for batches that exceed a reader's own reservation
 
 	Subscriptions *membudget.Budget // counts subscriptions, and not bytes
-	Feeds         *membudget.Budget // for the batches that leaders may send to subscriptions
+	Feeds         *membudget.Budget // for the batches that leaders have sent to subscriptions
 	// SmallEvents and LargeEvents are for the events that clients are reading. They are separate so that a few slow readers of
 	// large events cannot block small events.
 	SmallEvents, LargeEvents *membudget.Budget
@@ -33,16 +24,16 @@ type Budgets struct {
 	Tips *Tips
 }
 
-// New returns the budgets for a configuration that has its defaults.
-func New(cfg config.Config) Budgets {
+// New returns the budgets of a plan.
+func New(plan memplan.Gateway) Budgets {
 	return Budgets{
-		Reads:         membudget.New(max(10<<20, cfg.MaxInFlight/2)),
-		Receives:      membudget.New(max(2*stream.MaxBatchSize, cfg.MaxInFlight/4)),
-		LargeBatches:  membudget.New(max(shardread.BatchCopies*stream.MaxBatchSize, cfg.MaxInFlight/2)),
-		Subscriptions: membudget.New(cfg.MemoryLimit / limitPerSubscription),
-		Feeds:         membudget.New(min(maxFeeds, cfg.MemoryLimit/8)),
-		SmallEvents:   membudget.New(cfg.MaxEventBytes / 2),
-		LargeEvents:   membudget.New(cfg.MaxEventBytes / 2),
+		Reads:         membudget.New(plan.Reads),
+		Receives:      membudget.New(plan.Receives),
+		LargeBatches:  membudget.New(plan.LargeBatches),
+		Subscriptions: membudget.New(plan.Subscriptions),
+		Feeds:         membudget.New(plan.Feeds),
+		SmallEvents:   membudget.New(plan.Events / 2),
+		LargeEvents:   membudget.New(plan.Events / 2),
 		Tips:          &Tips{seed: maphash.MakeSeed()},
 	}
 }

@@ -15,16 +15,13 @@ import (
 	"shardstream/internal/membudget"
 )
 
-// maxUnproven limits the total cost in bytes of unproven connections.
-const maxUnproven = 256 << 20
-
 // guard limits the memory and processor time of unproven connections. A connection is unproven until
 // it has carried a valid signature. A server without authentication has no guard.
 type guard struct {
 	metrics *metrics.Metrics
 	proven  *membudget.Budget // counts the proven connections of each access key
 	turns   *turns
-	maxCost int64 // maxUnproven, or less under a memory limit
+	maxCost int64 // of all unproven connections, in bytes
 
 	mu       sync.Mutex // protects the fields below
 	unproven map[*peer]struct{}
@@ -32,9 +29,9 @@ type guard struct {
 	arrivals int64 // counts connections, as a clock for their age
 }
 
-func newGuard(connections int, m *metrics.Metrics) *guard {
+func newGuard(connections int, maxCost int64, m *metrics.Metrics) *guard {
 	return &guard{
-		metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), maxCost: maxUnproven, unproven: make(map[*peer]struct{}),
+		metrics: m, proven: membudget.New(int64(connections)), turns: newTurns(), maxCost: maxCost, unproven: make(map[*peer]struct{}),
 	}
 }
 

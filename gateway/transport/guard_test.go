@@ -19,6 +19,8 @@ import (
 	"shardstream/internal/membudget"
 )
 
+const maxUnproven = 256 << 20
+
 // endless is a connection that always has bytes to read.
 type endless struct {
 	net.Conn
@@ -34,7 +36,7 @@ func (endless) Close() error               { return nil }
 func testGuard(t *testing.T) *guard {
 	m, err := metrics.New(nil, nil)
 	must(t, err)
-	return newGuard(100, m)
+	return newGuard(100, maxUnproven, m)
 }
 
 func TestEvictionSparesOtherAddresses(t *testing.T) {
@@ -262,7 +264,7 @@ func TestTenantsShareTheMemoryForHeads(t *testing.T) {
 		Screen: func(*Request) string { return "" }, Memory: membudget.New(0), MaxConnections: 2,
 		Metrics: testGuard(t).metrics, Log: slog.New(slog.DiscardHandler),
 	})
-	must(t, s.heads.For("greedy").Acquire(t.Context(), maxHeads/5*4))
+	must(t, s.heads.For("greedy").Acquire(t.Context(), s.heads.Size/5*4))
 	for key, want := range map[string]any{"greedy": http.ErrAbortHandler, "other": nil} {
 		t.Run(key, func(t *testing.T) {
 			defer func() {

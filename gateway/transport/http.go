@@ -419,6 +419,6 @@ func sentPath(r *http.Request) string {
 // answer.
 func Busy() *kinesis.Error {
 	e := kinesis.ServiceUnavailable()
-	e.Message = "Too many bytes of requests are in flight."
+	e.Message = "Too many bytes of requests are in flight. An operator can raise the gateway's --max-in-flight, or add a gateway."
 	return e
 }

@@ -66,7 +66,6 @@ const (
 const (
 	maxHead  = 64 << 10
 	maxFrame = 1 << 20
-	maxHeads = 512 << 20 // limits the total headCost of requests on proven connections
 )
 
 // peerKey is the context key of a request's *peer.
@@ -88,7 +87,7 @@ type Server struct {
 	// Only a server with authentication uses these fields.
 	guard    *guard
 	unproven *membudget.Budget // the part of Memory for unproven bodies, by address
-	heads    *membudget.Budget // enforces maxHeads
+	heads    *membudget.Budget // for the headCost of requests on proven connections
 	retries  retries
 }
 
@@ -96,10 +95,9 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, large: membudget.New(largeBudget(cfg.Memory.Size, cfg.MaxBody)), unread: membudget.New(maxUnread), quick: newQuickSet()}
 	if cfg.Screen != nil {
-		s.guard, s.unproven, s.heads = newGuard(cfg.MaxConnections, cfg.Metrics), membudget.New(cfg.Memory.Size/2), membudget.New(maxHeads)
-		if cfg.ProcessMemory > 0 {
-			s.guard.maxCost = min(maxUnproven, cfg.ProcessMemory/2)
-		}
+		plan := memplan.ForGateway(memplan.Limits{Process: cfg.ProcessMemory})
+		s.guard = newGuard(cfg.MaxConnections, plan.Unauthenticated, cfg.Metrics)
+		s.unproven, s.heads = membudget.New(cfg.Memory.Size/2), membudget.New(plan.Headers)
 		s.retries.seed = maphash.MakeSeed()
 	}
 	protocols := new(http.Protocols)

@@ -62,7 +62,7 @@ func TestTooLargeBodyTakesItsTurnBySize(t *testing.T) {
 		AppendDate: func(b []byte) []byte { return b },
 	})
 	conn, _ := net.Pipe()
-	p := newGuard(1, m).add(conn)
+	p := newGuard(1, maxUnproven, m).add(conn)
 	defer p.Close()
 	s.serveRequest(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, 2*limit))), p, false)
 	if rank := p.declared.Load(); rank < 2*limit {

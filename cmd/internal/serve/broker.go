@@ -22,6 +22,7 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/playground"
+	"shardstream/internal/memplan"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	"shardstream/internal/values"
@@ -358,7 +359,7 @@ func (f *storageFlags) archive(logger *slog.Logger) (cfg archive.Config, err err
 		return cfg, fmt.Errorf("--archive-after %v: want a time above zero, such as 24h", f.ArchiveAfter)
 	case f.ArchiveDiskCache < 0:
 		return cfg, cli.Usagef("--archive-disk-cache %d: want a size, or 0 for none", f.ArchiveDiskCache)
-	case f.ArchiveCache < minArchiveCache:
+	case f.ArchiveCache < memplan.MinArchiveCache:
 		return cfg, fmt.Errorf("--archive-cache %s: want at least 32MiB", values.FormatSize(f.ArchiveCache))
 	case f.ArchiveAfter < stream.RepeatWindow:
 		logger.Warn("--archive-after is below 2m, so a put that is retried across a restart or a reshard can be stored twice")

@@ -5,11 +5,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/internal/membudget"
-)
-
-const (
-	minBudget       = 16 << 20 // holds the largest request
-	minArchiveCache = 32 << 20
+	"shardstream/internal/memplan"
 )
 
 // fitMemory lowers the budgets that the user has not set to their parts of the process's memory limit. g or s is nil if the
@@ -19,19 +15,20 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 	if g != nil && s != nil {
 		limit /= 2
 	}
-	fit := func(flag string, bytes *int64, part int64) {
-		if fitting := max(part, minBudget); fitting < *bytes && cli.OriginOf(command, flag).Rank == cli.ByDefault {
+	fit := func(flag string, bytes *int64, fitting int64) {
+		if fitting < *bytes && cli.OriginOf(command, flag).Rank == cli.ByDefault {
 			e.Log.Info("the memory limit lowers a default", "flag", "--"+flag, "bytes", fitting)
 			*bytes = fitting
 		}
 	}
 	if g != nil {
 		g.memoryLimit, g.processMemory = limit, membudget.Limit()
-		fit("max-in-flight", &g.MaxInFlight, limit/4)
+		fit("max-in-flight", &g.MaxInFlight, memplan.ForGateway(memplan.Limits{Own: limit}).Bodies)
 	}
 	if s != nil {
 		s.memoryLimit = limit
-		fit("tail-cache", &s.TailCache, limit/16)
-		fit("archive-cache", &s.ArchiveCache, max(limit/4, minArchiveCache))
+		plan := memplan.ForBroker(limit)
+		fit("tail-cache", &s.TailCache, plan.TailCache)
+		fit("archive-cache", &s.ArchiveCache, plan.ArchiveCache)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/memplan"
 	"shardstream/internal/shardread"
 	"shardstream/stream"
 )
@@ -14,7 +15,7 @@ import (
 
 const (
 	// maxCached is the part of the mappings' memory that events can't use.
-	maxCached = 64 << 20
+	maxCached = memplan.MappingCache
 	// cacheLife is how long a step that does not end keeps its batches.
 	cacheLife = time.Minute
 )

@@ -13,6 +13,7 @@ import (
 	"shardstream/gateway/leaders"
 	"shardstream/gateway/mappings/function"
 	"shardstream/internal/membudget"
+	"shardstream/internal/memplan"
 	"shardstream/internal/ownstore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -20,7 +21,7 @@ import (
 
 const (
 	// These limit the bytes of all events and of one mapping's, and the reads of all mappings and of one (E7).
-	maxEvents, maxOwnEvents = 256<<20 - maxCached, 32 << 20
+	maxEvents, maxOwnEvents = memplan.MappingEvents, 32 << 20
 	maxReads, maxOwnReads   = 64, 8
 )
 

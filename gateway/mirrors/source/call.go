@@ -21,11 +21,12 @@ import (
 	"shardstream/gateway/outcall"
 	"shardstream/gateway/transport"
 	"shardstream/internal/foreign"
+	"shardstream/internal/memplan"
 )
 
 const (
-	// MaxAnswer is the size of the largest answer: 10 MiB in base64, and 10,000 keys that consist of escapes.
-	MaxAnswer = 32 << 20
+	// MaxAnswer is the size of the largest answer.
+	MaxAnswer = memplan.MirrorResponse
 	// headerTimeout ends a call to a silent source. callTimeout leaves a slow link the time for the largest answer.
 	headerTimeout, callTimeout = 10 * time.Second, 2 * time.Minute
 	// freeAnswer is the size up to which an answer needs no reservation.

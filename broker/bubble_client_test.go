@@ -266,7 +266,7 @@ func (l *bubbleLoad) followTailOnce(s *bubbleShard) {
 	s.mu.Lock()
 	next := len(s.tailed)
 	s.mu.Unlock()
-	events, err := data.Tail(ctx, &pb.TailRequest{
+	events, err := openTail(ctx, data, &pb.TailRequest{
 		Shard: &pb.ShardRef{StreamId: l.stream.Id, Shard: s.number}, Offset: uint64(next), MaxSilenceMs: uint32(bubbleCall.Milliseconds() / 2),
 	})
 	for err == nil {

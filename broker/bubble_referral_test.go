@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
 	pb "shardstream/proto/shardstream/v1"
@@ -69,6 +71,13 @@ func TestBubbleReferralCoversWhatTheFollowerHas(t *testing.T) {
 		local, err := s.near.broker().Data().ReadReferred(c.t.Context(), out.Referral)
 		if !shardread.HasDigest(local.GetBatches(), out.Referral.Digest) {
 			c.t.Errorf("the follower returned other batches (error %v)", err)
+		}
+		beyond := proto.CloneOf(out.Referral)
+		beyond.End++
+		all, err := s.near.broker().Data().ReadReferrals(c.t.Context(), &pb.ReadReferralsRequest{Referrals: []*pb.Referral{beyond, {}, out.Referral}})
+		testkit.Must(c.t, err)
+		if r := all.Responses; len(r[0].Batches)+len(r[1].Batches) > 0 || !shardread.HasDigest(r[2].Batches, out.Referral.Digest) {
+			c.t.Errorf("of three referrals, the follower must serve only the last: %v", all)
 		}
 		out.Referral.End++
 		if _, err := s.near.broker().Data().ReadReferred(c.t.Context(), out.Referral); rpc.KindOf(err) != stream.NotFound {

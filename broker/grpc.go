@@ -39,7 +39,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 				}
 			}
 			switch req.(type) {
-			case *pb.ReadRequest, *pb.Referral:
+			case *pb.ReadRequest, *pb.Referral, *pb.ReadReferralsRequest:
 				return b.serveRead(ctx, info.FullMethod, req)
 			}
 			return b.serveCall(ctx, info.FullMethod, req, handler)
@@ -80,18 +80,23 @@ func (b *Broker) serveCall(ctx context.Context, method string, req any, handler 
 
 // serveRead keeps the response's memory reserved until it is sent. The generated handler can't return an rpc.Held.
 func (b *Broker) serveRead(ctx context.Context, method string, req any) (any, error) {
-	var hold membudget.Hold
+	var holds membudget.Holds
 	response, err := b.serveCall(ctx, method, req, func(ctx context.Context, _ any) (any, error) {
-		if referral, ok := req.(*pb.Referral); ok {
-			return b.data.ReadReferredHolding(referral, &hold)
+		var hold membudget.Hold
+		defer func() { holds.Add(hold) }()
+		switch req := req.(type) {
+		case *pb.ReadReferralsRequest:
+			return b.data.ReadReferralsHolding(req, &holds), nil
+		case *pb.Referral:
+			return b.data.ReadReferredHolding(req, &hold)
 		}
 		return b.data.ReadHolding(ctx, req.(*pb.ReadRequest), nil, &hold)
 	})
 	if err != nil {
-		hold.Release()
+		holds.Release()
 		return nil, err
 	}
-	return rpc.Held{Message: response, Release: hold.Release}, nil
+	return rpc.Held{Message: response, Release: holds.Release}, nil
 }
 
 var servedWhileStarting = map[string]bool{

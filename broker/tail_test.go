@@ -9,7 +9,6 @@ import (
 	"sync"
 	"testing"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -34,7 +33,7 @@ func startTail(t *testing.T, data pb.DataClient, s *pb.Stream, change ...func(*p
 	for _, f := range change {
 		f(req)
 	}
-	c, err := data.Tail(ctx, req)
+	c, err := openTail(ctx, data, req)
 	if err != nil {
 		c = failed{err: err} // over gRPC, a refusal also arrives with the first Recv
 	}
@@ -72,23 +71,15 @@ func (r *tailClient) kind() stream.Kind {
 	r.t.Helper()
 	for {
 		_, err := r.stream.Recv()
-		if err == nil {
-			continue
+		if kind := rpc.SaidKind(err); kind != 0 {
+			return kind
+		} else if err != nil {
+			r.t.Fatalf("ended with %v", err)
 		}
-		for _, d := range status.Convert(err).Details() {
-			if info, ok := d.(*errdetails.ErrorInfo); ok {
-				for _, k := range stream.Kinds() {
-					if k.String() == info.Reason {
-						return k
-					}
-				}
-			}
-		}
-		r.t.Fatalf("ended with %v", err)
 	}
 }
 
-// inProcessAndGRPC runs a test with a client in the same process, and with one that uses gRPC.
+// inProcessAndGRPC runs a test with a client in the same process, with one that uses gRPC, and with an older gateway.
 func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.DataClient, stop func())) {
 	t.Run("in process", func(t *testing.T) {
 		b := open(t, t.TempDir())
@@ -96,7 +87,7 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 		defer stop()
 		f(t, b, b.Data(), stop)
 	})
-	t.Run("gRPC", func(t *testing.T) {
+	overGRPC := func(t *testing.T, wrap func(pb.DataClient) pb.DataClient) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
 		b := open(t, t.TempDir(), func(c *Config) { c.GRPCListener = l })
@@ -105,8 +96,10 @@ func inProcessAndGRPC(t *testing.T, f func(t *testing.T, b *Broker, data pb.Data
 		conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(64<<10))
 		must(t, err)
 		defer conn.Close()
-		f(t, b, pb.NewDataClient(conn), stop)
-	})
+		f(t, b, wrap(pb.NewDataClient(conn)), stop)
+	}
+	t.Run("gRPC", func(t *testing.T) { overGRPC(t, func(c pb.DataClient) pb.DataClient { return c }) })
+	t.Run("older gateway", func(t *testing.T) { overGRPC(t, func(c pb.DataClient) pb.DataClient { return olderGateway{c} }) })
 }
 
 // TestCallsForAnotherCluster calls a broker with another cluster's id, as happens when an address is

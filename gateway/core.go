@@ -89,6 +89,7 @@ func (c *core) close() {
 		c.service.Audit.Close(c.service.Config.RequestTimeout)
 	}
 	c.tasks.Wait()
+	c.service.Tails.Close()
 	c.service.Metacache.Close()
 	c.service.Keys.Close()
 	if r := c.service.Config.Registerer; r != nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/gateway/deliveryroles"
@@ -840,6 +842,12 @@ type fakeTail struct {
 	changed chan struct{}
 }
 
+// Tails is missing, as in release 1.2.0. The gateway's readers and links work the same either way, and package broker and
+// test/cluster cover the real method.
+func (fakeData) Tails(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse], error) {
+	return nil, status.Error(codes.Unimplemented, "")
+}
+
 func (d fakeData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -958,6 +966,10 @@ func (fakeData) FindStamp(context.Context, *pb.FindStampRequest, ...grpc.CallOpt
 }
 
 func (fakeData) ReadReferred(context.Context, *pb.Referral, ...grpc.CallOption) (*pb.ReadResponse, error) {
+	panic("the fake broker makes no referrals")
+}
+
+func (fakeData) ReadReferrals(context.Context, *pb.ReadReferralsRequest, ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
 	panic("the fake broker makes no referrals")
 }
 

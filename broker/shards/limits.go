@@ -64,7 +64,7 @@ type fanOutLimit struct {
 	*pushed
 }
 
-// pushed is what a subscription has got. All its calls of Tail share it.
+// pushed is what a subscription has got. All its readers share it.
 type pushed struct {
 	mu   sync.Mutex
 	used throttle.FanOut

@@ -82,21 +82,60 @@ func (s *Data) ReadReferredHolding(r *pb.Referral, hold *membudget.Hold) (*pb.Re
 	if h == nil {
 		return nil, stream.Errorf(stream.NotFound, op, "this node has no replica of shard %s", id)
 	}
-	from, end, left := stream.Offset(r.Start), stream.Offset(r.End), min(int(r.StoredBytes), rpc.MaxReadBytes)
-	if !hold.TrySet(s.Host.readShare(h, from >= h.log.RecentStart()), int64(left)) {
+	if !hold.TrySet(s.Host.readShare(h, stream.Offset(r.Start) >= h.log.RecentStart()), int64(referralBytes(r))) {
 		return nil, stream.Errorf(stream.Throttled, op, "other reads are using this broker's memory")
 	}
+	batches, ok := h.readReferred(r)
+	if !ok {
+		return nil, stream.Errorf(stream.NotFound, op, "this replica of shard %s can't serve offsets %d to %d", id, r.Start, r.End)
+	}
+	return &pb.ReadResponse{Batches: batches}, nil
+}
+
+func referralBytes(r *pb.Referral) int { return min(int(r.StoredBytes), rpc.MaxReadBytes) }
+
+// readReferred returns the batches at a referral's offsets, or false if the log lacks some of them.
+func (h *hosted) readReferred(r *pb.Referral) ([][]byte, bool) {
 	var all []stream.Batch
+	from, end, left := stream.Offset(r.Start), stream.Offset(r.End), referralBytes(r)
 	for from < end {
 		batches, err := h.log.Read(from, end, left)
 		left -= storedBytes(batches)
 		if err != nil || len(batches) == 0 || left < 0 { // the log itself reports corruption
-			return nil, stream.Errorf(stream.NotFound, op, "this replica of shard %s can't serve offset %d", id, from)
+			return nil, false
 		}
 		all = append(all, batches...)
 		from = batches[len(batches)-1].End()
 	}
-	return &pb.ReadResponse{Batches: rawBatches(all)}, nil
+	return rawBatches(all), true
+}
+
+// ReadReferralsHolding is like ReadReferredHolding for many referrals. It leaves out those whose batches are not in
+// memory, so that one reader's disk access delays no other reader.
+func (s *Data) ReadReferralsHolding(req *pb.ReadReferralsRequest, holds *membudget.Holds) *pb.ReadReferralsResponse {
+	responses := make([]pb.ReadResponse, len(req.Referrals))
+	out := &pb.ReadReferralsResponse{Responses: make([]*pb.ReadResponse, len(responses))}
+	left := rpc.MaxReadBytes
+	for i, r := range req.Referrals {
+		out.Responses[i] = &responses[i]
+		h, bytes := s.Host.shard(shardOf(r.Shard)), referralBytes(r)
+		if h == nil || stream.Offset(r.Start) < h.log.RecentStart() || bytes > left {
+			continue
+		}
+		var hold membudget.Hold
+		if hold.TrySet(s.Host.readShare(h, true), int64(bytes)) {
+			holds.Add(hold)
+			left -= bytes
+			responses[i].Batches, _ = h.readReferred(r)
+		}
+	}
+	return out
+}
+
+func (c inProcessData) ReadReferrals(_ context.Context, in *pb.ReadReferralsRequest, _ ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
+	var holds membudget.Holds
+	defer holds.Release() // the caller has its own reservation
+	return c.service.ReadReferralsHolding(in, &holds), nil
 }
 
 // ReadReferred returns when ctx ends, even if the disk hangs. The read then ends by itself, and the memory budget

@@ -1,19 +1,11 @@
 package shards
 
 import (
-	"cmp"
 	"context"
-	"io"
-	"math"
-	"sync"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"shardstream/broker/replica"
 	"shardstream/internal/membudget"
-	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -23,15 +15,9 @@ import (
 const (
 	maxTailRecords = 10_000
 	maxTailBytes   = 256 << 10
-	// tailPace is the minimum time between two events for a reader that has caught up. Records that
-	// are committed meanwhile share the next event. The first event after a pause is sent at once.
-	tailPace = 5 * time.Millisecond
-	// maxReferredBytes ends a Tail, so that its caller must ask for more. Referrals are too small to fill the window of
-	// the call. Without this limit, the leader would run far ahead of a slow consumer, and report that it has no lag.
-	maxReferredBytes = 512 << 10
 )
 
-// tailReader returns the events of one Tail call. It has no goroutine, and works only while
+// tailReader returns the events of one reader of a shard. It has no goroutine, and works only while
 // its caller is in next. It is not safe for concurrent use.
 type tailReader struct {
 	// Set once.
@@ -40,7 +26,6 @@ type tailReader struct {
 	shard         stream.ShardID
 	knownFlags    uint32
 	zone          string        // of the caller, if it accepts referrals
-	avoid         []string      // nodes from which the caller does not read
 	maxSilence    time.Duration // time after which an empty event is due; 0 for never
 	sub           *pb.Subscription
 	subscriptions *subscriptions
@@ -52,13 +37,16 @@ type tailReader struct {
 	watched   *replica.Replica // the replica that signals watch
 	timer     *time.Timer
 	lastEvent time.Time // zero before the first event
-	caughtUp  bool      // the last event reached the high watermark
-	ended     bool
 
-	eventBytes, leftBytes int            // for which the caller has memory: in one event, and in all further events
-	referredBytes         int            // in all events so far
-	paused                bool           // a limit on bytes is reached
-	hold                  membudget.Hold // the last event's memory
+	credit  tailCredit     // for the event that next is reading
+	batches []stream.Batch // of the last event, including those of its referral, until takeEvent
+	hold    membudget.Hold // their memory
+}
+
+// A tailCredit limits one event.
+type tailCredit struct {
+	maxBytes int      // of stored batches
+	avoid    []string // nodes to which the event must not refer
 }
 
 // openTail returns a reader of a shard, and starts the caller's subscription if the request
@@ -78,8 +66,7 @@ func (s *Data) openTail(req *pb.TailRequest) (*tailReader, error) {
 	t := &tailReader{
 		host: s.Host, stopped: s.Stopped, shard: shard, maxSilence: time.Duration(req.MaxSilenceMs) * time.Millisecond,
 		sub: req.Subscription, subscriptions: &h.subscriptions, watch: replica.NewWatch(),
-		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), knownFlags: req.KnownFlags, zone: req.Zone, avoid: req.Avoid,
-		eventBytes: cmp.Or(int(req.MaxEventBytes), math.MaxInt), leftBytes: cmp.Or(int(req.MaxTotalBytes), math.MaxInt),
+		from: stream.Offset(req.Offset), timer: time.NewTimer(time.Hour), knownFlags: req.KnownFlags, zone: req.Zone,
 	}
 	if t.sub != nil {
 		if t.subscription, err = t.subscriptions.start(t.sub, s.Host.clock.Since()); err != nil {
@@ -101,6 +88,13 @@ func (t *tailReader) close() {
 	}
 }
 
+// takeEvent returns the batches of the last event and their memory, which the caller must release.
+func (t *tailReader) takeEvent() ([]stream.Batch, membudget.Hold) {
+	batches, hold := t.batches, t.hold
+	t.batches, t.hold = nil, membudget.Hold{}
+	return batches, hold
+}
+
 // replaced returns a channel that is closed when another subscription has replaced the reader's
 // subscription. Without a subscription, the channel is nil.
 func (t *tailReader) replaced() <-chan struct{} {
@@ -111,29 +105,17 @@ func (t *tailReader) replaced() <-chan struct{} {
 }
 
 // next waits for the next event and returns it. An event has new records, marks the end of the shard, or
-// shows that there was nothing new for maxSilence. The first event is immediate and may be empty. After
-// the end, next returns io.EOF. Kinds: those of a read; WrongState if another subscription of the
-// consumer has replaced this subscription; Unavailable if the broker is stopping.
-func (t *tailReader) next(ctx context.Context) (*pb.TailEvent, error) {
-	if t.ended {
-		return nil, io.EOF
-	}
+// shows that there was nothing new for maxSilence. The first event is immediate and may be empty.
+// Kinds: those of a read; WrongState if another subscription of the consumer has replaced this
+// subscription; Unavailable if the broker is stopping.
+func (t *tailReader) next(ctx context.Context, credit tailCredit) (*pb.TailEvent, error) {
+	t.credit = credit
 	select {
 	case <-t.replaced(): // checked here too, because with many records next never waits below
 		return nil, errReplaced
 	case <-t.stopped:
 		return nil, errStopping
 	default:
-	}
-	for t.paused { // the subscription stays registered until the caller opens the next Tail
-		if err := t.sleep(ctx, time.Hour); err != nil {
-			return nil, err
-		}
-	}
-	if t.caughtUp {
-		if err := t.sleep(ctx, tailPace-time.Since(t.lastEvent)); err != nil {
-			return nil, err
-		}
 	}
 	if event, err := t.waitForShare(ctx); event != nil || err != nil {
 		return event, err
@@ -242,7 +224,7 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 			return nil, nil
 		}
 	}
-	room := min(t.eventBytes, t.leftBytes)
+	room := t.credit.maxBytes
 	q := boundedRead{from: t.from, maxRecords: records, maxBytes: min(room, maxTailBytes), knownFlags: t.knownFlags}
 	r, err := t.host.readBounded(ctx, h, q, &t.hold)
 	if err != nil {
@@ -253,29 +235,18 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 		e.NeedsBytes = uint32(len(r.Batches[0]))
 		t.host.Archive.Retain(t.shard, r.Batches[0].Base())
 	} else if n > 0 {
-		e.Referral, e.Batches = t.host.refer(r.Batches, t.zone, t.avoid)
-		if e.Referral != nil || len(t.avoid) > 0 { // the next call can have another list
-			t.referredBytes += storedBytes(r.Batches)
-		}
+		t.batches = r.Batches
+		e.Referral, e.Batches = t.host.refer(r.Batches, t.zone, t.credit.avoid)
 		t.limit.add(r.Batches, t.from)
 		if t.subscription != nil {
 			h.traffic.addFanOut(r.Batches, t.from)
 			h.traffic.addLag(r.Batches, t.host.clock)
 		}
 		t.from = r.Batches[n-1].End()
-		t.leftBytes -= storedBytes(r.Batches)
-		last := len(r.Batches[n-1])
-		lacksRoom := t.from < r.HighWatermark && t.leftBytes < last // saves a read that would not fit
-		if lacksRoom || t.referredBytes >= maxReferredBytes {
-			e.NeedsBytes = uint32(last)
-		}
 	} else if records > 0 {
 		t.from = r.HighWatermark // the skipped records have expired, or an operator has given them up
 	}
-	t.caughtUp = t.from >= r.HighWatermark
-	t.paused = e.NeedsBytes > 0
-	t.ended = t.atEnd()
-	e.Ended = t.ended
+	e.Ended = t.atEnd()
 	t.lastEvent = time.Now()
 	if t.subscription != nil {
 		epoch := t.host.metadataOf(h).GetEpoch()
@@ -293,85 +264,3 @@ func (t *tailReader) atEnd() bool {
 	s := t.host.meta.State().Shard(uint64(t.shard.Stream), t.shard.Number)
 	return s.GetState() == pb.ShardState_SHARD_STATE_CLOSED && t.from >= stream.Offset(s.FinalOffset)
 }
-
-func (s *Data) Tail(req *pb.TailRequest, out grpc.ServerStreamingServer[pb.TailEvent]) error {
-	t, err := s.openTail(req)
-	if err != nil {
-		return err
-	}
-	defer t.close()
-	for {
-		e, err := t.next(out.Context())
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		sent := t.hold
-		t.hold = membudget.Hold{}
-		if err := out.SendMsg(rpc.Held{Message: e, Release: sent.Release}); err != nil {
-			return err
-		}
-	}
-}
-
-// Tail returns a stream that reads the shard in its caller's goroutine.
-func (c inProcessData) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	t, err := c.service.openTail(in)
-	if err != nil {
-		return nil, rpc.ToStatus(err)
-	}
-	p := &inProcessTail{ctx: ctx, reader: t}
-	context.AfterFunc(ctx, p.end)
-	return p, nil
-}
-
-// inProcessTail is the stream of a Tail call in the same process. It ends with its context,
-// or when Recv returns an error, as with gRPC.
-type inProcessTail struct {
-	ctx context.Context
-
-	mu     sync.Mutex  // held during Recv
-	reader *tailReader // nil when the stream has ended
-}
-
-func (p *inProcessTail) Recv() (*pb.TailEvent, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.ctx.Err(); err != nil || p.reader == nil {
-		return nil, rpc.ToStatus(context.Canceled)
-	}
-	e, err := p.reader.next(p.ctx)
-	p.reader.hold.Release() // the caller has its own reservation
-	if err == nil {
-		return e, nil
-	}
-	p.endLocked()
-	if err == io.EOF {
-		return nil, err
-	}
-	return nil, rpc.ToStatus(err)
-}
-
-func (p *inProcessTail) end() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.endLocked()
-}
-
-func (p *inProcessTail) endLocked() {
-	if p.reader != nil {
-		p.reader.close()
-		p.reader = nil
-	}
-}
-
-// The other methods of gRPC's generated interface have no meaning in a process.
-
-func (p *inProcessTail) Header() (metadata.MD, error) { return nil, nil }
-func (p *inProcessTail) Trailer() metadata.MD         { return nil }
-func (p *inProcessTail) CloseSend() error             { return nil }
-func (p *inProcessTail) Context() context.Context     { return p.ctx }
-func (p *inProcessTail) SendMsg(any) error            { return io.ErrClosedPipe }
-func (p *inProcessTail) RecvMsg(any) error            { return io.ErrClosedPipe }

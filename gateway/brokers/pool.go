@@ -22,7 +22,6 @@ import (
 
 	"shardstream/gateway/rejections"
 	"shardstream/internal/mtls"
-	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -82,52 +81,6 @@ type Pool struct {
 
 var _ pb.ClusterClient = (*Pool)(nil)
 
-// dataConn has the connections for records to one broker, and their client. gRPC
-// connects at the first call.
-type dataConn struct {
-	calls, tails, replays *grpc.ClientConn
-	client                pb.DataClient
-}
-
-// dataClient uses a separate connection for Tail, so that records for subscriptions do not
-// delay the answer to a put. That connection has small windows, which limit how many
-// records wait in the gateway for slow consumers. Replays have a third connection, because
-// HTTP/2 serves its streams in turn, and thousands of them would delay each live event.
-type dataClient struct {
-	pb.DataClient
-	tails, replays pb.DataClient
-	appends        *appender
-	isRelayed      func() bool
-}
-
-func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	if slices.Contains(o, rpc.Replay) {
-		return c.replays.Tail(ctx, in, o...)
-	}
-	return c.tails.Tail(ctx, in, o...)
-}
-
-func (c dataClient) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.CallOption) (*pb.ReadResponse, error) {
-	return c.forRead(o).Read(ctx, in, o...)
-}
-
-func (c dataClient) ReadReferred(ctx context.Context, in *pb.Referral, o ...grpc.CallOption) (*pb.ReadResponse, error) {
-	if c.isRelayed() { // the records could cross zones twice
-		return nil, stream.Errorf(stream.Unavailable, "brokers.ReadReferred", "this gateway has no direct path to the broker")
-	}
-	return c.forRead(o).ReadReferred(ctx, in, o...)
-}
-
-func (c dataClient) forRead(o []grpc.CallOption) pb.DataClient {
-	switch {
-	case slices.Contains(o, rpc.Replay):
-		return c.replays
-	case slices.Contains(o, rpc.ForTail):
-		return c.tails
-	}
-	return c.DataClient
-}
-
 // New returns a pool that connects to brokers on demand. The caller must call Close.
 func New(cfg Config) (*Pool, error) {
 	if len(cfg.Seeds) == 0 {
@@ -178,25 +131,10 @@ func (p *Pool) dataConn(address string) (*dataConn, error) {
 	}
 	c := p.data[address]
 	if c == nil {
-		calls, err := p.dial(address)
-		if err != nil {
+		var err error
+		if c, err = p.dialData(address); err != nil {
 			return nil, err
 		}
-		tails, err := p.dial(address, grpc.WithInitialWindowSize(rpc.TailWindow))
-		if err != nil {
-			_ = calls.Close()
-			return nil, err
-		}
-		replays, err := p.dial(address, grpc.WithInitialWindowSize(rpc.TailWindow))
-		if err != nil {
-			_, _ = calls.Close(), tails.Close()
-			return nil, err
-		}
-		client := dataClient{
-			DataClient: pb.NewDataClient(calls), tails: pb.NewDataClient(tails), replays: pb.NewDataClient(replays),
-			appends: &appender{pool: p, conn: calls}, isRelayed: func() bool { return p.isRelayed(address) },
-		}
-		c = &dataConn{calls, tails, replays, client}
 		p.data[address] = c
 	}
 	return c, nil
@@ -260,7 +198,7 @@ func (p *Pool) learn(list []*pb.Broker) {
 	p.updateRoutesLocked(known)
 	for address, c := range p.data {
 		if known[address] == nil {
-			dropped = append(dropped, c.calls, c.tails, c.replays)
+			dropped = append(dropped, c.all...)
 			delete(p.data, address)
 		}
 	}
@@ -284,7 +222,7 @@ func (p *Pool) Close() {
 	p.updateRoutesLocked(nil)
 	var all []*grpc.ClientConn
 	for _, c := range p.data {
-		all = append(all, c.calls, c.tails, c.replays)
+		all = append(all, c.all...)
 	}
 	for _, c := range p.control {
 		all = append(all, c)

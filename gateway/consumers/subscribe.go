@@ -1,10 +1,10 @@
 package consumers
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/address"
@@ -14,6 +14,7 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/gateway/readmemory"
 	"shardstream/gateway/records"
+	"shardstream/gateway/tails"
 	"shardstream/gateway/transport"
 	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
@@ -72,7 +73,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		return failure
 	}
 	if !c.ReadMemory.Subscriptions.For(c.Owner).Has(1) { // a refusal must cost no call to a broker
-		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
+		return tooManySubscriptions(c)
 	}
 	at := in.StartingPosition
 	offset, failure := records.Position(c, t, *at.Type, at.SequenceNumber, at.Timestamp)
@@ -89,7 +90,7 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		}
 	}
 	if !c.ReadMemory.Subscriptions.For(c.Owner).TryAcquire(1) {
-		return c.Fail(shardread.ErrNoMemory, operation.Subject{})
+		return tooManySubscriptions(c)
 	}
 	s := newSubscription(c, t, ref, *in.ConsumerARN, offset)
 	s.before = before
@@ -97,8 +98,12 @@ func subscribeToShard(c *operation.Call) *kinesis.Error {
 		s.close()
 		return failure
 	}
-	c.Events = &transport.Events{Silence: c.Config.SubscriptionBeat + beatGrace, Run: s.run}
+	c.Events = &transport.Events{Silence: c.Config.SubscriptionBeat + tails.Grace, Run: s.run}
 	return nil
+}
+
+func tooManySubscriptions(c *operation.Call) *kinesis.Error {
+	return kinesis.TooManySubscriptions(c.ReadMemory.Subscriptions.Size)
 }
 
 // activeConsumer refuses a consumer that is not ACTIVE. It checks up-to-date
@@ -134,31 +139,28 @@ func activeConsumer(c *operation.Call, arn string, a address.Stream, ref *pb.Con
 
 // subscription is a running SubscribeToShard. It runs in its request's goroutine. It receives from
 // the leader only after the client has taken all records of the previous message, so a slow client
-// holds only one message in memory.
+// holds at most two messages in memory.
 type subscription struct {
 	// newSubscription sets these fields, and they never change.
 	c        *operation.Call
 	consumer *pb.ConsumerRef
 	arn      string
 	metrics  *metrics.Consumer
+	reader   *tails.Reader
 	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
 	cancel   context.CancelFunc
 	unhook   func() bool
 
 	t     leaders.Target // the shard; look keeps it up to date
 	began time.Time      // when the leader accepted the subscription; zero until then
-	tail  *tailCall      // nil while disconnected from the leader
 	next  stream.Offset
 
 	pending *pb.TailEvent // the leader's message, until the client has all its records
 	ended   bool          // the leader has reported the end of the shard
 	refusal *kinesis.Error
 
-	tip shardread.Tip // from the leader's latest message
-
-	feed   feed
-	atTip  bool // the last event was not far behind
-	isIdle bool // the leader's latest message only ended a silence
+	tip   shardread.Tip // from the leader's latest message
+	atTip bool          // the last event was not far behind
 
 	second int64  // the time in the last continuation number, Unix s
 	before string // in a mirrored shard, the continuation number of next
@@ -168,6 +170,9 @@ type subscription struct {
 func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, arn string, from stream.Offset) *subscription {
 	s := &subscription{c: c, t: t, consumer: ref, arn: arn, next: from}
 	s.metrics = c.Metrics.OfConsumer(t.Stream.Name, ref.Name)
+	s.reader = c.Tails.NewReader(tails.ReaderConfig{
+		Shard: t.ID(), Owner: c.Owner, MaxSilence: c.Config.SubscriptionBeat, Subscription: s.identity, Stays: s.stays,
+	})
 	s.ctx, s.cancel = context.WithTimeout(c.Client, c.Config.SubscriptionLife)
 	s.unhook = context.AfterFunc(c.Draining, s.cancel)
 	s.metrics.Open.Inc()
@@ -175,8 +180,7 @@ func newSubscription(c *operation.Call, t leaders.Target, ref *pb.ConsumerRef, a
 }
 
 func (s *subscription) close() {
-	s.hangUp(nil)
-	s.feed.hold.Release()
+	s.reader.Close()
 	s.c.ReadMemory.Subscriptions.For(s.c.Owner).Release(1)
 	s.c.StopWaiting()
 	s.unhook()
@@ -192,11 +196,10 @@ func (s *subscription) start() *kinesis.Error {
 		return nil // at the end of a closed shard, the metadata alone can answer
 	}
 	c := s.c
-	s.renewFeed(c.Deadline) // the first feed needs no wait
 	patience := c.Leaders.Patience(s.t.Stream.Id)
 	for {
 		m := c.Metacache.Load()
-		e, err := s.receive(c.Deadline)
+		e, err := s.receive(c.Deadline.Add(-tails.Grace))
 		if err == nil {
 			s.began = time.Now()
 			s.heard(e)
@@ -254,11 +257,11 @@ func (s *subscription) run(w *transport.EventWriter) {
 			failure = s.finish(w)
 			break
 		}
-		silence := w.Spoke.Add(s.c.Config.SubscriptionBeat + beatGrace)
+		due := w.Spoke.Add(s.c.Config.SubscriptionBeat)
 		if s.ended {
-			s.awaitEnd(silence)
-		} else if !s.needsNewFeed() || s.renewFeed(silence.Add(-beatGrace)) {
-			e, err := s.receive(silence)
+			s.awaitEnd(due.Add(tails.Grace))
+		} else {
+			e, err := s.receive(due)
 			kind := operation.KindOf(err)
 			switch {
 			case err == nil:
@@ -267,6 +270,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 				continue
 			case s.ctx.Err() != nil:
 				return
+			case errors.Is(err, shardread.ErrNoMemory): // the client gets an empty event
 			case kind == stream.WrongState, kind == stream.AlreadyExists:
 				failure = s.another()
 			case leaders.MayRetry(kind), kind == stream.NotFound:
@@ -332,12 +336,6 @@ func (s *subscription) gone() *kinesis.Error {
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = shardread.OfEvent(e, nil).Tip
-	s.isIdle = len(e.Batches) == 0 && s.tail.hasSpoken
-	s.tail.hasSpoken = true
-	s.feed.needs = e.NeedsBytes
-	if e.NeedsBytes > 0 {
-		s.tail.silent.Stop()
-	}
 }
 
 // newOutage starts a new backoff, which waits up to RequestTimeout for a
@@ -358,10 +356,6 @@ const (
 	// Events that need more than largeEvent bytes use the LargeEvents budget. A
 	// consumer that keeps up normally gets smaller events.
 	largeEvent = 1 << 20
-
-	// beatGrace is how long the leader's message may be overdue before the
-	// gateway reconnects.
-	beatGrace = 500 * time.Millisecond
 )
 
 // deliver sends the client one event with the next pending records.
@@ -380,10 +374,11 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		s.atTip = records.MillisBehind(s.c, run) < readmemory.TipLag.Milliseconds()
 	}
 	if run.Records == 0 {
+		recordsFollow := s.pending.NeedsBytes > 0
 		s.pending, s.next = nil, stream.Offset(run.End)
-		// Each new Tail can start with an empty message. Skip it if the client got
+		// Each reconnection can start with an empty message. Skip it if the client got
 		// an event recently.
-		if (s.given || s.feed.needs > 0) && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
+		if (s.given || recordsFollow) && time.Since(w.Spoke) < s.c.Config.SubscriptionBeat/2 {
 			return nil
 		}
 	}
@@ -400,7 +395,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		}
 		var hold membudget.Hold
 		waiting, cancel := context.WithDeadline(s.ctx, w.Spoke.Add(s.c.Config.SubscriptionBeat))
-		err := hold.Set(waiting, s.share(budget), transport.BufferSize(size)+int64(raw))
+		err := hold.Set(waiting, budget.ForReader(s.c.Owner, s.atTip), transport.BufferSize(size)+int64(raw))
 		cancel()
 		if err != nil { // no memory is free; send an empty event and retry
 			s.speak(w)
@@ -503,94 +498,16 @@ func (s *subscription) continuation(next stream.Offset) string {
 	return stream.ContinuationSequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard), next, s.second).String()
 }
 
-// tailCall is a running Tail at the shard's leader.
-type tailCall struct {
-	events grpc.ServerStreamingClient[pb.TailEvent]
-	note   *leaders.NodeCall
-	silent *time.Timer // cancels the call if the leader is silent for too long
-
-	hasSpoken bool
+// receive returns the leader's next message, which should arrive by the time that the client's next event is due.
+func (s *subscription) receive(due time.Time) (*pb.TailEvent, error) {
+	return s.reader.Next(s.ctx, tails.Position{Offset: s.next, AtTip: s.atTip}, due)
 }
 
-var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out waiting for a message from the leader")
-
-// receive returns the leader's next message. It opens a Tail if necessary, and
-// closes the Tail after an error. It fails with Kind Timeout if no message
-// arrives before until.
-func (s *subscription) receive(until time.Time) (*pb.TailEvent, error) {
-	if s.tail == nil {
-		if err := s.connect(until); err != nil {
-			return nil, err
-		}
-	} else {
-		s.tail.silent.Reset(time.Until(until))
-	}
-	e, err := s.tail.events.Recv()
-	if err != nil {
-		return nil, s.hangUp(err)
-	}
-	return e, nil
-}
-
-// connect opens a Tail from s.next. It registers the call with Inflight, which
-// cancels the call if the leader changes or the consumer is gone.
-func (s *subscription) connect(until time.Time) error {
-	g := s.c
-	m := g.Metacache.Load()
-	v, shard, node, err := leaders.LeaderOf(m, s.t.ID())
-	if err != nil {
-		return err
-	}
-	data, err := g.Leaders.Broker(m, node)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancelCause(s.ctx)
-	note := &leaders.NodeCall{
-		Node: node, Stream: v, Shards: []uint32{shard.Number}, Stays: s.stays,
-		Cancel: func() { cancel(leaders.ErrMoved) },
-	}
-	s.tail = &tailCall{note: note, silent: time.AfterFunc(time.Until(until), func() { cancel(errSilent) })}
-	g.Leaders.Begin(m, note)
-	in := &pb.TailRequest{
-		Shard: &pb.ShardRef{StreamId: v.Id, Shard: shard.Number}, Offset: uint64(s.next),
-		MaxSilenceMs: uint32(g.Config.SubscriptionBeat.Milliseconds()), KnownFlags: stream.KnownFlags,
-		MaxEventBytes: s.feed.eventBytes, MaxTotalBytes: s.feed.totalBytes,
-		Subscription: &pb.Subscription{Consumer: s.consumer.Name, ConsumerCreatedS: s.consumer.CreatedS, Id: s.c.ID[:]},
-	}
+// identity returns what the leader needs to apply the rules for subscriptions.
+func (s *subscription) identity() *pb.Subscription {
+	id := &pb.Subscription{Consumer: s.consumer.Name, ConsumerCreatedS: s.consumer.CreatedS, Id: bytes.Clone(s.c.ID[:])}
 	if !s.began.IsZero() {
-		in.Subscription.Resumed, in.Subscription.AgeMs = true, uint64(time.Since(s.began).Milliseconds())
+		id.Resumed, id.AgeMs = true, uint64(time.Since(s.began).Milliseconds())
 	}
-	var options []grpc.CallOption
-	if s.feed.isTurn() && !s.atTip {
-		options = append(options, rpc.Replay)
-	}
-	s.tail.events, err = data.Tail(ctx, in, options...)
-	if err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = cause
-		}
-		return s.hangUp(err)
-	}
-	return nil
-}
-
-// hangUp closes the Tail, if any, and returns err. If the gateway itself
-// canceled the call, hangUp returns the reason instead: ErrMoved or errSilent.
-func (s *subscription) hangUp(err error) error {
-	t := s.tail
-	if t == nil {
-		return err
-	}
-	s.tail = nil
-	silent := !t.silent.Stop()
-	moved := s.c.Leaders.Inflight.End(t.note)
-	switch {
-	case err == nil:
-	case moved:
-		return leaders.ErrMoved
-	case silent && operation.KindOf(err) == stream.Timeout:
-		return errSilent
-	}
-	return err
+	return id
 }

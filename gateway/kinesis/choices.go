@@ -152,6 +152,14 @@ func SubscribeRateExceeded(consumer, shard, name, account string) *Error {
 	return newError(CodeLimitExceeded, "Rate exceeded for consumer %s of shard %s in stream %s under account %s.", consumer, shard, name, account)
 }
 
+// TooManySubscriptions returns the error of a gateway that has reached its limit of subscriptions, or an access key's share of it.
+func TooManySubscriptions(limit int64) *Error {
+	e := ServiceUnavailable()
+	e.Message = fmt.Sprintf("This gateway serves at most %d subscriptions, and at most three quarters of them for one access key. "+
+		"An operator can raise the gateway's memory limit, or add a gateway.", limit)
+	return e
+}
+
 // WarmThroughputRefused returns the error for warm throughput on a stream that cannot have
 // it.
 func WarmThroughputRefused(name, account string) *Error {

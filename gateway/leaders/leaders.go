@@ -50,10 +50,15 @@ func (c *Client) Broker(m *metadata.View, node string) (pb.DataClient, error) {
 		return nil, stream.Errorf(stream.NotLeader, "gateway.client", "node %q is not known", node)
 	}
 	data, err := c.Data(node, b.GrpcAddress)
-	if err == nil && c.ZoneReads != nil && c.ZoneReads.Zone != b.Zone {
+	if err == nil && c.AcceptsReferrals(b) {
 		data = c.ZoneReads.Wrap(data)
 	}
 	return data, err
+}
+
+// AcceptsReferrals reports whether a shard leader may refer this gateway to a follower.
+func (c *Client) AcceptsReferrals(leader *pb.Broker) bool {
+	return c.ZoneReads != nil && c.ZoneReads.Zone != leader.GetZone()
 }
 
 // Call makes attempts at the shard's leader, while MayRetry allows that and until ctx ends.

@@ -17,7 +17,7 @@ func Run(ctx context.Context, s *operation.Service, functions func() *deliveryro
 	pump.Run(ctx, pump.Config{
 		Name: s.Config.Name + "/" + rand.Text()[:8], Log: s.Log, NowMs: s.Clock.NowMs, Metadata: s.Metacache, Pages: s.Pages(), Store: leases.OwnStore(s),
 		Function:   func(name string) *function.Function { return functions().Function(name) },
-		ChargeRead: s.Quotas.ChargeMapping,
+		ChargeRead: s.Quotas.ChargeMapping, AwaitRecord: s.Tails.AwaitRecord,
 		PutRecord: func(ctx context.Context, stream, key string, data []byte) error {
 			return putFailureRecord(ctx, s, stream, key, data)
 		},

@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/metacache"
 	"shardstream/gateway/metrics"
 	"shardstream/gateway/readmemory"
+	"shardstream/gateway/tails"
 	"shardstream/gateway/token"
 	"shardstream/gateway/zoneread"
 	pb "shardstream/proto/shardstream/v1"
@@ -33,6 +34,7 @@ type Service struct {
 	Draining context.Context
 
 	Leaders    *leaders.Client
+	Tails      *tails.Client
 	Tokens     *token.Sealer
 	Keys       kms.StreamKeys
 	ReadMemory readmemory.Budgets
@@ -49,7 +51,7 @@ type Service struct {
 	keyUses   *audit.KeyUses
 }
 
-// New returns a service for the given operations. The caller must close its Metacache and Keys.
+// New returns a service for the given operations. The caller must close its Tails, Metacache and Keys.
 func New(cfg config.Config, m *metrics.Metrics, draining context.Context, served Table, apis ...*API) *Service {
 	cfg = cfg.WithTracedClients()
 	s := &Service{Config: cfg, Log: cfg.Logger, Metrics: m, Draining: draining, served: served, apis: apis}
@@ -84,6 +86,7 @@ func (s *Service) connect() {
 	}
 	s.Tokens = token.NewSealer(s.Clock, s.Log)
 	s.ReadMemory = readmemory.New(cfg.MemoryPlan())
+	s.Tails = tails.NewClient(s.Leaders, s.ReadMemory.Feeds)
 	countKeyCall := func(call, outcome string) { s.Metrics.KeyCalls.WithLabelValues(call, outcome).Inc() }
 	s.Keys = kms.StreamKeys{Keys: kms.NewKeys(cfg.KeyProvider, cfg.Now, countKeyCall), UpToDate: s.Metacache.Linearizable}
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"shardstream/internal/rpc"
 	"shardstream/internal/shardread"
@@ -48,8 +50,8 @@ type Reader struct {
 	failedAt map[string]time.Time // by node
 }
 
-// resolve returns a referral's batches.
-func (r *Reader) resolve(ctx context.Context, leader pb.DataClient, referral *pb.Referral, options []grpc.CallOption) ([][]byte, error) {
+// Resolve returns a referral's batches, from the follower or else from the leader.
+func (r *Reader) Resolve(ctx context.Context, leader pb.DataClient, referral *pb.Referral, options []grpc.CallOption) ([][]byte, error) {
 	batches, err := r.fromFollower(ctx, referral, options)
 	switch {
 	case err == nil:
@@ -68,6 +70,49 @@ func (r *Reader) resolve(ctx context.Context, leader pb.DataClient, referral *pb
 	return fromLeader(ctx, leader, referral, options)
 }
 
+// FetchRecent gets the batches of many referrals to one follower with one call. It returns nil in the place of each referral
+// that the caller must still pass to Resolve.
+func (r *Reader) FetchRecent(ctx context.Context, node string, referrals []*pb.Referral) [][][]byte {
+	fetched := make([][][]byte, len(referrals))
+	follower, err := r.follower(node)
+	if err != nil {
+		return fetched
+	}
+	bytes := 0
+	for _, referral := range referrals {
+		bytes += int(referral.StoredBytes)
+	}
+	call, cancel := context.WithTimeout(ctx, timeoutFor(bytes))
+	defer cancel()
+	out, err := follower.ReadReferrals(call, &pb.ReadReferralsRequest{Referrals: referrals}, rpc.Live)
+	if err != nil && !hasEnded(ctx) && status.Code(err) != codes.Unimplemented { // an older follower may still serve Resolve
+		r.count("failed")
+		r.avoid(node, err)
+	}
+	if len(out.GetResponses()) != len(referrals) {
+		return fetched
+	}
+	ok := r.Outcomes.WithLabelValues("ok")
+	for i, response := range out.Responses {
+		if shardread.HasDigest(response.Batches, referrals[i].Digest) {
+			fetched[i] = response.Batches
+			ok.Inc()
+		}
+	}
+	return fetched
+}
+
+func (r *Reader) follower(node string) (pb.DataClient, error) {
+	if slices.Contains(r.Avoided(), node) {
+		return nil, errAvoided
+	}
+	return r.Broker(node)
+}
+
+func timeoutFor(bytes int) time.Duration {
+	return baseTimeout + time.Duration(bytes)*time.Second/slowestRate
+}
+
 // hasEnded also looks at the clock, because a broker can report a deadline before the context's timer fires.
 func hasEnded(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
@@ -77,14 +122,11 @@ func hasEnded(ctx context.Context) bool {
 func (r *Reader) count(outcome string) { r.Outcomes.WithLabelValues(outcome).Inc() }
 
 func (r *Reader) fromFollower(ctx context.Context, referral *pb.Referral, options []grpc.CallOption) ([][]byte, error) {
-	if slices.Contains(r.avoided(), referral.NodeId) {
-		return nil, errAvoided
-	}
-	follower, err := r.Broker(referral.NodeId)
+	follower, err := r.follower(referral.NodeId)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, baseTimeout+time.Duration(referral.StoredBytes)*time.Second/slowestRate)
+	ctx, cancel := context.WithTimeout(ctx, timeoutFor(int(referral.StoredBytes)))
 	defer cancel()
 	out, err := follower.ReadReferred(ctx, referral, options...)
 	if err != nil {
@@ -124,8 +166,8 @@ func (r *Reader) avoid(node string, reason error) {
 	}
 }
 
-// avoided returns the nodes that have recently failed a read.
-func (r *Reader) avoided() []string {
+// Avoided returns the nodes that have recently failed a read.
+func (r *Reader) Avoided() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.failedAt, func(_ string, at time.Time) bool { return time.Since(at) >= avoidFor })

@@ -35,7 +35,6 @@ func referral() *pb.Referral {
 // fakeLeader refers its readers to the first two batches, and sends the third.
 type fakeLeader struct {
 	pb.DataClient
-	events
 	logStart        int
 	metered, resent int
 	avoid           []string
@@ -51,14 +50,6 @@ func (l *fakeLeader) Read(_ context.Context, in *pb.ReadRequest, _ ...grpc.CallO
 	}
 	l.avoid = in.Avoid
 	return &pb.ReadResponse{Referral: referral(), Batches: committed[2:]}, nil
-}
-
-func (l *fakeLeader) Tail(context.Context, *pb.TailRequest, ...grpc.CallOption) (events, error) {
-	return l, nil
-}
-
-func (l *fakeLeader) Recv() (*pb.TailEvent, error) {
-	return &pb.TailEvent{Referral: referral(), Batches: committed[2:]}, nil
 }
 
 type fakeFollower struct {
@@ -78,12 +69,25 @@ func (f *fakeFollower) ReadReferred(ctx context.Context, _ *pb.Referral, _ ...gr
 	return &pb.ReadResponse{Batches: slices.Clone(f.batches)}, f.err
 }
 
-func connect(leader *fakeLeader, follower *fakeFollower) pb.DataClient {
-	r := &Reader{
+func (f *fakeFollower) ReadReferrals(ctx context.Context, in *pb.ReadReferralsRequest, _ ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
+	response, err := f.ReadReferred(ctx, nil)
+	if rpc.KindOf(err) == stream.NotFound {
+		response = new(pb.ReadResponse)
+	} else if err != nil {
+		return nil, err
+	}
+	return &pb.ReadReferralsResponse{Responses: slices.Repeat([]*pb.ReadResponse{response}, len(in.Referrals))}, nil
+}
+
+func newReader(follower *fakeFollower) *Reader {
+	return &Reader{
 		Zone: "b", Broker: func(string) (pb.DataClient, error) { return follower, nil }, Log: slog.New(slog.DiscardHandler),
 		Outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "reads"}, []string{"outcome"}),
 	}
-	return r.Wrap(leader)
+}
+
+func connect(leader *fakeLeader, follower *fakeFollower) pb.DataClient {
+	return newReader(follower).Wrap(leader)
 }
 
 func TestReadersGetTheLeadersBatches_I33(t *testing.T) {
@@ -91,7 +95,7 @@ func TestReadersGetTheLeadersBatches_I33(t *testing.T) {
 	flipped[len(flipped)-1] ^= 1
 	for name, c := range map[string]struct {
 		follower      fakeFollower
-		calls, resent int // of the follower and by the leader, for a read and an event
+		calls, resent int // of the follower and by the leader, for two reads
 	}{
 		"intact":        {fakeFollower{batches: committed[:2]}, 2, 0},
 		"lagging":       {fakeFollower{batches: committed[:1]}, 2, 2},
@@ -109,18 +113,25 @@ func TestReadersGetTheLeadersBatches_I33(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				leader := new(fakeLeader)
 				data := connect(leader, &c.follower)
-				out, err := data.Read(t.Context(), new(pb.ReadRequest))
-				if !slices.EqualFunc(out.GetBatches(), committed, bytes.Equal) {
-					t.Errorf("the read got %v, %v", out, err)
+				for range 2 {
+					out, err := data.Read(t.Context(), new(pb.ReadRequest))
+					if !slices.EqualFunc(out.GetBatches(), committed, bytes.Equal) {
+						t.Errorf("the read got %v, %v", out, err)
+					}
 				}
-				call, _ := data.Tail(t.Context(), new(pb.TailRequest))
-				event, err := call.Recv()
-				if !slices.EqualFunc(event.GetBatches(), committed, bytes.Equal) {
-					t.Errorf("the subscription got %v, %v", event, err)
-				}
-				if c.follower.calls != c.calls || leader.resent != c.resent || leader.metered != 1 {
-					t.Errorf("%d calls of the follower, %d fallbacks and %d metered reads, want %d, %d and 1",
+				if c.follower.calls != c.calls || leader.resent != c.resent || leader.metered != 2 {
+					t.Errorf("%d calls of the follower, %d fallbacks and %d metered reads, want %d, %d and 2",
 						c.follower.calls, leader.resent, leader.metered, c.calls, c.resent)
+				}
+
+				r := newReader(&c.follower)
+				for _, batches := range r.FetchRecent(t.Context(), "near", []*pb.Referral{referral(), referral()}) {
+					if isIntact := c.resent == 0; isIntact != (batches != nil) {
+						t.Errorf("FetchRecent returned %d batches", len(batches))
+					}
+				}
+				if isDown := name == "dead" || name == "hanging"; isDown != (len(r.Avoided()) > 0) {
+					t.Errorf("after FetchRecent, the reader avoids %v", r.Avoided())
 				}
 			})
 		})
@@ -141,14 +152,10 @@ func TestFailedBrokerIsAvoidedForAWhile(t *testing.T) {
 	})
 }
 
-func TestUnresolvedReferralEndsTheTail(t *testing.T) {
-	follower := new(fakeFollower)
-	call, _ := connect(&fakeLeader{logStart: 1}, follower).Tail(t.Context(), new(pb.TailRequest))
-	for range 2 {
-		if event, err := call.Recv(); rpc.KindOf(err) != stream.Stale {
-			t.Errorf("got %v, %v, want an error that makes the reader start again at its offset", event, err)
-		}
-		follower.batches = committed[:2]
+func TestExpiredReferralFailsWithARetryableError(t *testing.T) {
+	batches, err := newReader(new(fakeFollower)).Resolve(t.Context(), &fakeLeader{logStart: 1}, referral(), nil)
+	if rpc.KindOf(err) != stream.Stale {
+		t.Errorf("got %v, %v, want an error that makes the reader start again at its offset", batches, err)
 	}
 }
 

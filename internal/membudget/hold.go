@@ -46,6 +46,26 @@ func (h *Hold) Release() {
 	h.bytes = 0
 }
 
+// Holds collects reservations that end together. The zero value holds nothing.
+type Holds struct{ all []Hold }
+
+// Add takes over a reservation.
+func (h *Holds) Add(hold Hold) {
+	if last := len(h.all) - 1; last >= 0 && h.all[last].share == hold.share {
+		h.all[last].bytes += hold.bytes
+		return
+	}
+	h.all = append(h.all, hold)
+}
+
+// Release ends all reservations.
+func (h *Holds) Release() {
+	for i := range h.all {
+		h.all[i].Release()
+	}
+	h.all = nil
+}
+
 // ForReader returns one of an owner's two shares. Readers at the tip of a shard have their own, so a replay leaves them room.
 func (b *Budget) ForReader(owner string, atTip bool) Share {
 	if atTip {

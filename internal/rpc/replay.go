@@ -2,12 +2,15 @@ package rpc
 
 import "google.golang.org/grpc"
 
-// Replay marks a Tail that fetches a part of a backlog, and must not delay live subscriptions.
-var Replay grpc.CallOption = replayOption{}
+// These options choose the connection of a call that serves subscriptions, so that it delays no put.
+var (
+	// Live marks a call for subscriptions that are near the end of their shards.
+	Live grpc.CallOption = liveOption{}
+	// Replay marks a call that fetches a backlog, and must not delay live subscriptions.
+	Replay grpc.CallOption = replayOption{}
+)
 
-type replayOption struct{ grpc.EmptyCallOption }
-
-// ForTail marks a read that completes an event of a Tail, and must not delay puts.
-var ForTail grpc.CallOption = forTailOption{}
-
-type forTailOption struct{ grpc.EmptyCallOption }
+type (
+	liveOption   struct{ grpc.EmptyCallOption }
+	replayOption struct{ grpc.EmptyCallOption }
+)

@@ -104,13 +104,33 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 		return Answer{}, err
 	}
 	if out.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return Answer{}, stream.Errorf(stream.Kind(out.Error), "broker", "%w", stream.WithReason(errors.New(out.Detail), stream.Reason(out.Reason)))
+		return Answer{}, LeaderError(out.Error, out.Detail, out.Reason)
 	}
 	a := Answer{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart, loan}
 	if len(out.Batches) == 0 {
 		a.goneTo = max(out.LogStart, out.HighWatermark)
 	}
 	return a, nil
+}
+
+// LeaderError returns the error that a leader has reported in the fields of a message.
+func LeaderError(kind pb.ErrorKind, detail string, reason uint32) error {
+	return stream.Errorf(stream.Kind(kind), "broker", "%w", stream.WithReason(errors.New(detail), stream.Reason(reason)))
+}
+
+// EndsEarly reports whether an event has records, and the leader had more. The batches are not verified yet, so
+// the result may decide only when to read again.
+func EndsEarly(e *pb.TailEvent) bool {
+	if len(e.Batches) == 0 {
+		return e.Referral != nil && e.Referral.End < e.HighWatermark
+	}
+	last := stream.Batch(e.Batches[len(e.Batches)-1])
+	return len(last) >= stream.BatchHeaderSize && uint64(last.End()) < e.HighWatermark
+}
+
+// EventBytes returns the stored size of an event's batches, including those of its referral.
+func EventBytes(e *pb.TailEvent) int {
+	return OfEvent(e, nil).Size() + int(e.GetReferral().GetStoredBytes())
 }
 
 // OfEvent returns the answer in an event of a subscription. An event without batches does not prove a hole

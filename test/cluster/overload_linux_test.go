@@ -170,3 +170,38 @@ func TestOverloadByReplayingSubscriptions(t *testing.T) {
 		}
 	})
 }
+
+// TestOverloadByLiveSubscriptions gives each of 6,000 subscriptions of one access key a connection of its own, and ten records.
+func TestOverloadByLiveSubscriptions(t *testing.T) {
+	const consumers, shards, puts = 12, 500, 10
+	o := startOverload(t, shards, 0, 0)
+	var received atomic.Int64
+	for i := range consumers {
+		arn := proctest.RegisterConsumer(t, o.api, stream, fmt.Sprint("app-", i))
+		for _, s := range o.shards {
+			events := succeed(t, o.api.SubscribeToShard, &kinesis.SubscribeToShardInput{
+				ConsumerARN: &arn, ShardId: s.ShardId, StartingPosition: &types.StartingPosition{Type: types.ShardIteratorTypeLatest},
+			}).GetStream()
+			o.readers.Go(func() {
+				for e := range events.Events() {
+					received.Add(int64(len(e.(*types.SubscribeToShardEventStreamMemberSubscribeToShardEvent).Value.Records)))
+				}
+			})
+		}
+	}
+	for put := range int64(puts) {
+		var entries []types.PutRecordsRequestEntry
+		for _, s := range o.shards {
+			entries = append(entries, types.PutRecordsRequestEntry{PartitionKey: new("k"), ExplicitHashKey: s.HashKeyRange.StartingHashKey, Data: make([]byte, 1000)})
+		}
+		succeed(t, o.api.PutRecords, &kinesis.PutRecordsInput{StreamName: new(stream), Records: entries})
+		proctest.Eventually(t, func() error {
+			if got, want := received.Load(), (put+1)*consumers*shards; got != want {
+				return fmt.Errorf("the subscriptions have got %d of %d records", got, want)
+			}
+			return nil
+		})
+	}
+	must(t, o.gateway.Err())
+	t.Logf("the gateway's peak memory is %d MiB", peakMemory(t, o.gateway))
+}

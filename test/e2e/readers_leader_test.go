@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -102,6 +104,8 @@ func (l *scriptedLeader) relay(_ any, down grpc.ServerStream) error {
 	switch method {
 	case pb.Data_Read_FullMethodName:
 		request, answer = new(pb.ReadRequest), new(pb.ReadResponse)
+	case pb.Data_Tails_FullMethodName: // the gateway then makes a call for each reader, which is simpler to script
+		return status.Error(codes.Unimplemented, "")
 	case pb.Data_Tail_FullMethodName:
 		request, answer = new(pb.TailRequest), new(pb.TailEvent)
 	case pb.Data_Locate_FullMethodName:

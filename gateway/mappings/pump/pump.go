@@ -17,6 +17,7 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 const (
@@ -34,6 +35,8 @@ type Config struct {
 	Pages    leaders.PageReader
 	Store    ownstore.Store
 	Function func(name string) *function.Function // nil if this gateway lacks it
+	// AwaitRecord is tails.Client.AwaitRecord.
+	AwaitRecord func(context.Context, stream.ShardID, stream.Offset) error
 	// ChargeRead is limits.Quotas.ChargeMapping. If it is nil, there are no quotas.
 	ChargeRead func(stream string, bytes int) (charged int, delay time.Duration)
 	// PutRecord and PutObject store failure records. The bucket is one of the function's role.

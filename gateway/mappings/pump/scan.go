@@ -374,22 +374,12 @@ func (s *shard) read(ctx context.Context, from, records, ahead uint64, use func(
 func (s *shard) awaitRecord(offset uint64, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(s.route.Load().ctx, limit)
 	defer cancel()
-	m, _, sh, err := s.locate()
+	_, _, sh, err := s.locate()
 	if err != nil || metadata.EndsAt(sh, offset) || uint32(len(sh.Recoveries)) != s.recoveries {
 		return
 	}
-	data, err := s.cfg.Pages.Broker(m, metadata.LeaderNode(sh))
-	if err == nil {
-		var tail interface{ Recv() (*pb.TailEvent, error) }
-		tail, err = data.Tail(ctx, &pb.TailRequest{
-			Shard: &pb.ShardRef{StreamId: sh.StreamId, Shard: sh.Number}, Offset: offset, KnownFlags: stream.KnownFlags,
-			MaxEventBytes: 1, // only the high watermark is needed
-		})
-		for e := (*pb.TailEvent)(nil); err == nil && e.GetHighWatermark() <= offset; {
-			e, err = tail.Recv()
-		}
-	}
-	if err != nil {
+	id := stream.ShardID{Stream: stream.StreamID(sh.StreamId), Number: sh.Number}
+	if err := s.cfg.AwaitRecord(ctx, id, stream.Offset(offset)); err != nil {
 		_ = wait.For(ctx, longestSettling)
 	}
 }

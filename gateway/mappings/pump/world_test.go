@@ -158,8 +158,9 @@ func (w *world) start(changes ...func(*Config)) *process {
 			})
 			return f
 		},
-		PutRecord: func(ctx context.Context, _, _ string, data []byte) error { return p.putFailure(ctx, "", data) },
-		PutObject: func(ctx context.Context, _, _, key string, data []byte) error { return p.putFailure(ctx, key, data) },
+		AwaitRecord: p.awaitRecord,
+		PutRecord:   func(ctx context.Context, _, _ string, data []byte) error { return p.putFailure(ctx, "", data) },
+		PutObject:   func(ctx context.Context, _, _, key string, data []byte) error { return p.putFailure(ctx, key, data) },
 	}
 	for _, change := range changes {
 		change(&cfg)
@@ -229,19 +230,12 @@ func (p *process) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOp
 	})
 }
 
-type tail struct {
-	grpc.ClientStream
-	recv func() (*pb.TailEvent, error)
-}
-
-func (t tail) Recv() (*pb.TailEvent, error) { return t.recv() }
-
-func (p *process) Tail(ctx context.Context, in *pb.TailRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	return tail{recv: func() (*pb.TailEvent, error) {
-		e := &pb.TailEvent{}
-		return e, p.w.Await(ctx, func() bool {
-			p.w.Do(func() { e.HighWatermark = uint64(len(p.w.Logs[in.Shard.Shard].Records)) })
-			return e.HighWatermark > in.Offset
-		})
-	}}, p.Hazard()
+func (p *process) awaitRecord(ctx context.Context, shard stream.ShardID, offset stream.Offset) error {
+	if err := p.Hazard(); err != nil {
+		return err
+	}
+	return p.w.Await(ctx, func() (has bool) {
+		p.w.Do(func() { has = len(p.w.Logs[shard.Number].Records) > int(offset) })
+		return has
+	})
 }

@@ -1214,6 +1214,336 @@ func (x *Referral) GetDigest() []byte {
 	return nil
 }
 
+type ReadReferralsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Referrals     []*Referral            `protobuf:"bytes,1,rep,name=referrals,proto3" json:"referrals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadReferralsRequest) Reset() {
+	*x = ReadReferralsRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadReferralsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadReferralsRequest) ProtoMessage() {}
+
+func (x *ReadReferralsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadReferralsRequest.ProtoReflect.Descriptor instead.
+func (*ReadReferralsRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReadReferralsRequest) GetReferrals() []*Referral {
+	if x != nil {
+		return x.Referrals
+	}
+	return nil
+}
+
+type ReadReferralsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Responses     []*ReadResponse        `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"` // in the order of the referrals; empty if the replica lacks the batches
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadReferralsResponse) Reset() {
+	*x = ReadReferralsResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadReferralsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadReferralsResponse) ProtoMessage() {}
+
+func (x *ReadReferralsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadReferralsResponse.ProtoReflect.Descriptor instead.
+func (*ReadReferralsResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ReadReferralsResponse) GetResponses() []*ReadResponse {
+	if x != nil {
+		return x.Responses
+	}
+	return nil
+}
+
+type TailsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Closed        []uint64               `protobuf:"varint,1,rep,packed,name=closed,proto3" json:"closed,omitempty"` // readers to forget; the caller closes each reader, even after its last event
+	Credits       []*TailCredit          `protobuf:"bytes,2,rep,name=credits,proto3" json:"credits,omitempty"`
+	Avoid         []string               `protobuf:"bytes,3,rep,name=avoid,proto3" json:"avoid,omitempty"` // as in ReadRequest, for the events of these credits
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailsRequest) Reset() {
+	*x = TailsRequest{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailsRequest) ProtoMessage() {}
+
+func (x *TailsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailsRequest.ProtoReflect.Descriptor instead.
+func (*TailsRequest) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TailsRequest) GetClosed() []uint64 {
+	if x != nil {
+		return x.Closed
+	}
+	return nil
+}
+
+func (x *TailsRequest) GetCredits() []*TailCredit {
+	if x != nil {
+		return x.Credits
+	}
+	return nil
+}
+
+func (x *TailsRequest) GetAvoid() []string {
+	if x != nil {
+		return x.Avoid
+	}
+	return nil
+}
+
+// TailCredit allows the broker to send one event to a reader. A reader has at most one credit at a time.
+type TailCredit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reader        uint64                 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`                     // the caller chooses the number, and never reuses it on a stream
+	Open          *TailRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                          // only in a reader's first credit, which replaces its limits on bytes and avoid
+	MaxBytes      uint32                 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of stored batches, including those of a referral
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailCredit) Reset() {
+	*x = TailCredit{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailCredit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailCredit) ProtoMessage() {}
+
+func (x *TailCredit) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
+func (*TailCredit) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TailCredit) GetReader() uint64 {
+	if x != nil {
+		return x.Reader
+	}
+	return 0
+}
+
+func (x *TailCredit) GetOpen() *TailRequest {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *TailCredit) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type TailsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Deliveries    []*TailDelivery        `protobuf:"bytes,1,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailsResponse) Reset() {
+	*x = TailsResponse{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailsResponse) ProtoMessage() {}
+
+func (x *TailsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailsResponse.ProtoReflect.Descriptor instead.
+func (*TailsResponse) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *TailsResponse) GetDeliveries() []*TailDelivery {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+// TailDelivery uses one credit of each of its readers. It has an event, or an error that ends the readers.
+type TailDelivery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Readers       []uint64               `protobuf:"varint,1,rep,packed,name=readers,proto3" json:"readers,omitempty"`
+	Event         *TailEvent             `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
+	Error         ErrorKind              `protobuf:"varint,3,opt,name=error,proto3,enum=shardstream.v1.ErrorKind" json:"error,omitempty"`
+	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	Reason        uint32                 `protobuf:"varint,5,opt,name=reason,proto3" json:"reason,omitempty"` // the error's stream.Reason
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailDelivery) Reset() {
+	*x = TailDelivery{}
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailDelivery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailDelivery) ProtoMessage() {}
+
+func (x *TailDelivery) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailDelivery.ProtoReflect.Descriptor instead.
+func (*TailDelivery) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *TailDelivery) GetReaders() []uint64 {
+	if x != nil {
+		return x.Readers
+	}
+	return nil
+}
+
+func (x *TailDelivery) GetEvent() *TailEvent {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
+func (x *TailDelivery) GetError() ErrorKind {
+	if x != nil {
+		return x.Error
+	}
+	return ErrorKind_ERROR_KIND_NONE
+}
+
+func (x *TailDelivery) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *TailDelivery) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
+}
+
 type TailRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Shard        *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -1233,7 +1563,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1575,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[16]
+	mi := &file_shardstream_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1588,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{16}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1344,7 +1674,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1686,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[17]
+	mi := &file_shardstream_v1_data_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1699,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{17}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Subscription) GetConsumer() string {
@@ -1418,7 +1748,7 @@ type TailEvent struct {
 	// last event.
 	Ended    bool `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
 	Settling bool `protobuf:"varint,6,opt,name=settling,proto3" json:"settling,omitempty"` // as in ReadResponse
-	// The next batch has about this size, which exceeds a limit of the request. No event follows: the reader calls again.
+	// The next batch has about this size, which exceeds a limit of the request or the credit. The caller opens a new reader.
 	NeedsBytes    uint32    `protobuf:"varint,7,opt,name=needs_bytes,json=needsBytes,proto3" json:"needs_bytes,omitempty"`
 	Referral      *Referral `protobuf:"bytes,8,opt,name=referral,proto3" json:"referral,omitempty"` // as in ReadResponse
 	unknownFields protoimpl.UnknownFields
@@ -1427,7 +1757,7 @@ type TailEvent struct {
 
 func (x *TailEvent) Reset() {
 	*x = TailEvent{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1769,7 @@ func (x *TailEvent) String() string {
 func (*TailEvent) ProtoMessage() {}
 
 func (x *TailEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[18]
+	mi := &file_shardstream_v1_data_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1782,7 @@ func (x *TailEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEvent.ProtoReflect.Descriptor instead.
 func (*TailEvent) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{18}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TailEvent) GetBatches() [][]byte {
@@ -1525,7 +1855,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1867,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[19]
+	mi := &file_shardstream_v1_data_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1880,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{19}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LocateRequest) GetShard() *ShardRef {
@@ -1608,7 +1938,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1950,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[20]
+	mi := &file_shardstream_v1_data_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1963,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{20}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LocateResponse) GetError() ErrorKind {
@@ -1684,7 +2014,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +2026,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[21]
+	mi := &file_shardstream_v1_data_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +2039,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{21}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProgressRequest) GetShards() []*ProgressQuery {
@@ -1758,7 +2088,7 @@ type ProgressQuery struct {
 
 func (x *ProgressQuery) Reset() {
 	*x = ProgressQuery{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2100,7 @@ func (x *ProgressQuery) String() string {
 func (*ProgressQuery) ProtoMessage() {}
 
 func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[22]
+	mi := &file_shardstream_v1_data_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2113,7 @@ func (x *ProgressQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressQuery.ProtoReflect.Descriptor instead.
 func (*ProgressQuery) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{22}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProgressQuery) GetShard() *ShardRef {
@@ -1873,7 +2203,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +2215,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[23]
+	mi := &file_shardstream_v1_data_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +2228,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{23}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProgressResponse) GetShards() []*ShardProgress {
@@ -1934,7 +2264,7 @@ type ShardProgress struct {
 
 func (x *ShardProgress) Reset() {
 	*x = ShardProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2276,7 @@ func (x *ShardProgress) String() string {
 func (*ShardProgress) ProtoMessage() {}
 
 func (x *ShardProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[24]
+	mi := &file_shardstream_v1_data_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2289,7 @@ func (x *ShardProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProgress.ProtoReflect.Descriptor instead.
 func (*ShardProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{24}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ShardProgress) GetProblem() string {
@@ -2048,7 +2378,7 @@ type ReaderProgress struct {
 
 func (x *ReaderProgress) Reset() {
 	*x = ReaderProgress{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2060,7 +2390,7 @@ func (x *ReaderProgress) String() string {
 func (*ReaderProgress) ProtoMessage() {}
 
 func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[25]
+	mi := &file_shardstream_v1_data_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2073,7 +2403,7 @@ func (x *ReaderProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaderProgress.ProtoReflect.Descriptor instead.
 func (*ReaderProgress) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{25}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReaderProgress) GetOffset() uint64 {
@@ -2169,7 +2499,7 @@ type FindStampRequest struct {
 
 func (x *FindStampRequest) Reset() {
 	*x = FindStampRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2511,7 @@ func (x *FindStampRequest) String() string {
 func (*FindStampRequest) ProtoMessage() {}
 
 func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[26]
+	mi := &file_shardstream_v1_data_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2524,7 @@ func (x *FindStampRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampRequest.ProtoReflect.Descriptor instead.
 func (*FindStampRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{26}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FindStampRequest) GetKey() string {
@@ -2214,7 +2544,7 @@ type FindStampResponse struct {
 
 func (x *FindStampResponse) Reset() {
 	*x = FindStampResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2556,7 @@ func (x *FindStampResponse) String() string {
 func (*FindStampResponse) ProtoMessage() {}
 
 func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[27]
+	mi := &file_shardstream_v1_data_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2569,7 @@ func (x *FindStampResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindStampResponse.ProtoReflect.Descriptor instead.
 func (*FindStampResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{27}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FindStampResponse) GetLocation() string {
@@ -2267,7 +2597,7 @@ type CheckArchiveRequest struct {
 
 func (x *CheckArchiveRequest) Reset() {
 	*x = CheckArchiveRequest{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2609,7 @@ func (x *CheckArchiveRequest) String() string {
 func (*CheckArchiveRequest) ProtoMessage() {}
 
 func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[28]
+	mi := &file_shardstream_v1_data_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2622,7 @@ func (x *CheckArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveRequest.ProtoReflect.Descriptor instead.
 func (*CheckArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{28}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckArchiveRequest) GetShard() *ShardRef {
@@ -2329,7 +2659,7 @@ type CheckArchiveResponse struct {
 
 func (x *CheckArchiveResponse) Reset() {
 	*x = CheckArchiveResponse{}
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2671,7 @@ func (x *CheckArchiveResponse) String() string {
 func (*CheckArchiveResponse) ProtoMessage() {}
 
 func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_data_proto_msgTypes[29]
+	mi := &file_shardstream_v1_data_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2684,7 @@ func (x *CheckArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckArchiveResponse.ProtoReflect.Descriptor instead.
 func (*CheckArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{29}
+	return file_shardstream_v1_data_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckArchiveResponse) GetError() ErrorKind {
@@ -2495,7 +2825,30 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\x04R\x03end\x12!\n" +
 	"\fstored_bytes\x18\x05 \x01(\rR\vstoredBytes\x12-\n" +
 	"\x12decompressed_bytes\x18\x06 \x01(\rR\x11decompressedBytes\x12\x16\n" +
-	"\x06digest\x18\a \x01(\fR\x06digest\"\xd8\x02\n" +
+	"\x06digest\x18\a \x01(\fR\x06digest\"N\n" +
+	"\x14ReadReferralsRequest\x126\n" +
+	"\treferrals\x18\x01 \x03(\v2\x18.shardstream.v1.ReferralR\treferrals\"S\n" +
+	"\x15ReadReferralsResponse\x12:\n" +
+	"\tresponses\x18\x01 \x03(\v2\x1c.shardstream.v1.ReadResponseR\tresponses\"r\n" +
+	"\fTailsRequest\x12\x16\n" +
+	"\x06closed\x18\x01 \x03(\x04R\x06closed\x124\n" +
+	"\acredits\x18\x02 \x03(\v2\x1a.shardstream.v1.TailCreditR\acredits\x12\x14\n" +
+	"\x05avoid\x18\x03 \x03(\tR\x05avoid\"r\n" +
+	"\n" +
+	"TailCredit\x12\x16\n" +
+	"\x06reader\x18\x01 \x01(\x04R\x06reader\x12/\n" +
+	"\x04open\x18\x02 \x01(\v2\x1b.shardstream.v1.TailRequestR\x04open\x12\x1b\n" +
+	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\"M\n" +
+	"\rTailsResponse\x12<\n" +
+	"\n" +
+	"deliveries\x18\x01 \x03(\v2\x1c.shardstream.v1.TailDeliveryR\n" +
+	"deliveries\"\xba\x01\n" +
+	"\fTailDelivery\x12\x18\n" +
+	"\areaders\x18\x01 \x03(\x04R\areaders\x12/\n" +
+	"\x05event\x18\x02 \x01(\v2\x19.shardstream.v1.TailEventR\x05event\x12/\n" +
+	"\x05error\x18\x03 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\rR\x06reason\"\xd8\x02\n" +
 	"\vTailRequest\x12.\n" +
 	"\x05shard\x18\x01 \x01(\v2\x18.shardstream.v1.ShardRefR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12$\n" +
@@ -2615,11 +2968,14 @@ const file_shardstream_v1_data_proto_rawDesc = "" +
 	"\x12POSITION_AT_NUMBER\x10\x05\x12\x19\n" +
 	"\x15POSITION_AFTER_NUMBER\x10\x06\x12\x16\n" +
 	"\x12POSITION_AT_OFFSET\x10\a\x12\x18\n" +
-	"\x14POSITION_END_OF_COPY\x10\b2\xf2\b\n" +
+	"\x14POSITION_END_OF_COPY\x10\b2\x9a\n" +
+	"\n" +
 	"\x04Data\x12G\n" +
 	"\x06Append\x12\x1d.shardstream.v1.AppendRequest\x1a\x1e.shardstream.v1.AppendResponse\x12A\n" +
 	"\x04Read\x12\x1b.shardstream.v1.ReadRequest\x1a\x1c.shardstream.v1.ReadResponse\x12F\n" +
-	"\fReadReferred\x12\x18.shardstream.v1.Referral\x1a\x1c.shardstream.v1.ReadResponse\x12@\n" +
+	"\fReadReferred\x12\x18.shardstream.v1.Referral\x1a\x1c.shardstream.v1.ReadResponse\x12\\\n" +
+	"\rReadReferrals\x12$.shardstream.v1.ReadReferralsRequest\x1a%.shardstream.v1.ReadReferralsResponse\x12H\n" +
+	"\x05Tails\x12\x1c.shardstream.v1.TailsRequest\x1a\x1d.shardstream.v1.TailsResponse(\x010\x01\x12@\n" +
 	"\x04Tail\x12\x1b.shardstream.v1.TailRequest\x1a\x19.shardstream.v1.TailEvent0\x01\x12G\n" +
 	"\x06Locate\x12\x1d.shardstream.v1.LocateRequest\x1a\x1e.shardstream.v1.LocateResponse\x12S\n" +
 	"\n" +
@@ -2650,118 +3006,135 @@ func file_shardstream_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_shardstream_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_shardstream_v1_data_proto_goTypes = []any{
-	(Position)(0),                // 0: shardstream.v1.Position
-	(*AppendFrame)(nil),          // 1: shardstream.v1.AppendFrame
-	(*ResultFrame)(nil),          // 2: shardstream.v1.ResultFrame
-	(*TrafficRequest)(nil),       // 3: shardstream.v1.TrafficRequest
-	(*TrafficResponse)(nil),      // 4: shardstream.v1.TrafficResponse
-	(*StoredRequest)(nil),        // 5: shardstream.v1.StoredRequest
-	(*StoredResponse)(nil),       // 6: shardstream.v1.StoredResponse
-	(*FindRepeatRequest)(nil),    // 7: shardstream.v1.FindRepeatRequest
-	(*FindRepeatResponse)(nil),   // 8: shardstream.v1.FindRepeatResponse
-	(*ShardRef)(nil),             // 9: shardstream.v1.ShardRef
-	(*ShardBatch)(nil),           // 10: shardstream.v1.ShardBatch
-	(*AppendRequest)(nil),        // 11: shardstream.v1.AppendRequest
-	(*AppendResponse)(nil),       // 12: shardstream.v1.AppendResponse
-	(*AppendResult)(nil),         // 13: shardstream.v1.AppendResult
-	(*ReadRequest)(nil),          // 14: shardstream.v1.ReadRequest
-	(*ReadResponse)(nil),         // 15: shardstream.v1.ReadResponse
-	(*Referral)(nil),             // 16: shardstream.v1.Referral
-	(*TailRequest)(nil),          // 17: shardstream.v1.TailRequest
-	(*Subscription)(nil),         // 18: shardstream.v1.Subscription
-	(*TailEvent)(nil),            // 19: shardstream.v1.TailEvent
-	(*LocateRequest)(nil),        // 20: shardstream.v1.LocateRequest
-	(*LocateResponse)(nil),       // 21: shardstream.v1.LocateResponse
-	(*ProgressRequest)(nil),      // 22: shardstream.v1.ProgressRequest
-	(*ProgressQuery)(nil),        // 23: shardstream.v1.ProgressQuery
-	(*ProgressResponse)(nil),     // 24: shardstream.v1.ProgressResponse
-	(*ShardProgress)(nil),        // 25: shardstream.v1.ShardProgress
-	(*ReaderProgress)(nil),       // 26: shardstream.v1.ReaderProgress
-	(*FindStampRequest)(nil),     // 27: shardstream.v1.FindStampRequest
-	(*FindStampResponse)(nil),    // 28: shardstream.v1.FindStampResponse
-	(*CheckArchiveRequest)(nil),  // 29: shardstream.v1.CheckArchiveRequest
-	(*CheckArchiveResponse)(nil), // 30: shardstream.v1.CheckArchiveResponse
-	nil,                          // 31: shardstream.v1.StoredResponse.BytesEntry
-	nil,                          // 32: shardstream.v1.ProgressQuery.CheckpointsEntry
-	(ErrorKind)(0),               // 33: shardstream.v1.ErrorKind
-	(*LostChunks)(nil),           // 34: shardstream.v1.LostChunks
-	(*ReceiveRequest)(nil),       // 35: shardstream.v1.ReceiveRequest
-	(*SettleRequest)(nil),        // 36: shardstream.v1.SettleRequest
-	(*BacklogRequest)(nil),       // 37: shardstream.v1.BacklogRequest
-	(*LeaseRequest)(nil),         // 38: shardstream.v1.LeaseRequest
-	(*ReceiveResponse)(nil),      // 39: shardstream.v1.ReceiveResponse
-	(*SettleResponse)(nil),       // 40: shardstream.v1.SettleResponse
-	(*BacklogResponse)(nil),      // 41: shardstream.v1.BacklogResponse
-	(*LeaseResponse)(nil),        // 42: shardstream.v1.LeaseResponse
+	(Position)(0),                 // 0: shardstream.v1.Position
+	(*AppendFrame)(nil),           // 1: shardstream.v1.AppendFrame
+	(*ResultFrame)(nil),           // 2: shardstream.v1.ResultFrame
+	(*TrafficRequest)(nil),        // 3: shardstream.v1.TrafficRequest
+	(*TrafficResponse)(nil),       // 4: shardstream.v1.TrafficResponse
+	(*StoredRequest)(nil),         // 5: shardstream.v1.StoredRequest
+	(*StoredResponse)(nil),        // 6: shardstream.v1.StoredResponse
+	(*FindRepeatRequest)(nil),     // 7: shardstream.v1.FindRepeatRequest
+	(*FindRepeatResponse)(nil),    // 8: shardstream.v1.FindRepeatResponse
+	(*ShardRef)(nil),              // 9: shardstream.v1.ShardRef
+	(*ShardBatch)(nil),            // 10: shardstream.v1.ShardBatch
+	(*AppendRequest)(nil),         // 11: shardstream.v1.AppendRequest
+	(*AppendResponse)(nil),        // 12: shardstream.v1.AppendResponse
+	(*AppendResult)(nil),          // 13: shardstream.v1.AppendResult
+	(*ReadRequest)(nil),           // 14: shardstream.v1.ReadRequest
+	(*ReadResponse)(nil),          // 15: shardstream.v1.ReadResponse
+	(*Referral)(nil),              // 16: shardstream.v1.Referral
+	(*ReadReferralsRequest)(nil),  // 17: shardstream.v1.ReadReferralsRequest
+	(*ReadReferralsResponse)(nil), // 18: shardstream.v1.ReadReferralsResponse
+	(*TailsRequest)(nil),          // 19: shardstream.v1.TailsRequest
+	(*TailCredit)(nil),            // 20: shardstream.v1.TailCredit
+	(*TailsResponse)(nil),         // 21: shardstream.v1.TailsResponse
+	(*TailDelivery)(nil),          // 22: shardstream.v1.TailDelivery
+	(*TailRequest)(nil),           // 23: shardstream.v1.TailRequest
+	(*Subscription)(nil),          // 24: shardstream.v1.Subscription
+	(*TailEvent)(nil),             // 25: shardstream.v1.TailEvent
+	(*LocateRequest)(nil),         // 26: shardstream.v1.LocateRequest
+	(*LocateResponse)(nil),        // 27: shardstream.v1.LocateResponse
+	(*ProgressRequest)(nil),       // 28: shardstream.v1.ProgressRequest
+	(*ProgressQuery)(nil),         // 29: shardstream.v1.ProgressQuery
+	(*ProgressResponse)(nil),      // 30: shardstream.v1.ProgressResponse
+	(*ShardProgress)(nil),         // 31: shardstream.v1.ShardProgress
+	(*ReaderProgress)(nil),        // 32: shardstream.v1.ReaderProgress
+	(*FindStampRequest)(nil),      // 33: shardstream.v1.FindStampRequest
+	(*FindStampResponse)(nil),     // 34: shardstream.v1.FindStampResponse
+	(*CheckArchiveRequest)(nil),   // 35: shardstream.v1.CheckArchiveRequest
+	(*CheckArchiveResponse)(nil),  // 36: shardstream.v1.CheckArchiveResponse
+	nil,                           // 37: shardstream.v1.StoredResponse.BytesEntry
+	nil,                           // 38: shardstream.v1.ProgressQuery.CheckpointsEntry
+	(ErrorKind)(0),                // 39: shardstream.v1.ErrorKind
+	(*LostChunks)(nil),            // 40: shardstream.v1.LostChunks
+	(*ReceiveRequest)(nil),        // 41: shardstream.v1.ReceiveRequest
+	(*SettleRequest)(nil),         // 42: shardstream.v1.SettleRequest
+	(*BacklogRequest)(nil),        // 43: shardstream.v1.BacklogRequest
+	(*LeaseRequest)(nil),          // 44: shardstream.v1.LeaseRequest
+	(*ReceiveResponse)(nil),       // 45: shardstream.v1.ReceiveResponse
+	(*SettleResponse)(nil),        // 46: shardstream.v1.SettleResponse
+	(*BacklogResponse)(nil),       // 47: shardstream.v1.BacklogResponse
+	(*LeaseResponse)(nil),         // 48: shardstream.v1.LeaseResponse
 }
 var file_shardstream_v1_data_proto_depIdxs = []int32{
 	10, // 0: shardstream.v1.AppendFrame.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 1: shardstream.v1.ResultFrame.results:type_name -> shardstream.v1.AppendResult
-	31, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
+	37, // 2: shardstream.v1.StoredResponse.bytes:type_name -> shardstream.v1.StoredResponse.BytesEntry
 	9,  // 3: shardstream.v1.FindRepeatRequest.shard:type_name -> shardstream.v1.ShardRef
-	33, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
+	39, // 4: shardstream.v1.FindRepeatResponse.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 5: shardstream.v1.ShardBatch.shard:type_name -> shardstream.v1.ShardRef
 	10, // 6: shardstream.v1.AppendRequest.batches:type_name -> shardstream.v1.ShardBatch
 	13, // 7: shardstream.v1.AppendResponse.results:type_name -> shardstream.v1.AppendResult
-	33, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
+	39, // 8: shardstream.v1.AppendResult.error:type_name -> shardstream.v1.ErrorKind
 	9,  // 9: shardstream.v1.ReadRequest.shard:type_name -> shardstream.v1.ShardRef
-	33, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
+	39, // 10: shardstream.v1.ReadResponse.error:type_name -> shardstream.v1.ErrorKind
 	16, // 11: shardstream.v1.ReadResponse.referral:type_name -> shardstream.v1.Referral
 	9,  // 12: shardstream.v1.Referral.shard:type_name -> shardstream.v1.ShardRef
-	9,  // 13: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
-	18, // 14: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
-	16, // 15: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
-	9,  // 16: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
-	0,  // 17: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
-	33, // 18: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
-	23, // 19: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
-	9,  // 20: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
-	32, // 21: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
-	25, // 22: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
-	26, // 23: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
-	26, // 24: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
-	9,  // 25: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
-	33, // 26: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
-	34, // 27: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
-	11, // 28: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
-	14, // 29: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
-	16, // 30: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
-	17, // 31: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
-	20, // 32: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
-	7,  // 33: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
-	5,  // 34: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
-	35, // 35: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
-	36, // 36: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
-	37, // 37: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
-	38, // 38: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
-	22, // 39: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
-	3,  // 40: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
-	27, // 41: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
-	29, // 42: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
-	1,  // 43: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
-	12, // 44: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
-	15, // 45: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
-	15, // 46: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
-	19, // 47: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
-	21, // 48: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
-	8,  // 49: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
-	6,  // 50: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
-	39, // 51: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
-	40, // 52: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
-	41, // 53: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
-	42, // 54: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
-	24, // 55: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
-	4,  // 56: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
-	28, // 57: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
-	30, // 58: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
-	2,  // 59: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
-	44, // [44:60] is the sub-list for method output_type
-	28, // [28:44] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	16, // 13: shardstream.v1.ReadReferralsRequest.referrals:type_name -> shardstream.v1.Referral
+	15, // 14: shardstream.v1.ReadReferralsResponse.responses:type_name -> shardstream.v1.ReadResponse
+	20, // 15: shardstream.v1.TailsRequest.credits:type_name -> shardstream.v1.TailCredit
+	23, // 16: shardstream.v1.TailCredit.open:type_name -> shardstream.v1.TailRequest
+	22, // 17: shardstream.v1.TailsResponse.deliveries:type_name -> shardstream.v1.TailDelivery
+	25, // 18: shardstream.v1.TailDelivery.event:type_name -> shardstream.v1.TailEvent
+	39, // 19: shardstream.v1.TailDelivery.error:type_name -> shardstream.v1.ErrorKind
+	9,  // 20: shardstream.v1.TailRequest.shard:type_name -> shardstream.v1.ShardRef
+	24, // 21: shardstream.v1.TailRequest.subscription:type_name -> shardstream.v1.Subscription
+	16, // 22: shardstream.v1.TailEvent.referral:type_name -> shardstream.v1.Referral
+	9,  // 23: shardstream.v1.LocateRequest.shard:type_name -> shardstream.v1.ShardRef
+	0,  // 24: shardstream.v1.LocateRequest.position:type_name -> shardstream.v1.Position
+	39, // 25: shardstream.v1.LocateResponse.error:type_name -> shardstream.v1.ErrorKind
+	29, // 26: shardstream.v1.ProgressRequest.shards:type_name -> shardstream.v1.ProgressQuery
+	9,  // 27: shardstream.v1.ProgressQuery.shard:type_name -> shardstream.v1.ShardRef
+	38, // 28: shardstream.v1.ProgressQuery.checkpoints:type_name -> shardstream.v1.ProgressQuery.CheckpointsEntry
+	31, // 29: shardstream.v1.ProgressResponse.shards:type_name -> shardstream.v1.ShardProgress
+	32, // 30: shardstream.v1.ShardProgress.readers:type_name -> shardstream.v1.ReaderProgress
+	32, // 31: shardstream.v1.ShardProgress.subscriptions:type_name -> shardstream.v1.ReaderProgress
+	9,  // 32: shardstream.v1.CheckArchiveRequest.shard:type_name -> shardstream.v1.ShardRef
+	39, // 33: shardstream.v1.CheckArchiveResponse.error:type_name -> shardstream.v1.ErrorKind
+	40, // 34: shardstream.v1.CheckArchiveResponse.lost:type_name -> shardstream.v1.LostChunks
+	11, // 35: shardstream.v1.Data.Append:input_type -> shardstream.v1.AppendRequest
+	14, // 36: shardstream.v1.Data.Read:input_type -> shardstream.v1.ReadRequest
+	16, // 37: shardstream.v1.Data.ReadReferred:input_type -> shardstream.v1.Referral
+	17, // 38: shardstream.v1.Data.ReadReferrals:input_type -> shardstream.v1.ReadReferralsRequest
+	19, // 39: shardstream.v1.Data.Tails:input_type -> shardstream.v1.TailsRequest
+	23, // 40: shardstream.v1.Data.Tail:input_type -> shardstream.v1.TailRequest
+	26, // 41: shardstream.v1.Data.Locate:input_type -> shardstream.v1.LocateRequest
+	7,  // 42: shardstream.v1.Data.FindRepeat:input_type -> shardstream.v1.FindRepeatRequest
+	5,  // 43: shardstream.v1.Data.Stored:input_type -> shardstream.v1.StoredRequest
+	41, // 44: shardstream.v1.Data.Receive:input_type -> shardstream.v1.ReceiveRequest
+	42, // 45: shardstream.v1.Data.Settle:input_type -> shardstream.v1.SettleRequest
+	43, // 46: shardstream.v1.Data.Backlog:input_type -> shardstream.v1.BacklogRequest
+	44, // 47: shardstream.v1.Data.Lease:input_type -> shardstream.v1.LeaseRequest
+	28, // 48: shardstream.v1.Data.Progress:input_type -> shardstream.v1.ProgressRequest
+	3,  // 49: shardstream.v1.Data.Traffic:input_type -> shardstream.v1.TrafficRequest
+	33, // 50: shardstream.v1.Data.FindStamp:input_type -> shardstream.v1.FindStampRequest
+	35, // 51: shardstream.v1.Data.CheckArchive:input_type -> shardstream.v1.CheckArchiveRequest
+	1,  // 52: shardstream.v1.Appends.Exchange:input_type -> shardstream.v1.AppendFrame
+	12, // 53: shardstream.v1.Data.Append:output_type -> shardstream.v1.AppendResponse
+	15, // 54: shardstream.v1.Data.Read:output_type -> shardstream.v1.ReadResponse
+	15, // 55: shardstream.v1.Data.ReadReferred:output_type -> shardstream.v1.ReadResponse
+	18, // 56: shardstream.v1.Data.ReadReferrals:output_type -> shardstream.v1.ReadReferralsResponse
+	21, // 57: shardstream.v1.Data.Tails:output_type -> shardstream.v1.TailsResponse
+	25, // 58: shardstream.v1.Data.Tail:output_type -> shardstream.v1.TailEvent
+	27, // 59: shardstream.v1.Data.Locate:output_type -> shardstream.v1.LocateResponse
+	8,  // 60: shardstream.v1.Data.FindRepeat:output_type -> shardstream.v1.FindRepeatResponse
+	6,  // 61: shardstream.v1.Data.Stored:output_type -> shardstream.v1.StoredResponse
+	45, // 62: shardstream.v1.Data.Receive:output_type -> shardstream.v1.ReceiveResponse
+	46, // 63: shardstream.v1.Data.Settle:output_type -> shardstream.v1.SettleResponse
+	47, // 64: shardstream.v1.Data.Backlog:output_type -> shardstream.v1.BacklogResponse
+	48, // 65: shardstream.v1.Data.Lease:output_type -> shardstream.v1.LeaseResponse
+	30, // 66: shardstream.v1.Data.Progress:output_type -> shardstream.v1.ProgressResponse
+	4,  // 67: shardstream.v1.Data.Traffic:output_type -> shardstream.v1.TrafficResponse
+	34, // 68: shardstream.v1.Data.FindStamp:output_type -> shardstream.v1.FindStampResponse
+	36, // 69: shardstream.v1.Data.CheckArchive:output_type -> shardstream.v1.CheckArchiveResponse
+	2,  // 70: shardstream.v1.Appends.Exchange:output_type -> shardstream.v1.ResultFrame
+	53, // [53:71] is the sub-list for method output_type
+	35, // [35:53] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_data_proto_init() }
@@ -2779,7 +3152,7 @@ func file_shardstream_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_data_proto_rawDesc), len(file_shardstream_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   32,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -21,21 +21,23 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Data_Append_FullMethodName       = "/shardstream.v1.Data/Append"
-	Data_Read_FullMethodName         = "/shardstream.v1.Data/Read"
-	Data_ReadReferred_FullMethodName = "/shardstream.v1.Data/ReadReferred"
-	Data_Tail_FullMethodName         = "/shardstream.v1.Data/Tail"
-	Data_Locate_FullMethodName       = "/shardstream.v1.Data/Locate"
-	Data_FindRepeat_FullMethodName   = "/shardstream.v1.Data/FindRepeat"
-	Data_Stored_FullMethodName       = "/shardstream.v1.Data/Stored"
-	Data_Receive_FullMethodName      = "/shardstream.v1.Data/Receive"
-	Data_Settle_FullMethodName       = "/shardstream.v1.Data/Settle"
-	Data_Backlog_FullMethodName      = "/shardstream.v1.Data/Backlog"
-	Data_Lease_FullMethodName        = "/shardstream.v1.Data/Lease"
-	Data_Progress_FullMethodName     = "/shardstream.v1.Data/Progress"
-	Data_Traffic_FullMethodName      = "/shardstream.v1.Data/Traffic"
-	Data_FindStamp_FullMethodName    = "/shardstream.v1.Data/FindStamp"
-	Data_CheckArchive_FullMethodName = "/shardstream.v1.Data/CheckArchive"
+	Data_Append_FullMethodName        = "/shardstream.v1.Data/Append"
+	Data_Read_FullMethodName          = "/shardstream.v1.Data/Read"
+	Data_ReadReferred_FullMethodName  = "/shardstream.v1.Data/ReadReferred"
+	Data_ReadReferrals_FullMethodName = "/shardstream.v1.Data/ReadReferrals"
+	Data_Tails_FullMethodName         = "/shardstream.v1.Data/Tails"
+	Data_Tail_FullMethodName          = "/shardstream.v1.Data/Tail"
+	Data_Locate_FullMethodName        = "/shardstream.v1.Data/Locate"
+	Data_FindRepeat_FullMethodName    = "/shardstream.v1.Data/FindRepeat"
+	Data_Stored_FullMethodName        = "/shardstream.v1.Data/Stored"
+	Data_Receive_FullMethodName       = "/shardstream.v1.Data/Receive"
+	Data_Settle_FullMethodName        = "/shardstream.v1.Data/Settle"
+	Data_Backlog_FullMethodName       = "/shardstream.v1.Data/Backlog"
+	Data_Lease_FullMethodName         = "/shardstream.v1.Data/Lease"
+	Data_Progress_FullMethodName      = "/shardstream.v1.Data/Progress"
+	Data_Traffic_FullMethodName       = "/shardstream.v1.Data/Traffic"
+	Data_FindStamp_FullMethodName     = "/shardstream.v1.Data/FindStamp"
+	Data_CheckArchive_FullMethodName  = "/shardstream.v1.Data/CheckArchive"
 )
 
 // DataClient is the client API for Data service.
@@ -50,9 +52,14 @@ type DataClient interface {
 	// ReadReferred returns the batches of a referral from the node's replica, which need not lead. The
 	// response has only batches, and the caller must verify them against the referral's digest.
 	ReadReferred(ctx context.Context, in *Referral, opts ...grpc.CallOption) (*ReadResponse, error)
-	// Tail sends whole batches from an offset on, each as soon as it is committed. It
-	// ends when the caller ends the call, the shard ends, or the node stops leading it.
-	// The first event comes at once.
+	// ReadReferrals is like ReadReferred for many referrals. It returns only batches that are in memory.
+	ReadReferrals(ctx context.Context, in *ReadReferralsRequest, opts ...grpc.CallOption) (*ReadReferralsResponse, error)
+	// Tails serves many readers of the shards that the node leads. A reader gets one event for each
+	// credit: the first event at once, and later ones as soon as records are committed. The broker's
+	// first message is empty, and means that it accepts requests. Releases up to 1.2.0 lack this method.
+	Tails(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailsRequest, TailsResponse], error)
+	// Tail serves one reader without credits, for gateways of releases up to 1.2.0. It ends when the
+	// caller ends the call, the shard ends, or the node stops leading it.
 	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailEvent], error)
 	// Locate returns the offset of a position: the oldest record, the next one, or a time.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
@@ -125,9 +132,32 @@ func (c *dataClient) ReadReferred(ctx context.Context, in *Referral, opts ...grp
 	return out, nil
 }
 
+func (c *dataClient) ReadReferrals(ctx context.Context, in *ReadReferralsRequest, opts ...grpc.CallOption) (*ReadReferralsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadReferralsResponse)
+	err := c.cc.Invoke(ctx, Data_ReadReferrals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataClient) Tails(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailsRequest, TailsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Data_ServiceDesc.Streams[0], Data_Tails_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TailsRequest, TailsResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Data_TailsClient = grpc.BidiStreamingClient[TailsRequest, TailsResponse]
+
 func (c *dataClient) Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailEvent], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Data_ServiceDesc.Streams[0], Data_Tail_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Data_ServiceDesc.Streams[1], Data_Tail_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -266,9 +296,14 @@ type DataServer interface {
 	// ReadReferred returns the batches of a referral from the node's replica, which need not lead. The
 	// response has only batches, and the caller must verify them against the referral's digest.
 	ReadReferred(context.Context, *Referral) (*ReadResponse, error)
-	// Tail sends whole batches from an offset on, each as soon as it is committed. It
-	// ends when the caller ends the call, the shard ends, or the node stops leading it.
-	// The first event comes at once.
+	// ReadReferrals is like ReadReferred for many referrals. It returns only batches that are in memory.
+	ReadReferrals(context.Context, *ReadReferralsRequest) (*ReadReferralsResponse, error)
+	// Tails serves many readers of the shards that the node leads. A reader gets one event for each
+	// credit: the first event at once, and later ones as soon as records are committed. The broker's
+	// first message is empty, and means that it accepts requests. Releases up to 1.2.0 lack this method.
+	Tails(grpc.BidiStreamingServer[TailsRequest, TailsResponse]) error
+	// Tail serves one reader without credits, for gateways of releases up to 1.2.0. It ends when the
+	// caller ends the call, the shard ends, or the node stops leading it.
 	Tail(*TailRequest, grpc.ServerStreamingServer[TailEvent]) error
 	// Locate returns the offset of a position: the oldest record, the next one, or a time.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
@@ -319,6 +354,12 @@ func (UnimplementedDataServer) Read(context.Context, *ReadRequest) (*ReadRespons
 }
 func (UnimplementedDataServer) ReadReferred(context.Context, *Referral) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadReferred not implemented")
+}
+func (UnimplementedDataServer) ReadReferrals(context.Context, *ReadReferralsRequest) (*ReadReferralsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadReferrals not implemented")
+}
+func (UnimplementedDataServer) Tails(grpc.BidiStreamingServer[TailsRequest, TailsResponse]) error {
+	return status.Error(codes.Unimplemented, "method Tails not implemented")
 }
 func (UnimplementedDataServer) Tail(*TailRequest, grpc.ServerStreamingServer[TailEvent]) error {
 	return status.Error(codes.Unimplemented, "method Tail not implemented")
@@ -430,6 +471,31 @@ func _Data_ReadReferred_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Data_ReadReferrals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadReferralsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServer).ReadReferrals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Data_ReadReferrals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServer).ReadReferrals(ctx, req.(*ReadReferralsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Data_Tails_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(DataServer).Tails(&grpc.GenericServerStream[TailsRequest, TailsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Data_TailsServer = grpc.BidiStreamingServer[TailsRequest, TailsResponse]
 
 func _Data_Tail_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(TailRequest)
@@ -660,6 +726,10 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Data_ReadReferred_Handler,
 		},
 		{
+			MethodName: "ReadReferrals",
+			Handler:    _Data_ReadReferrals_Handler,
+		},
+		{
 			MethodName: "Locate",
 			Handler:    _Data_Locate_Handler,
 		},
@@ -705,6 +775,12 @@ var Data_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Tails",
+			Handler:       _Data_Tails_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
 		{
 			StreamName:    "Tail",
 			Handler:       _Data_Tail_Handler,

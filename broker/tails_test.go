@@ -1,0 +1,109 @@
+package broker
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"shardstream/internal/shardread"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// olderGateway marks a client whose readers call Tail instead of Tails.
+type olderGateway struct{ pb.DataClient }
+
+// openTail returns the events of one reader, as a gateway gets them.
+func openTail(ctx context.Context, data pb.DataClient, req *pb.TailRequest) (grpc.ServerStreamingClient[pb.TailEvent], error) {
+	if _, isOlder := data.(olderGateway); isOlder {
+		return data.Tail(ctx, req)
+	}
+	call, err := data.Tails(ctx)
+	if err == nil {
+		_, err = call.Recv()
+	}
+	return &creditedTail{call: call, open: req}, err
+}
+
+// creditedTail is the only reader of a Tails stream. It sends a credit for each Recv.
+type creditedTail struct {
+	grpc.ClientStream
+	call  grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse]
+	open  *pb.TailRequest
+	ended bool
+}
+
+func (c *creditedTail) Recv() (*pb.TailEvent, error) {
+	if c.ended {
+		return nil, io.EOF
+	}
+	_ = c.call.Send(&pb.TailsRequest{Credits: []*pb.TailCredit{{Reader: 1, Open: c.open, MaxBytes: stream.MaxBatchSize}}}) // Recv has the error
+	c.open = nil
+	response, err := c.call.Recv()
+	if err != nil {
+		return nil, err
+	}
+	d := response.Deliveries[0]
+	if d.Event == nil {
+		return nil, shardread.LeaderError(d.Error, d.Detail, d.Reason)
+	}
+	c.ended = d.Event.Ended
+	return d.Event, nil
+}
+
+func TestReadersOfOneStreamAreIndependent(t *testing.T) {
+	inProcessAndGRPC(t, func(t *testing.T, b *Broker, data pb.DataClient, _ func()) {
+		const slow, fast, small, unknown = 1, 2, 3, 4
+		s := streamNamed(t, b, "s", 1)
+		call, err := data.Tails(t.Context())
+		must(t, err)
+		_, err = call.Recv()
+		must(t, err)
+		// exchange sends credits, and returns their deliveries by reader.
+		exchange := func(credits ...*pb.TailCredit) map[uint64]*pb.TailDelivery {
+			t.Helper()
+			must(t, call.Send(&pb.TailsRequest{Credits: credits}))
+			got := make(map[uint64]*pb.TailDelivery)
+			for len(got) < len(credits) {
+				response, err := call.Recv()
+				must(t, err)
+				for _, d := range response.Deliveries {
+					for _, reader := range d.Readers {
+						if got[reader] != nil || !slices.ContainsFunc(credits, func(c *pb.TailCredit) bool { return c.Reader == reader }) {
+							t.Fatalf("reader %d got an event without a credit", reader)
+						}
+						got[reader] = d
+					}
+				}
+			}
+			return got
+		}
+		open := &pb.TailRequest{Shard: &pb.ShardRef{StreamId: s.Id}}
+		put(t, b, s, 0, strings.Repeat("x", 2000))
+		got := exchange(
+			&pb.TailCredit{Reader: slow, Open: open, MaxBytes: 1 << 20},
+			&pb.TailCredit{Reader: fast, Open: open, MaxBytes: 1 << 20},
+			&pb.TailCredit{Reader: small, Open: open, MaxBytes: 1000},
+			&pb.TailCredit{Reader: unknown, Open: &pb.TailRequest{Shard: &pb.ShardRef{StreamId: s.Id + 100}}},
+		)
+		if e := got[small].Event; len(e.Batches) > 0 || e.NeedsBytes < 2000 {
+			t.Errorf("a credit that is too small got %v", e)
+		}
+		if d := got[unknown]; d.Event != nil || d.Error == pb.ErrorKind_ERROR_KIND_NONE {
+			t.Errorf("the reader of an unknown shard got %v", d)
+		}
+		for range 5 {
+			put(t, b, s, 0, "y")
+			if e := exchange(&pb.TailCredit{Reader: fast, MaxBytes: 1 << 20})[fast].Event; len(e.Batches) != 1 {
+				t.Fatalf("the fast reader got %v", e)
+			}
+		}
+		if e := exchange(&pb.TailCredit{Reader: slow, MaxBytes: 1 << 20})[slow].Event; len(e.Batches) != 5 {
+			t.Errorf("the slow reader got %d batches in its next event, want 5", len(e.Batches))
+		}
+	})
+}

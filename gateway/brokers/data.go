@@ -1,0 +1,91 @@
+package brokers
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"shardstream/internal/rpc"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// dataConn has the connections for records to one broker, and their client. gRPC connects at the first call.
+type dataConn struct {
+	calls  *grpc.ClientConn
+	all    []*grpc.ClientConn
+	client pb.DataClient
+}
+
+// dataClient uses separate connections for subscriptions, so that their records do not delay the response to a put,
+// and replays do not delay live events.
+type dataClient struct {
+	pb.DataClient
+	live, replays pb.DataClient
+	// olderTails has small windows, because releases up to 1.1.0 send a Tail whatever fits into its window.
+	olderTails pb.DataClient
+	appends    *appender
+	isRelayed  func() bool
+}
+
+func (p *Pool) dialData(address string) (*dataConn, error) {
+	var all []*grpc.ClientConn
+	for _, window := range []int32{streamWindow, streamWindow, streamWindow, tailWindow} {
+		conn, err := p.dial(address, grpc.WithInitialWindowSize(window))
+		if err != nil {
+			closeAll(all)
+			return nil, err
+		}
+		all = append(all, conn)
+	}
+	calls, live, replays, olderTails := all[0], all[1], all[2], all[3]
+	client := dataClient{
+		DataClient: pb.NewDataClient(calls),
+		live:       pb.NewDataClient(live),
+		replays:    pb.NewDataClient(replays),
+		olderTails: pb.NewDataClient(olderTails),
+		appends:    &appender{pool: p, conn: calls},
+		isRelayed:  func() bool { return p.isRelayed(address) },
+	}
+	return &dataConn{calls: calls, all: all, client: client}, nil
+}
+
+func (c dataClient) forRead(o []grpc.CallOption) pb.DataClient {
+	switch {
+	case slices.Contains(o, rpc.Replay):
+		return c.replays
+	case slices.Contains(o, rpc.Live):
+		return c.live
+	}
+	return c.DataClient
+}
+
+func (c dataClient) Tails(ctx context.Context, o ...grpc.CallOption) (grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse], error) {
+	return c.forRead(o).Tails(ctx, o...)
+}
+
+func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
+	return c.olderTails.Tail(ctx, in, o...)
+}
+
+func (c dataClient) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.CallOption) (*pb.ReadResponse, error) {
+	return c.forRead(o).Read(ctx, in, o...)
+}
+
+// errRelayed fails a read from a follower, because the records could cross zones twice.
+var errRelayed = stream.Errorf(stream.Unavailable, "brokers.ReadReferred", "this gateway has no direct path to the broker")
+
+func (c dataClient) ReadReferred(ctx context.Context, in *pb.Referral, o ...grpc.CallOption) (*pb.ReadResponse, error) {
+	if c.isRelayed() {
+		return nil, errRelayed
+	}
+	return c.forRead(o).ReadReferred(ctx, in, o...)
+}
+
+func (c dataClient) ReadReferrals(ctx context.Context, in *pb.ReadReferralsRequest, o ...grpc.CallOption) (*pb.ReadReferralsResponse, error) {
+	if c.isRelayed() {
+		return nil, errRelayed
+	}
+	return c.forRead(o).ReadReferrals(ctx, in, o...)
+}

@@ -1,0 +1,218 @@
+package tails
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"shardstream/internal/membudget"
+	"shardstream/internal/shardread"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
+)
+
+// Grace is how long a leader's event may be overdue before the reader reconnects.
+const Grace = 500 * time.Millisecond
+
+// These are the sizes of credits. Memory is ample while half of the budget is free.
+const (
+	liveBytes   = 1 << 20   // for a live reader while memory is ample, and freeBytes otherwise
+	replayBytes = 256 << 10 // for a replay while memory is ample
+	scarceBytes = 64 << 10  // for a replay otherwise
+)
+
+// ReaderConfig describes a subscription's reader.
+type ReaderConfig struct {
+	Shard      stream.ShardID
+	Owner      string        // whose share of the memory the events take
+	MaxSilence time.Duration // after which the leader sends an empty event
+	// Subscription identifies the reader each time it connects to a leader.
+	Subscription func() *pb.Subscription
+	// Stays reports whether the reader may continue with a changed stream. Otherwise Next fails with leaders.ErrMoved.
+	Stays func(*metadata.Stream) bool
+}
+
+// Position is where a reader's caller is in its shard.
+type Position struct {
+	Offset stream.Offset // of the next record
+	AtTip  bool          // the previous records were recent
+}
+
+// A Reader gets the events of one shard, and accounts for their memory. It is not safe for concurrent use.
+//
+// A live reader reserves nothing while it waits, and pays for an event when that arrives. If the budget then lacks room, the
+// event is dropped and read again later. A replay knows that the leader has records, so it reserves their memory first.
+type Reader struct {
+	client       *Client
+	cfg          ReaderConfig
+	tip, backlog membudget.Share
+	timer        *time.Timer
+
+	cursor     *cursor        // nil while disconnected
+	credited   bool           // the cursor has a credit
+	held       membudget.Hold // for the last event
+	started    bool           // an event has arrived
+	endedEarly bool           // the leader had more records than the last event
+	lacksRoom  bool           // the next batch did not fit, so the cursor has ended
+	batchBytes int            // the least credit with which the next batch is likely to fit
+}
+
+// NewReader returns a reader that connects at the first call of Next. The caller must call Close.
+func (c *Client) NewReader(cfg ReaderConfig) *Reader {
+	return &Reader{
+		client: c, cfg: cfg, timer: time.NewTimer(time.Hour),
+		tip: c.memory.ForReader(cfg.Owner, true), backlog: c.memory.ForReader(cfg.Owner, false),
+	}
+}
+
+// Close ends the subscription at the leader, and releases the reader's memory.
+func (r *Reader) Close() {
+	r.disconnect()
+	r.held.Release()
+	r.timer.Stop()
+}
+
+func (r *Reader) disconnect() {
+	if r.cursor != nil {
+		r.cursor.close()
+	}
+	r.cursor, r.credited = nil, false
+}
+
+// Next returns the next event, which the caller must not change. The caller must have finished with all records of the
+// previous event, and must pass the same ctx each time. After an error, the next call continues at its position.
+//
+// Next fails with shardread.ErrNoMemory if it has no memory when the event is due, and with Kind Timeout if the
+// leader has sent nothing by Grace after that.
+func (r *Reader) Next(ctx context.Context, at Position, due time.Time) (*pb.TailEvent, error) {
+	r.held.Release()
+	if !r.credited {
+		if err := r.grant(ctx, at, due); err != nil {
+			return nil, err
+		}
+	}
+	e, err := r.receive(at, due)
+	if err != nil {
+		r.disconnect()
+		r.held.Release()
+	}
+	return e, err
+}
+
+func (r *Reader) isReplay(at Position) bool { return r.started && !at.AtTip }
+
+// nextCredit returns the credit for the next event, and whether its memory must be reserved before it is sent.
+func (r *Reader) nextCredit(at Position) (c credit, reserves bool) {
+	c.share = r.backlog
+	if at.AtTip {
+		c.share = r.tip
+	}
+	reserves = r.lacksRoom || r.isReplay(at)
+	switch isAmple := r.hasAmple(c.share); {
+	case reserves && isAmple:
+		c.maxBytes = max(replayBytes, r.batchBytes)
+	case reserves:
+		c.maxBytes = max(scarceBytes, r.batchBytes)
+	case isAmple:
+		c.maxBytes = liveBytes
+	default:
+		c.maxBytes = freeBytes
+	}
+	return c, reserves
+}
+
+func (r *Reader) hasAmple(share membudget.Share) bool { return share.Has(r.client.memory.Size / 2) }
+
+// grant asks for the next event, with a new cursor if necessary. The old cursor stays open during the wait for memory,
+// because it keeps the subscription registered.
+func (r *Reader) grant(ctx context.Context, at Position, due time.Time) error {
+	c, reserves := r.nextCredit(at)
+	if reserves {
+		waiting, cancel := context.WithDeadline(ctx, due)
+		defer cancel()
+		if c.hold.Set(waiting, c.share, r.memoryFor(c)) != nil {
+			return shardread.ErrNoMemory
+		}
+	}
+	if r.canContinue(at) {
+		c.paced = !r.endedEarly && !reserves
+	} else if err := r.connect(ctx, at); err != nil {
+		c.hold.Release()
+		return err
+	}
+	r.cursor.grant(c)
+	r.credited = true
+	return nil
+}
+
+func (r *Reader) memoryFor(c credit) int64 {
+	if r.cursor == nil {
+		return int64(c.maxBytes) // the arrival of the event corrects this
+	}
+	return int64(r.cursor.copies * c.maxBytes)
+}
+
+func (r *Reader) canContinue(at Position) bool {
+	return r.cursor != nil && !r.lacksRoom && r.cursor.link.replay == r.isReplay(at)
+}
+
+func (r *Reader) connect(ctx context.Context, at Position) (err error) {
+	r.disconnect()
+	request := &pb.TailRequest{
+		Shard: refOf(r.cfg.Shard), Offset: uint64(at.Offset), Subscription: r.cfg.Subscription(),
+		MaxSilenceMs: uint32(r.cfg.MaxSilence.Milliseconds()),
+	}
+	r.cursor, err = r.client.open(ctx, request, r.cfg.Stays, r.isReplay(at))
+	return err
+}
+
+func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
+	r.timer.Reset(time.Until(due) + Grace)
+	e, err := r.cursor.receive(r.timer.C)
+	if err != nil {
+		return nil, err
+	}
+	r.held, r.credited, r.started = r.cursor.takeHold(), false, true
+	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
+	if r.lacksRoom {
+		r.batchBytes = withMargin(int(e.NeedsBytes))
+	} else if bytes := shardread.EventBytes(e); bytes > 0 {
+		r.batchBytes = min(r.batchBytes, withMargin(bytes))
+	}
+	r.readAhead(at)
+	if e.Referral != nil {
+		return r.resolve(e, due)
+	}
+	return e, nil
+}
+
+func withMargin(bytes int) int { return bytes + bytes/4 }
+
+// readAhead lets the leader send the next event of a backlog while the caller works on this one.
+func (r *Reader) readAhead(at Position) {
+	if !r.endedEarly || !r.canContinue(at) {
+		return
+	}
+	c, reserves := r.nextCredit(at)
+	if r.hasAmple(c.share) && (!reserves || c.hold.TrySet(c.share, r.memoryFor(c))) {
+		r.cursor.grant(c)
+		r.credited = true
+	}
+}
+
+// resolve returns a copy of an event, with the batches of its referral.
+func (r *Reader) resolve(e *pb.TailEvent, due time.Time) (*pb.TailEvent, error) {
+	ctx, cancel := context.WithTimeout(r.cursor.ctx, max(time.Until(due), 0)+Grace)
+	defer cancel()
+	l := r.cursor.link
+	batches, err := r.client.leaders.ZoneReads.Resolve(ctx, l.data, e.Referral, []grpc.CallOption{l.lane()})
+	if err != nil {
+		return nil, err
+	}
+	e = proto.CloneOf(e)
+	e.Batches, e.Referral = append(batches, e.Batches...), nil
+	return e, nil
+}

@@ -19,6 +19,10 @@ import (
 	"shardstream/stream"
 )
 
+// callWorkers is the number of goroutines that serve calls with a stack that has already grown. A new goroutine spends more time on
+// growing its stack than on an empty poll. Streams occupy workers too, and a call that finds none gets a new goroutine.
+const callWorkers = 64
+
 func (b *Broker) serveGRPC(l net.Listener) {
 	guard := access.Guard{TLS: b.cfg.TLS, Logger: b.logger}
 	b.grpc = grpc.NewServer(rpc.ServerOptions(
@@ -29,6 +33,7 @@ func (b *Broker) serveGRPC(l net.Listener) {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		// Even Stop waits for a connection that has sent nothing yet, by default for 2 minutes.
 		grpc.ConnectionTimeout(5*time.Second),
+		grpc.NumStreamWorkers(callWorkers),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 			if err := guard.Authorize(ctx, info.FullMethod, req); err != nil {
 				return nil, err

@@ -135,3 +135,23 @@ func TestPreviousReleaseInZones(t *testing.T) {
 		return nil
 	})
 }
+
+// Release 1.2.0 makes a call for each subscription. The first zone has such a broker, and the second such a gateway.
+func TestPreviousReleaseWithoutSharedStreams(t *testing.T) {
+	t.Parallel()
+	before := releaseIn(t, "SHARDSTREAM_120")
+	c := startZoned(t, func(c *zonedCluster) {
+		c.BrokerFlags = append(c.BrokerFlags, "--hold-upgrade")
+		c.Brokers[0].Program, c.zones[1].gateway.Program = before, before
+	})
+	if _, reads := c.crossZoneCost(t); reads > 2 {
+		t.Errorf("reads cost %.2f cross-zone bytes per stored byte, and 4 without followers", reads)
+	}
+	for _, next := range []string{program, before} { // the subscriptions continue through an upgrade and a rollback
+		c.Brokers[0].Kill(t)
+		c.Brokers[0].Program = next
+		c.Brokers[0].StartAndWait(t)
+		c.awaitHealthy(t)
+		c.putAndCompare(t, 40)
+	}
+}

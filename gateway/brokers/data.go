@@ -23,15 +23,15 @@ type dataConn struct {
 type dataClient struct {
 	pb.DataClient
 	live, replays pb.DataClient
-	// olderTails has small windows, because releases up to 1.1.0 send a Tail whatever fits into its window.
-	olderTails pb.DataClient
-	appends    *appender
-	isRelayed  func() bool
+	// These two have small windows, because releases up to 1.1.0 send a Tail whatever fits into its window.
+	olderLive, olderReplays pb.DataClient
+	appends                 *appender
+	isRelayed               func() bool
 }
 
 func (p *Pool) dialData(address string) (*dataConn, error) {
 	var all []*grpc.ClientConn
-	for _, window := range []int32{streamWindow, streamWindow, streamWindow, tailWindow} {
+	for _, window := range []int32{streamWindow, streamWindow, streamWindow, rpc.TailWindow, rpc.TailWindow} {
 		conn, err := p.dial(address, grpc.WithInitialWindowSize(window))
 		if err != nil {
 			closeAll(all)
@@ -39,14 +39,15 @@ func (p *Pool) dialData(address string) (*dataConn, error) {
 		}
 		all = append(all, conn)
 	}
-	calls, live, replays, olderTails := all[0], all[1], all[2], all[3]
+	calls, live, replays, olderLive, olderReplays := all[0], all[1], all[2], all[3], all[4]
 	client := dataClient{
-		DataClient: pb.NewDataClient(calls),
-		live:       pb.NewDataClient(live),
-		replays:    pb.NewDataClient(replays),
-		olderTails: pb.NewDataClient(olderTails),
-		appends:    &appender{pool: p, conn: calls},
-		isRelayed:  func() bool { return p.isRelayed(address) },
+		DataClient:   pb.NewDataClient(calls),
+		live:         pb.NewDataClient(live),
+		replays:      pb.NewDataClient(replays),
+		olderLive:    pb.NewDataClient(olderLive),
+		olderReplays: pb.NewDataClient(olderReplays),
+		appends:      &appender{pool: p, conn: calls},
+		isRelayed:    func() bool { return p.isRelayed(address) },
 	}
 	return &dataConn{calls: calls, all: all, client: client}, nil
 }
@@ -66,7 +67,10 @@ func (c dataClient) Tails(ctx context.Context, o ...grpc.CallOption) (grpc.BidiS
 }
 
 func (c dataClient) Tail(ctx context.Context, in *pb.TailRequest, o ...grpc.CallOption) (grpc.ServerStreamingClient[pb.TailEvent], error) {
-	return c.olderTails.Tail(ctx, in, o...)
+	if slices.Contains(o, rpc.Replay) {
+		return c.olderReplays.Tail(ctx, in, o...)
+	}
+	return c.olderLive.Tail(ctx, in, o...)
 }
 
 func (c dataClient) Read(ctx context.Context, in *pb.ReadRequest, o ...grpc.CallOption) (*pb.ReadResponse, error) {

@@ -16,8 +16,6 @@ const (
 	// PutRecords of 10 MiB would need many round trips.
 	streamWindow = 4 << 20
 	connWindow   = 16 << 20
-	// tailWindow limits the bytes that an older broker sends for a subscription before the gateway reads them.
-	tailWindow = 128 << 10
 
 	// With these delays, the gateway reconnects within about half a second after a broker is back.
 	minRedial   = 20 * time.Millisecond

@@ -30,6 +30,9 @@ type link struct {
 	cancel  context.CancelCauseFunc
 	wake    chan struct{}  // capacity 1; has a value if a request may be due
 	running sync.WaitGroup // the sender, and the calls to followers
+	// isOlder is set before the sender starts. An older broker sends events without waiting for credits, so a late
+	// credit would only let them pile up.
+	isOlder bool
 
 	mu         sync.Mutex
 	cursors    map[uint64]*cursor
@@ -79,7 +82,8 @@ func (l *link) connect() (tailsCall, error) {
 		_, err = call.Recv()
 	}
 	if status.Code(err) == codes.Unimplemented {
-		return rpc.Pipe(l.ctx, olderBroker{l.data}.tails), nil
+		l.isOlder = true
+		return rpc.Pipe(l.ctx, olderBroker{data: l.data, lane: l.lane(), memory: l.client.memory}.tails), nil
 	}
 	return call, err
 }
@@ -166,7 +170,7 @@ func (l *link) take() (request *pb.TailsRequest, pause time.Duration) {
 		clear(queue)
 	}
 	addAll(l.urgent)
-	if len(l.paced) > 0 {
+	if len(l.paced) > 0 && !l.isOlder {
 		pause = l.client.pacer.pause(l.pacedSince)
 	}
 	if pause <= 0 {

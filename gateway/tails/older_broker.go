@@ -6,13 +6,18 @@ import (
 
 	"google.golang.org/grpc"
 
+	"shardstream/internal/membudget"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// An olderBroker serves Tails for a broker of a release up to 1.2.0, with a Tail call for each reader. A call brings at
-// most the bytes of its first credit, and then asks the reader to reconnect.
-type olderBroker struct{ data pb.DataClient }
+// An olderBroker serves Tails for a broker of a release up to 1.2.0, with a Tail call for each reader. Release 1.2.0 sends at
+// most the bytes of a call's first credit, and then asks the reader to reconnect. Earlier releases stop only at the window.
+type olderBroker struct {
+	data   pb.DataClient
+	lane   grpc.CallOption
+	memory *membudget.Budget
+}
 
 type olderReader struct {
 	credits chan struct{} // capacity 1
@@ -47,7 +52,13 @@ func (b olderBroker) tails(call grpc.BidiStreamingServer[pb.TailsRequest, pb.Tai
 
 // follow sends one event of a Tail call for each credit.
 func (b olderBroker) follow(ctx context.Context, id uint64, in *pb.TailRequest, credits <-chan struct{}, send func(*pb.TailsResponse) error) {
-	events, err := b.data.Tail(ctx, in)
+	// Events can wait in the call's window. Once such windows take half of the budget, readers send small credits.
+	var window membudget.Hold
+	defer window.Release()
+	if in.MaxTotalBytes > freeBytes && b.memory.Has(b.memory.Size/2) {
+		window.TrySet(b.memory.Share, rpc.TailWindow)
+	}
+	events, err := b.data.Tail(ctx, in, b.lane)
 	for {
 		select {
 		case <-ctx.Done():

@@ -19,7 +19,7 @@ const Grace = 500 * time.Millisecond
 
 // These are the sizes of credits. Memory is ample while half of the budget is free.
 const (
-	liveBytes   = 1 << 20   // for a live reader while memory is ample, and freeBytes otherwise
+	liveBytes   = 1 << 20   // for a live reader while memory is ample; otherwise it gets freeBytes
 	replayBytes = 256 << 10 // for a replay while memory is ample
 	scarceBytes = 64 << 10  // for a replay otherwise
 )
@@ -116,7 +116,7 @@ func (r *Reader) nextCredit(at Position) (c credit, reserves bool) {
 		c.maxBytes = max(replayBytes, r.batchBytes)
 	case reserves:
 		c.maxBytes = max(scarceBytes, r.batchBytes)
-	case isAmple:
+	case isAmple && r.started: // before its first event, the reader may be one of thousands of replays
 		c.maxBytes = liveBytes
 	default:
 		c.maxBytes = freeBytes

@@ -12,6 +12,7 @@ const (
 	combinedBytes = 32 << 10
 	// maxCombineDelay bounds the wait for an event that can't be written, because its HTTP/2 stream has a full window.
 	maxCombineDelay = time.Millisecond
+	closeTimeout    = 10 * time.Millisecond
 )
 
 // A combiningConn turns the events that are ready for a connection into few system calls. While an event is on its way through
@@ -69,6 +70,18 @@ func (c *combiningConn) collectLocked(p []byte) {
 		c.pending = larger
 	}
 	c.pending = append(c.pending, p...)
+}
+
+// Close first writes the collected bytes, unless the client has stopped reading.
+func (c *combiningConn) Close() error {
+	if c.mu.TryLock() {
+		if c.pending != nil {
+			_ = c.SetWriteDeadline(time.Now().Add(closeTimeout))
+			_ = c.flushLocked()
+		}
+		c.mu.Unlock()
+	}
+	return c.Conn.Close()
 }
 
 func (c *combiningConn) flush() error {

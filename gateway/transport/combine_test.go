@@ -23,6 +23,8 @@ func (s *recordingSocket) Write(p []byte) (int, error) {
 	return len(p), s.err
 }
 
+func (s *recordingSocket) SetWriteDeadline(time.Time) error { return nil }
+
 func (s *recordingSocket) Close() error {
 	s.closed = true
 	return nil
@@ -66,6 +68,9 @@ func TestEventsShareWrites(t *testing.T) {
 		time.Sleep(maxCombineDelay)
 		synctest.Wait()
 		expect("beside a stalled event", "d")
+		write("last")
+		must(t, c.Close())
+		expect("at the end", "last")
 	})
 }
 

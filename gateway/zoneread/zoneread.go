@@ -67,6 +67,9 @@ func (r *Reader) Resolve(ctx context.Context, leader pb.DataClient, referral *pb
 		r.count("failed")
 		r.avoid(referral.NodeId, err)
 	}
+	if wrapped, ok := leader.(client); ok { // it would get the same referral again
+		leader = wrapped.DataClient
+	}
 	return fromLeader(ctx, leader, referral, options)
 }
 

@@ -153,7 +153,12 @@ func TestFailedBrokerIsAvoidedForAWhile(t *testing.T) {
 }
 
 func TestExpiredReferralFailsWithARetryableError(t *testing.T) {
-	batches, err := newReader(new(fakeFollower)).Resolve(t.Context(), &fakeLeader{logStart: 1}, referral(), nil)
+	follower := new(fakeFollower)
+	r := newReader(follower)
+	batches, err := r.Resolve(t.Context(), r.Wrap(&fakeLeader{logStart: 1}), referral(), nil)
+	if follower.calls != 1 {
+		t.Errorf("the follower got %d calls for one referral", follower.calls)
+	}
 	if rpc.KindOf(err) != stream.Stale {
 		t.Errorf("got %v, %v, want an error that makes the reader start again at its offset", batches, err)
 	}

@@ -7,6 +7,9 @@ const (
 	// ClusterHeader carries the id of the cluster that a gateway calls. Older gateways do not send it.
 	ClusterHeader = "shardstream-cluster"
 
+	// TailWindow limits the bytes that an older broker sends for a Tail before the gateway reads them.
+	TailWindow = 128 << 10
+
 	// MaxReadBytes limits the result of one read of records, whatever the caller asks for.
 	MaxReadBytes = 16 << 20
 	// MaxMessage limits a gRPC message. It has room for a PutRecords of 10 MiB with headers,

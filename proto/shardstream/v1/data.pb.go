@@ -1366,7 +1366,7 @@ func (x *TailsRequest) GetAvoid() []string {
 type TailCredit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reader        uint64                 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`                     // the caller chooses the number, and never reuses it on a stream
-	Open          *TailRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                          // only in a reader's first credit, which replaces its limits on bytes and avoid
+	Open          *TailRequest           `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                          // only in a reader's first credit; its limits on bytes and its avoid are ignored
 	MaxBytes      uint32                 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // of stored batches, including those of a referral
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

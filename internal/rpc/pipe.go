@@ -34,7 +34,8 @@ type pipeClient[In, Out any] struct {
 
 func (c pipeClient[In, Out]) Context() context.Context { return c.pipe.ctx }
 func (c pipeClient[In, Out]) Send(m *In) error         { return send(c.pipe.ctx, c.pipe.requests, m) }
-func (c pipeClient[In, Out]) Recv() (*Out, error)      { return receive(c.pipe.ctx, c.pipe.responses) }
+
+func (c pipeClient[In, Out]) Recv() (*Out, error) { return receive(c.pipe.ctx, c.pipe.responses) }
 
 type pipeServer[In, Out any] struct {
 	grpc.ServerStream
@@ -43,7 +44,8 @@ type pipeServer[In, Out any] struct {
 
 func (s pipeServer[In, Out]) Context() context.Context { return s.pipe.ctx }
 func (s pipeServer[In, Out]) Send(m *Out) error        { return send(s.pipe.ctx, s.pipe.responses, m) }
-func (s pipeServer[In, Out]) Recv() (*In, error)       { return receive(s.pipe.ctx, s.pipe.requests) }
+
+func (s pipeServer[In, Out]) Recv() (*In, error) { return receive(s.pipe.ctx, s.pipe.requests) }
 
 // SendMsg also accepts a Held message.
 func (s pipeServer[In, Out]) SendMsg(m any) error {

@@ -39,13 +39,15 @@ func searchRate(guess, lowest float64, sustains rateTest) (float64, error) {
 }
 
 // confirmRate returns the first rate from highest downwards that passes the test, or 0 if the rates down to lowest fail.
-// It does not bisect, because a passed test takes long, and a failed one ends early.
+// It does not bisect, because a passed test takes long, and a failed one ends early. Its steps grow, because on a
+// machine that pauses, many rates can fail.
 func confirmRate(highest, lowest float64, sustains rateTest) (float64, error) {
-	for rate := highest; rate >= lowest; rate /= resolution {
+	for rate, failures := highest, 0; rate >= lowest; failures++ {
 		ok, err := sustains(rate)
 		if ok || err != nil {
 			return rate, err
 		}
+		rate /= math.Pow(resolution, float64(1+failures/2))
 	}
 	return 0, nil
 }

@@ -18,9 +18,15 @@ func TestSearchFindsTheCapacity(t *testing.T) {
 }
 
 func TestOnlyAPassedRateIsConfirmed(t *testing.T) {
-	got, _ := confirmRate(1000, 100, func(rate float64) (bool, error) { return rate <= 600, nil })
-	if got > 600 || got*resolution < 600 {
-		t.Errorf("confirmed %v with a capacity of 600", got)
+	for capacity, least := range map[float64]float64{900: 850, 600: 490, 250: 180} {
+		tests := 0
+		got, _ := confirmRate(1000, 100, func(rate float64) (bool, error) {
+			tests++
+			return rate <= capacity, nil
+		})
+		if got > capacity || got < least || tests > 10 {
+			t.Errorf("confirmed %v in %d tests with a capacity of %v", got, tests, capacity)
+		}
 	}
 }
 

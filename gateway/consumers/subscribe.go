@@ -270,7 +270,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 				continue
 			case s.ctx.Err() != nil:
 				return
-			case errors.Is(err, shardread.ErrNoMemory): // the client gets an empty event
+			case errors.Is(err, tails.ErrNotYet): // the client gets an empty event
 			case kind == stream.WrongState, kind == stream.AlreadyExists:
 				failure = s.another()
 			case leaders.MayRetry(kind), kind == stream.NotFound:

@@ -95,3 +95,20 @@ func TestSizesOfCredits(t *testing.T) {
 	r.lacksRoom, r.batchBytes = true, 5<<20
 	expect("a live reader before a large batch", r, true, 5<<20, true)
 }
+
+func TestLeaderGetsItsFullTimeAfterAWaitForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const silence = 4 * time.Second
+		l := newTestLink(1 << 20)
+		r := l.client.NewReader(ReaderConfig{MaxSilence: silence})
+		r.cursor = addCursor(l, credit{})
+		r.cursor.ctx = t.Context()
+		began := time.Now()
+		if _, err := r.await(began); err != ErrNotYet || time.Since(began) != Grace {
+			t.Errorf("a reader that is due got %v after %v", err, time.Since(began))
+		}
+		if _, err := r.await(time.Now().Add(2 * silence)); err != errSilent || time.Since(began) != silence+Grace {
+			t.Errorf("the next call got %v after %v", err, time.Since(began))
+		}
+	})
+}

@@ -17,6 +17,9 @@ import (
 // Grace is how long a leader's event may be overdue before the reader reconnects.
 const Grace = 500 * time.Millisecond
 
+// ErrNotYet means that a reader is still waiting for memory or for its leader. It loses nothing, and the caller may call again.
+var ErrNotYet = stream.Errorf(stream.Timeout, "gateway.subscription", "the next event is not ready yet")
+
 // These are the sizes of credits. Memory is ample while half of the budget is free.
 const (
 	liveBytes   = 1 << 20   // for a live reader while memory is ample; otherwise it gets freeBytes
@@ -53,6 +56,7 @@ type Reader struct {
 
 	cursor     *cursor        // nil while disconnected
 	credited   bool           // the cursor has a credit
+	silentAt   time.Time      // when the leader's event is overdue; zero until Next waits for it
 	held       membudget.Hold // for the last event
 	started    bool           // an event has arrived
 	endedEarly bool           // the leader had more records than the last event
@@ -79,14 +83,14 @@ func (r *Reader) disconnect() {
 	if r.cursor != nil {
 		r.cursor.close()
 	}
-	r.cursor, r.credited = nil, false
+	r.cursor, r.credited, r.silentAt = nil, false, time.Time{}
 }
 
 // Next returns the next event, which the caller must not change. The caller must have finished with all records of the
 // previous event, and must pass the same ctx each time. After an error, the next call continues at its position.
 //
-// Next fails with shardread.ErrNoMemory if it has no memory when the event is due, and with Kind Timeout if the
-// leader has sent nothing by Grace after that.
+// Next returns ErrNotYet if it has no event by Grace after due. It fails with Kind Timeout if the leader has been
+// silent for too long.
 func (r *Reader) Next(ctx context.Context, at Position, due time.Time) (*pb.TailEvent, error) {
 	r.held.Release()
 	if !r.credited {
@@ -95,7 +99,7 @@ func (r *Reader) Next(ctx context.Context, at Position, due time.Time) (*pb.Tail
 		}
 	}
 	e, err := r.receive(at, due)
-	if err != nil {
+	if err != nil && err != ErrNotYet {
 		r.disconnect()
 		r.held.Release()
 	}
@@ -134,7 +138,7 @@ func (r *Reader) grant(ctx context.Context, at Position, due time.Time) error {
 		waiting, cancel := context.WithDeadline(ctx, due)
 		defer cancel()
 		if c.hold.Set(waiting, c.share, r.memoryFor(c)) != nil {
-			return shardread.ErrNoMemory
+			return ErrNotYet
 		}
 	}
 	if r.canContinue(at) {
@@ -170,8 +174,7 @@ func (r *Reader) connect(ctx context.Context, at Position) (err error) {
 }
 
 func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
-	r.timer.Reset(time.Until(due) + Grace)
-	e, err := r.cursor.receive(r.timer.C)
+	e, err := r.await(due)
 	if err != nil {
 		return nil, err
 	}
@@ -187,6 +190,21 @@ func (r *Reader) receive(at Position, due time.Time) (*pb.TailEvent, error) {
 		return r.resolve(e, due)
 	}
 	return e, nil
+}
+
+// await gives the leader its full time, even if the wait for memory has used up the caller's. Otherwise, while memory is
+// scarce, most readers would get it just before they are due, and would then give up on an event that is on its way.
+func (r *Reader) await(due time.Time) (*pb.TailEvent, error) {
+	if r.silentAt.IsZero() {
+		r.silentAt = time.Now().Add(max(r.cfg.MaxSilence, time.Until(due)) + Grace)
+	}
+	r.timer.Reset(min(time.Until(r.silentAt), time.Until(due)+Grace))
+	e, err := r.cursor.receive(r.timer.C)
+	if err == errSilent && time.Now().Before(r.silentAt) {
+		return nil, ErrNotYet
+	}
+	r.silentAt = time.Time{}
+	return e, err
 }
 
 func withMargin(bytes int) int { return bytes + bytes/4 }

@@ -14,7 +14,7 @@ import (
 	"shardstream/stream"
 )
 
-// Grace is how long a leader's event may be overdue before the reader reconnects.
+// Grace is how long a leader's event may be overdue.
 const Grace = 500 * time.Millisecond
 
 // ErrNotYet means that a reader is still waiting for memory or for its leader. It loses nothing, and the caller may call again.

@@ -87,7 +87,7 @@ func TestRestoreReadsOnlyRecentBatches_I22(t *testing.T) {
 		if err := r.Restore(); err != nil || log.batchesRead != c.read || log.searches > c.lookups || r.repeats.from != 0 {
 			t.Errorf("%+v: read %d batches after %d searches; error: %v", c, log.batchesRead, log.searches, err)
 		}
-		if n := len(r.repeats.list); c.read > 0 && r.repeats.list[n-1].end != c.end {
+		if n := r.repeats.list.len(); c.read > 0 && r.repeats.list.at(n-1).end != c.end {
 			t.Errorf("%+v: the newest batch is not remembered", c)
 		}
 	}

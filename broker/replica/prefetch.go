@@ -56,5 +56,6 @@ func (t *repeats) prefetch(b stream.Batch) {
 	for key := range (&remembered{request: b.RequestID(), invocation: b.InvocationID()}).keys {
 		prefetch.First(t.slots[home(tagOf(key), t.slots):])
 	}
-	prefetch.First(t.list[len(t.list):cap(t.list)])
+	last := *t.list.lastChunk()
+	prefetch.First(last[len(last):cap(last)])
 }

@@ -70,7 +70,7 @@ type remembered struct {
 // they cut it. So a follower that is elected has the table already.
 type repeats struct {
 	memory      *Memory
-	list        []remembered  // in the order of their offsets; their numbers are consecutive
+	list        chunkedList   // in the order of their offsets; their numbers are consecutive
 	first       uint32        // number of list[0]; numbers wrap around
 	slots       []slot        // finds the newest entry with an id
 	hadTakeover bool          // the table has had a takeover
@@ -131,7 +131,7 @@ func (o ordinals) consecutive(n int) bool { return int(o.last-o.first) == n-1 }
 // 0 if b is not a repeat. The SDK's invocation id counts only if one of the two batches is marked as a
 // retry. Otherwise a client that sends the same id with all requests would lose records.
 func (t *repeats) find(b stream.Batch, part bool) (remembered, int) {
-	if len(t.list) == 0 {
+	if t.list.len() == 0 {
 		return remembered{}, 0
 	}
 	if id := b.RequestID(); id != [16]byte{} {
@@ -222,18 +222,18 @@ func (t *repeats) push(s remembered, now time.Duration) {
 	}
 	t.makeRoom()
 	s.since = now
-	if len(t.list) == 0 {
+	if t.list.len() == 0 {
 		t.oldest = now
 	}
-	t.list = append(t.list, s)
-	t.index(len(t.list) - 1)
-	t.peak = max(t.peak, len(t.list))
+	t.list.push(s)
+	t.index(t.list.len() - 1)
+	t.peak = max(t.peak, t.list.len())
 	t.count(1)
 }
 
 // makeRoom forgets the oldest batches while the memory is full.
 func (t *repeats) makeRoom() {
-	for t.memory.full(len(t.list)) {
+	for t.memory.full(t.list.len()) {
 		t.memory.early.Add(1)
 		t.forgetFirst()
 	}
@@ -243,7 +243,7 @@ func (t *repeats) makeRoom() {
 // negative.
 func (t *repeats) count(n int) {
 	t.memory.used.Add(int64(n))
-	switch len(t.list) {
+	switch t.list.len() {
 	case n: // the list was empty
 		t.memory.sharers.Add(1)
 	case 0:
@@ -252,19 +252,19 @@ func (t *repeats) count(n int) {
 }
 
 func (t *repeats) forgetFirst() {
-	t.list = t.list[1:]
+	t.list.dropFirst()
 	t.first++
 	t.count(-1)
 }
 
 func (t *repeats) expire(now time.Duration) {
-	for len(t.list) > 0 && t.oldest < now-stream.RepeatWindow {
-		if t.oldest = t.list[0].since; t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(&t.list[0], now) {
+	for t.list.len() > 0 && t.oldest < now-stream.RepeatWindow {
+		if t.oldest = t.list.at(0).since; t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(t.list.at(0), now) {
 			break
 		}
 		t.forgetFirst()
 	}
-	if len(t.list) < t.peak/4 {
+	if t.list.len() < t.peak/4 {
 		t.rebuild()
 	}
 }
@@ -277,35 +277,38 @@ func (t *repeats) awaitsReplay(s *remembered, now time.Duration) bool {
 
 // rebuild allocates the list and the slots at the size that they need now. Neither shrinks by itself.
 func (t *repeats) rebuild() {
-	t.peak = len(t.list)
-	t.list, t.slots, t.taken = slices.Clone(t.list), nil, 0
-	for i := range t.list {
+	t.peak = t.list.len()
+	t.list.shrink()
+	t.slots, t.taken = nil, 0
+	for i := range t.list.len() {
 		t.index(i)
 	}
 }
 
 // cut forgets the batches after an offset at which the log is cut.
 func (t *repeats) cut(to stream.Offset) {
-	for n := len(t.list); n > 0 && t.list[n-1].end > to; n-- {
+	for n := t.list.len(); n > 0 && t.list.at(n-1).end > to; n-- {
 		t.unindex(n - 1)
-		t.list = t.list[:n-1]
+		t.list.dropLast()
 		t.count(-1)
 	}
 	t.from = min(t.from, to)
 }
 
-// restore adds the batches that the log had when the process started, oldest first. The slice
-// belongs to the table from then on.
+// restore adds the batches that the log had when the process started, oldest first. It changes the slice.
 func (t *repeats) restore(old []remembered, now time.Duration) {
 	old = slices.DeleteFunc(old, func(s remembered) bool { return s.end > t.from })
 	if len(old) > 0 {
-		if len(t.list) > 0 {
-			now = t.list[0].since // expire needs the times in order
+		if t.list.len() > 0 {
+			now = t.list.at(0).since // expire needs the times in order
 		}
 		for i := range old {
 			old[i].since = now
 		}
-		t.list, t.oldest = append(old, t.list...), now
+		var list chunkedList
+		list.pushAll(slices.Values(old))
+		list.pushAll(t.list.all())
+		t.list, t.oldest = list, now
 		t.count(len(old))
 		t.makeRoom()
 		t.rebuild()
@@ -360,8 +363,8 @@ func (r *Replica) Retried() (ids []byte, err error) {
 	if r.repeats.from > 0 {
 		return nil, stream.Errorf(stream.Unavailable, op, "shard %s is still reading the ids of earlier requests", r.key.Shard)
 	}
-	for i := range r.repeats.list {
-		if s := &r.repeats.list[i]; s.attempt > 1 && s.invocation != [16]byte{} && (s.takeover || !s.refused()) {
+	for s := range r.repeats.list.all() {
+		if s.attempt > 1 && s.invocation != [16]byte{} && (s.takeover || !s.refused()) {
 			ids = append(ids, s.invocation[:]...)
 		}
 	}

@@ -37,8 +37,8 @@ func (s *remembered) keys(yield func(uint64) bool) {
 
 // entry returns the entry of a slot, or nil if the table no longer has it.
 func (t *repeats) entry(s slot) *remembered {
-	if i := uint64(s.number - t.first); s.tag > cutSlot && i < uint64(len(t.list)) {
-		return &t.list[i]
+	if i := uint64(s.number - t.first); s.tag > cutSlot && i < uint64(t.list.len()) {
+		return t.list.at(int(i))
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (t *repeats) at(key uint64) (remembered, bool) {
 
 // index makes list[i] the newest entry with its keys.
 func (t *repeats) index(i int) {
-	for key := range t.list[i].keys {
+	for key := range t.list.at(i).keys {
 		if 4*t.taken >= 3*len(t.slots) {
 			t.rehash()
 		}
@@ -90,8 +90,8 @@ func (t *repeats) index(i int) {
 
 // unindex frees the slots of list[i], before a cut removes it.
 func (t *repeats) unindex(i int) {
-	for key := range t.list[i].keys {
-		if s := t.probe(key, tagOf(key)); t.entry(*s) == &t.list[i] {
+	for key := range t.list.at(i).keys {
+		if s := t.probe(key, tagOf(key)); t.entry(*s) == t.list.at(i) {
 			s.tag = cutSlot
 		}
 	}

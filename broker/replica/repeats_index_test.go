@@ -35,12 +35,12 @@ func TestIndexIsLikeAMap_I22(t *testing.T) {
 				for key := range s.keys {
 					newest[key] = end
 				}
-			case len(table.list) == 0:
+			case table.list.len() == 0:
 			case n > 3:
-				drop(table.list[0])
+				drop(*table.list.at(0))
 				table.forgetFirst()
 			default:
-				drop(table.list[len(table.list)-1])
+				drop(*table.list.at(table.list.len() - 1))
 				end--
 				table.cut(end)
 			}
@@ -81,7 +81,7 @@ func TestIndexDoesNotGrowWithForgottenEntries(t *testing.T) {
 	for n := range uint64(10_000) {
 		table.push(remembered{request: numberedID(n + 1), invocation: numberedID(n + 1)}, 0)
 	}
-	if len(table.slots) > 6*len(table.list) {
-		t.Errorf("%d slots for %d entries", len(table.slots), len(table.list))
+	if len(table.slots) > 6*table.list.len() {
+		t.Errorf("%d slots for %d entries", len(table.slots), table.list.len())
 	}
 }

@@ -150,7 +150,7 @@ func TestRepeatsMatchTheLog_I22(t *testing.T) {
 					t.Fatalf("the batch at %d is not found", b.Base())
 				}
 			}
-			if table.memory.used.Load() != int64(len(table.list)) || table.memory.sharers.Load() != int64(min(1, len(table.list))) {
+			if table.memory.used.Load() != int64(table.list.len()) || table.memory.sharers.Load() != int64(min(1, table.list.len())) {
 				t.Fatal("the counters of the memory are wrong")
 			}
 		}
@@ -181,8 +181,8 @@ func TestFullMemoryForgetsTheOldestRequests(t *testing.T) {
 	for i := range 25 {
 		table.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), 0)
 	}
-	if _, found := table.find(batchOf(25, 0, 0, 0, 0, 1), false); found == 0 || table.memory.Early() != 15 || len(table.list) != 10 {
-		t.Fatalf("%d found, %d early, %d kept", found, table.memory.Early(), len(table.list))
+	if _, found := table.find(batchOf(25, 0, 0, 0, 0, 1), false); found == 0 || table.memory.Early() != 15 || table.list.len() != 10 {
+		t.Fatalf("%d found, %d early, %d kept", found, table.memory.Early(), table.list.len())
 	}
 }
 
@@ -254,8 +254,8 @@ func TestIdleShardForgetsRequests_I22(t *testing.T) {
 	for i := range 4 {
 		busy.repeats.add(batchOf(byte(i+1), 0, 0, stream.Offset(i), 0, 1), env.elapsed)
 	}
-	if len(busy.repeats.list) != 4 || memory.Early() != 0 {
-		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", len(busy.repeats.list), memory.Early())
+	if busy.repeats.list.len() != 4 || memory.Early() != 0 {
+		t.Fatalf("the busy shard remembers %d of 4, %d were forgotten early", busy.repeats.list.len(), memory.Early())
 	}
 }
 
@@ -326,8 +326,8 @@ func TestOvertakenAttempts_I22(t *testing.T) {
 	}
 	table.addRefusal(batchOf(5, 8, 2, 0, 0, 1), 4, 0)
 	table.cut(3)
-	if len(table.list) != 2 || table.memory.used.Load() != 2 {
-		t.Errorf("%d entries after the cut", len(table.list))
+	if table.list.len() != 2 || table.memory.used.Load() != 2 {
+		t.Errorf("%d entries after the cut", table.list.len())
 	}
 }
 

@@ -311,7 +311,7 @@ func (r *Replica) Close() {
 	r.stepDown("the replica is closed")
 	r.up.detach()
 	r.repeats.cut(0)
-	for len(r.repeats.list) > 0 { // refusals at offset 0
+	for r.repeats.list.len() > 0 { // refusals at offset 0
 		r.repeats.forgetFirst()
 	}
 	r.epoch = closed

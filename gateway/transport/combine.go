@@ -8,8 +8,11 @@ import (
 )
 
 const (
-	// combinedBytes is the size from which collected bytes are written at once.
+	// combinedBytes is the size from which collected bytes are written at once, for each event that is on its way. A client
+	// that stops reading thus holds memory only in proportion to its subscriptions.
 	combinedBytes = 32 << 10
+	// maxCombinedBytes bounds that size. One more TLS record still fits into a buffer of 128 KiB.
+	maxCombinedBytes = 110 << 10
 	// maxCombineDelay bounds the wait for an event that can't be written, because its HTTP/2 stream has a full window.
 	maxCombineDelay = time.Millisecond
 	closeTimeout    = 10 * time.Millisecond
@@ -39,7 +42,8 @@ func (c *combiningConn) endEvent() error {
 func (c *combiningConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isLast := c.events.Load() == 0
+	events := int(c.events.Load())
+	isLast := events == 0
 	if c.err != nil || len(p) >= combinedBytes || isLast && c.pending == nil {
 		if err := c.flushLocked(); err != nil {
 			return 0, err
@@ -47,7 +51,7 @@ func (c *combiningConn) Write(p []byte) (int, error) {
 		return c.Conn.Write(p)
 	}
 	c.collectLocked(p)
-	if isLast || len(c.pending) >= combinedBytes {
+	if len(c.pending) >= min(events*combinedBytes, maxCombinedBytes) {
 		if err := c.flushLocked(); err != nil {
 			return 0, err
 		}

@@ -68,6 +68,14 @@ func TestEventsShareWrites(t *testing.T) {
 		time.Sleep(maxCombineDelay)
 		synctest.Wait()
 		expect("beside a stalled event", "d")
+
+		for range 100 {
+			c.beginEvent()
+		}
+		for range 7 {
+			write(half)
+		}
+		expect("with many events", strings.Repeat(half, 7))
 		write("last")
 		must(t, c.Close())
 		expect("at the end", "last")

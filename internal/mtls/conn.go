@@ -35,6 +35,7 @@ type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 // 5 s for a peer that does not read. gRPC, raft and gossip all detect a truncated message.
 type Conn struct {
 	net.Conn
+	buffered  bufferedSocket // the same socket, for stream
 	id        *Identity
 	handshake func() error // runs once, and sets the next three fields
 
@@ -58,8 +59,8 @@ func (id *Identity) Dialer(dial DialFunc) DialFunc {
 		}
 		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 		defer cancel()
-		c := &Conn{Conn: socket, id: id, handshake: func() error { return nil }}
-		client := tls.Client(socket, c.config([]Role{Broker}))
+		c := &Conn{Conn: socket, buffered: bufferedSocket{Conn: socket}, id: id, handshake: func() error { return nil }}
+		client := tls.Client(&c.buffered, c.config([]Role{Broker}))
 		c.stream = client
 		if err = client.HandshakeContext(ctx); err == nil {
 			return c, nil
@@ -80,7 +81,7 @@ func (id *Identity) Server(socket net.Conn, roles ...Role) net.Conn {
 	if id == nil {
 		return socket
 	}
-	c := &Conn{Conn: socket, id: id}
+	c := &Conn{Conn: socket, buffered: bufferedSocket{Conn: socket}, id: id}
 	id.handshakes.Add(c) // now, because a flood delays the first use
 	c.handshake = sync.OnceValue(func() error {
 		defer id.handshakes.Remove(c)
@@ -103,7 +104,7 @@ func (c *Conn) accept(roles []Role) error {
 	if _, err := io.ReadFull(c.Conn, first); err != nil {
 		return err
 	}
-	socket := rewound{c.Conn, io.MultiReader(bytes.NewReader(first), c.Conn)}
+	socket := rewound{&c.buffered, io.MultiReader(bytes.NewReader(first), c.Conn)}
 	switch {
 	case first[0] == tlsHandshake:
 		server := tls.Server(socket, c.config(roles))
@@ -172,7 +173,7 @@ func (c *Conn) Write(p []byte) (int, error) {
 	if err := c.handshake(); err != nil {
 		return 0, err
 	}
-	return c.stream.Write(p)
+	return c.buffered.writeThrough(c.stream, p)
 }
 
 func (c *Conn) Close() error {

@@ -13,7 +13,7 @@ import (
 
 // maxQuiet is the size in bytes of the largest quiet write. A larger write takes so long that other
 // goroutines should get the processor.
-const maxQuiet = 32 << 10
+const maxQuiet = 160 << 10
 
 // Quiet returns a connection that behaves like conn, but hides its system calls from Go's scheduler.
 // That is safe because a socket never blocks. An ordinary system call wakes the runtime's monitor

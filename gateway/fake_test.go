@@ -842,8 +842,7 @@ type fakeTail struct {
 	changed chan struct{}
 }
 
-// Tails is missing, as in release 1.2.0. The gateway's readers and links work the same either way, and package broker and
-// test/cluster cover the real method.
+// Tails is missing, as in release 1.2.0. The packages tails and broker, and test/cluster, cover the real method.
 func (fakeData) Tails(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse], error) {
 	return nil, status.Error(codes.Unimplemented, "")
 }

@@ -11,13 +11,13 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/stream"
 )
 
 func uncompressedAndQuiet(c *Config, _ *fakeBroker) {
 	c.Compression, c.SubscriptionBeat = pb.Compression_COMPRESSION_OFF, time.Hour
 }
 
-// The fake broker makes a call for each reader, so only those calls' windows may stay reserved.
 func TestWaitingSubscriptionsHoldNoEvent(t *testing.T) {
 	e := newEnv(t, uncompressedAndQuiet).overH2C()
 	id := e.create("s", 1)
@@ -32,11 +32,25 @@ func TestWaitingSubscriptionsHoldNoEvent(t *testing.T) {
 		s.records(1)
 	}
 	feeds := e.g.service.ReadMemory.Feeds
-	eventually(t, "the subscriptions release their events", func() bool { return feeds.InUse()%rpc.TailWindow == 0 })
-	for _, s := range all {
-		s.stop()
+	eventually(t, "the subscriptions release their events", func() bool { return feeds.InUse() == 0 })
+}
+
+func TestCallToAnOlderBrokerStaysOpenWithAReservedWindow(t *testing.T) {
+	e := newEnv(t, uncompressedAndQuiet)
+	s := e.subscribe(e.consumer("c", e.create("s", 1)), shard0, "LATEST", nil)
+	s.event()
+	e.broker.breakTails(stream.Unavailable) // only a subscription's first call has a small credit
+	eventually(t, "the subscription makes a call without a total limit", func() bool {
+		e.broker.mu.Lock()
+		defer e.broker.mu.Unlock()
+		return len(e.broker.tails) == 2 && e.broker.tails[1].MaxTotalBytes == 0
+	})
+	feeds := e.g.service.ReadMemory.Feeds
+	if feeds.InUse() != rpc.TailWindow {
+		t.Errorf("the call holds %d bytes, want its window", feeds.InUse())
 	}
-	eventually(t, "the subscriptions release their windows", func() bool { return feeds.InUse() == 0 })
+	s.stop()
+	eventually(t, "the subscription releases its window", func() bool { return feeds.InUse() == 0 })
 }
 
 // The budget fills up after the subscription has sent its credit, so the gateway must drop the event and read it again.

@@ -11,6 +11,7 @@ import (
 
 	"shardstream/gateway/leaders"
 	"shardstream/internal/membudget"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -33,8 +34,8 @@ type linkKey struct {
 }
 
 var (
-	errClosed    = stream.Errorf(stream.Unavailable, "tails", "the gateway is stopping")
-	errRestarted = stream.Errorf(stream.Unavailable, "tails", "the broker has restarted")
+	errClosed   = stream.Errorf(stream.Unavailable, "tails", "the gateway is stopping")
+	errOutdated = stream.Errorf(stream.Unavailable, "tails", "the broker has restarted or was removed")
 )
 
 // NewClient returns a client. The caller must call Close.
@@ -62,12 +63,10 @@ func (c *Client) link(key linkKey) (*link, error) {
 	}
 	m := c.leaders.Metacache.Load()
 	broker := m.Broker(key.node)
-	if l := c.links[key]; l != nil {
-		if l.ctx.Err() == nil && isSameProcess(l.broker, broker) {
-			return l, nil
-		}
-		l.cancel(errRestarted)
+	if l := c.links[key]; l != nil && l.ctx.Err() == nil && isSameProcess(l.broker, broker) {
+		return l, nil
 	}
+	c.endOutdatedLocked(m)
 	data, err := c.leaders.Broker(m, key.node)
 	if err != nil {
 		return nil, err
@@ -79,6 +78,17 @@ func (c *Client) link(key linkKey) (*link, error) {
 		c.forget(key, l)
 	})
 	return l, nil
+}
+
+// endOutdatedLocked ends the links to brokers that have restarted or were removed. A link to an older broker has no
+// stream that would break.
+func (c *Client) endOutdatedLocked(m *metadata.View) {
+	for key, l := range c.links {
+		broker := m.Broker(key.node)
+		if !isSameProcess(l.broker, broker) || broker.GetState() == pb.BrokerState_BROKER_STATE_GONE {
+			l.cancel(errOutdated)
+		}
+	}
 }
 
 func isSameProcess(a, b *pb.Broker) bool {

@@ -19,13 +19,14 @@ var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out
 // A cursor is a position in a shard that one leader keeps. Its events are consecutive, so its owner must close it after an
 // error, and after an event with NeedsBytes.
 type cursor struct {
-	link   *link
-	id     uint64
-	call   *leaders.NodeCall
-	ctx    context.Context // ends if the link breaks or the shard gets another leader; the cause says why
-	cancel context.CancelCauseFunc
-	events chan *pb.TailEvent // capacity 1; other cursors may get the same event, so nobody may change it
-	copies int                // how many times its stored size an event takes
+	link    *link
+	id      uint64
+	call    *leaders.NodeCall
+	ctx     context.Context // ends if the link breaks or the shard gets another leader; the cause says why
+	cancel  context.CancelCauseFunc
+	events  chan *pb.TailEvent // capacity 1; other cursors may get the same event, so nobody may change it
+	failure error              // the leader's error, in place of an event; set before events is closed
+	copies  int                // how many times its stored size an event takes
 
 	// link.mu protects these fields.
 	request  *pb.TailRequest // nil once the broker has it
@@ -81,13 +82,22 @@ func (u *cursor) grant(c credit) { u.link.queue(u, c) }
 // receive waits for the event of the last credit. timeout may be nil.
 func (u *cursor) receive(timeout <-chan time.Time) (*pb.TailEvent, error) {
 	select {
-	case e := <-u.events:
+	case e, ok := <-u.events:
+		if !ok {
+			return nil, u.failure
+		}
 		return e, nil
 	case <-u.ctx.Done():
 		return nil, context.Cause(u.ctx)
 	case <-timeout:
 		return nil, errSilent
 	}
+}
+
+// fail passes on the leader's error. It leaves ctx alone, because the owner may still be fetching the previous event's referral.
+func (u *cursor) fail(err error) {
+	u.failure = err
+	close(u.events)
 }
 
 // takeHold returns the reservation of the last event, which the caller must release.

@@ -225,7 +225,7 @@ func (l *link) accept(response *pb.TailsResponse) ([]delivery, error) {
 			u.credited = false
 			switch e := d.Event; {
 			case e == nil:
-				u.cancel(shardread.LeaderError(d.Error, d.Detail, d.Reason))
+				u.fail(shardread.LeaderError(d.Error, d.Detail, d.Reason))
 			case u.chargeLocked(shardread.EventBytes(e)):
 				accepted = append(accepted, u)
 			default:

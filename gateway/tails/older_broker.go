@@ -11,8 +11,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// An olderBroker serves Tails for a broker of a release up to 1.2.0, with a Tail call for each reader. Release 1.2.0 sends at
-// most the bytes of a call's first credit, and then asks the reader to reconnect. Earlier releases stop only at the window.
+// An olderBroker serves Tails for a broker of a release up to 1.2.0, with a Tail call for each reader. Unless the call's
+// window is reserved, release 1.2.0 sends at most the bytes of the first credit, and then asks the reader to reconnect. Earlier
+// releases stop only at the window.
 type olderBroker struct {
 	data   pb.DataClient
 	lane   grpc.CallOption
@@ -56,7 +57,9 @@ func (b olderBroker) follow(ctx context.Context, id uint64, in *pb.TailRequest, 
 	var window membudget.Hold
 	defer window.Release()
 	if in.MaxTotalBytes > freeBytes && b.memory.Has(b.memory.Size/2) {
-		window.TrySet(b.memory.Share, rpc.TailWindow)
+		if window.TrySet(b.memory.Share, rpc.TailWindow) {
+			in.MaxTotalBytes = 0
+		}
 	}
 	events, err := b.data.Tail(ctx, in, b.lane)
 	for {

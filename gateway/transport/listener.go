@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net"
-	"runtime/metrics"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"shardstream/internal/membudget"
 	"shardstream/internal/tcp"
 	"shardstream/internal/wait"
 )
@@ -95,7 +95,7 @@ func (l *listener) makeRoom() error {
 	cfg := &l.server.cfg
 	for {
 		open, limit := l.count(), cfg.MaxConnections
-		isMemoryShort := cfg.ProcessMemory > 0 && open >= cfg.AssuredConnections && liveMemory() > cfg.ProcessMemory/2
+		isMemoryShort := cfg.ProcessMemory > 0 && open >= cfg.AssuredConnections && membudget.LiveMemory() > cfg.ProcessMemory/2
 		if isMemoryShort {
 			limit = cfg.AssuredConnections
 		}
@@ -154,13 +154,6 @@ func (l *listener) closeIdle(n int) (closed int) {
 	}
 	l.server.cfg.Metrics.Evicted.Add(float64(closed))
 	return closed
-}
-
-// liveMemory returns the bytes of this process's stacks, and of its heap after the last garbage collection.
-func liveMemory() int64 {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-	metrics.Read(samples)
-	return int64(samples[0].Value.Uint64() + samples[1].Value.Uint64())
 }
 
 // idleTimer measures how long a connection has had no running request.

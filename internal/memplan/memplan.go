@@ -87,6 +87,10 @@ func ForGateway(l Limits) Gateway {
 	}
 }
 
+// MinHeap returns the size to which a gateway's heap may grow between garbage collections. It is no budget, because a
+// heap that needs the memory has outgrown it.
+func MinHeap(limit int64) int64 { return min(limit/10, 96<<20) }
+
 // MinArchiveCache is the smallest cache with which a broker can read the archive.
 const MinArchiveCache = 32 << 20
 

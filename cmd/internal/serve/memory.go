@@ -25,7 +25,9 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 		g.memoryLimit, g.processMemory = limit, membudget.Limit()
 		fit("max-in-flight", &g.MaxInFlight, memplan.ForGateway(memplan.Limits{Own: limit}).Bodies)
 	}
-	if s != nil {
+	if s == nil { // a broker's caches keep the heap large
+		membudget.SetMinHeap(memplan.MinHeap(limit))
+	} else {
 		s.memoryLimit = limit
 		plan := memplan.ForBroker(limit)
 		fit("tail-cache", &s.TailCache, plan.TailCache)

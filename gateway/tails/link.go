@@ -252,7 +252,7 @@ func (l *link) deliver(deliveries []delivery) {
 	byFollower := make(map[string][]delivery)
 	events := 0
 	for _, d := range deliveries {
-		if d.event.Referral != nil || len(d.event.Batches) > 0 {
+		if !l.replay && gainsFromPause(d.event) {
 			events += len(d.cursors)
 		}
 		if r := d.event.Referral; r != nil && !l.replay {

@@ -4,12 +4,17 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"shardstream/internal/shardread"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 const (
 	// eventsPerCPU is the rate of live events, per second, from which they grow instead of becoming more frequent. An
-	// event costs about as much CPU time as ten records, so this rate takes a few percent of a CPU.
+	// event costs about as much CPU time as ten small records, so this rate takes a few percent of a CPU.
 	eventsPerCPU = 300
+	// largeRecord is the size in bytes from which one record costs more than its event, so that a pause saves little.
+	largeRecord = 8 << 10
 	// burst is how long the events may exceed that rate, measured as the time that they would take at that rate.
 	burst = 200 * time.Millisecond
 	// minPause and maxPause bound the time between a reader's event and its next credit.
@@ -31,7 +36,13 @@ func newPacer() *pacer {
 	return &pacer{interval: time.Second / time.Duration(eventsPerCPU*runtime.GOMAXPROCS(0))}
 }
 
-// count notes events that have records.
+// gainsFromPause reports whether an event has small records.
+func gainsFromPause(e *pb.TailEvent) bool {
+	size := shardread.MeanRecordBytes(e)
+	return size > 0 && size < largeRecord
+}
+
+// count notes events that gain from a pause.
 func (p *pacer) count(events int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -382,6 +382,11 @@ func (j *journal) write(b *frameBuf) error {
 
 // complete publishes the durable ends and wakes the waiters, in order.
 func (j *journal) complete(b *frameBuf) {
+	if !j.empty.Load() { // a disk that loses only an empty frame has lost nothing
+		j.mu.Lock()
+		j.durable = j.frame
+		j.mu.Unlock()
+	}
 	var bytes int64
 	for i := range b.ops {
 		o := &b.ops[i]
@@ -401,9 +406,6 @@ func (j *journal) complete(b *frameBuf) {
 	defer j.mu.Unlock()
 	j.other = b
 	j.pendingBytes -= bytes
-	if !j.empty.Load() { // a disk that loses only an empty frame has lost nothing
-		j.durable = j.frame
-	}
 	j.gate.admitted = 0 // admitted callers have appended by now, or may never append
 	j.admitLocked()
 }

@@ -380,3 +380,20 @@ func TestLostCreation_I13(t *testing.T) {
 		t.Errorf("the log ends at %d, and nothing is damaged", r.End())
 	}
 }
+
+// TestPositionIncludesAcknowledgedAppends reads the position at the moment of an acknowledgement. An older position would
+// hide a rollback of the disk to just before that append.
+func TestPositionIncludesAcknowledgedAppends(t *testing.T) {
+	l := open(t, small(vfs.NewMem()))
+	r := create(t, l, key(1))
+	waitIdle(t, l)
+	_, before := l.Position()
+	acknowledged := make(chan uint64, 1)
+	must(t, r.Append(batch(r.key.Shard, r.Epoch(), r.End(), 1, 1, 100), func(error) {
+		_, frame := l.Position()
+		acknowledged <- frame
+	}))
+	if frame := <-acknowledged; frame <= before {
+		t.Errorf("the position is %d at the acknowledgement, and was %d before the append", frame, before)
+	}
+}

@@ -168,8 +168,10 @@ func (c *NATSConn) Confirm(n int) error {
 }
 
 // Create makes a stream or a consumer, and returns its leader's address. It retries, because a new cluster
-// does not know all its servers at once.
+// does not know all its servers at once, and drops requests during an election.
 func (c *NATSConn) Create(ctx context.Context, api, request string) (leader string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*client.Timeout)
+	defer cancel()
 	for range 50 {
 		c.Publish("$JS.API."+api, []byte(request))
 		if err = c.Confirm(1); err == nil {
@@ -177,7 +179,7 @@ func (c *NATSConn) Create(ctx context.Context, api, request string) (leader stri
 			err = json.Unmarshal(c.Body, &out)
 			return strings.ReplaceAll(out.Cluster.Leader, "-", "."), err
 		}
-		if errors.Is(err, os.ErrDeadlineExceeded) || wait.For(ctx, 200*time.Millisecond) != nil {
+		if wait.For(ctx, 200*time.Millisecond) != nil {
 			break
 		}
 	}

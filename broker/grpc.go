@@ -86,6 +86,7 @@ func (b *Broker) serveCall(ctx context.Context, method string, req any, handler 
 // serveRead keeps the response's memory reserved until it is sent. The generated handler can't return an rpc.Held.
 func (b *Broker) serveRead(ctx context.Context, method string, req any) (any, error) {
 	var holds membudget.Holds
+	var space rpc.Space
 	response, err := b.serveCall(ctx, method, req, func(ctx context.Context, _ any) (any, error) {
 		var hold membudget.Hold
 		defer func() { holds.Add(hold) }()
@@ -93,15 +94,16 @@ func (b *Broker) serveRead(ctx context.Context, method string, req any) (any, er
 		case *pb.ReadReferralsRequest:
 			return b.data.ReadReferralsHolding(req, &holds), nil
 		case *pb.Referral:
-			return b.data.ReadReferredHolding(req, &hold)
+			return b.data.ReadReferredHolding(req, &space, &hold)
 		}
-		return b.data.ReadHolding(ctx, req.(*pb.ReadRequest), nil, &hold)
+		return b.data.ReadHolding(ctx, req.(*pb.ReadRequest), &space, &hold)
 	})
 	if err != nil {
+		space.Return()
 		holds.Release()
 		return nil, err
 	}
-	return rpc.Held{Message: response, Release: holds.Release}, nil
+	return rpc.Held{Message: response, Release: holds.Release, Space: &space}, nil
 }
 
 var servedWhileStarting = map[string]bool{

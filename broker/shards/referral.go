@@ -71,11 +71,11 @@ func rawBatches(batches []stream.Batch) [][]byte {
 }
 
 // ReadReferredHolding returns what this node's replica has at a referral's offsets, and leaves its memory reserved in hold.
-// It waits neither for records nor for memory, because the caller can ask the leader instead.
+// It waits neither for records nor for memory, because the caller can ask the leader instead. space may be nil.
 //
 // The replica's role and high watermark do not matter: the referral's digest tells the caller whether these are
 // the committed batches (I33). Kinds: NotFound if this replica can't serve them; Throttled if the node lacks memory.
-func (s *Data) ReadReferredHolding(r *pb.Referral, hold *membudget.Hold) (*pb.ReadResponse, error) {
+func (s *Data) ReadReferredHolding(r *pb.Referral, space *rpc.Space, hold *membudget.Hold) (*pb.ReadResponse, error) {
 	const op = "broker.ReadReferred"
 	id := shardOf(r.Shard)
 	h := s.Host.shard(id)
@@ -85,7 +85,7 @@ func (s *Data) ReadReferredHolding(r *pb.Referral, hold *membudget.Hold) (*pb.Re
 	if !hold.TrySet(s.Host.readShare(h, stream.Offset(r.Start) >= h.log.RecentStart()), int64(referralBytes(r))) {
 		return nil, stream.Errorf(stream.Throttled, op, "other reads are using this broker's memory")
 	}
-	batches, ok := h.readReferred(r)
+	batches, ok := h.readReferred(r, space)
 	if !ok {
 		return nil, stream.Errorf(stream.NotFound, op, "this replica of shard %s can't serve offsets %d to %d", id, r.Start, r.End)
 	}
@@ -95,11 +95,11 @@ func (s *Data) ReadReferredHolding(r *pb.Referral, hold *membudget.Hold) (*pb.Re
 func referralBytes(r *pb.Referral) int { return min(int(r.StoredBytes), rpc.MaxReadBytes) }
 
 // readReferred returns the batches at a referral's offsets, or false if the log lacks some of them.
-func (h *hosted) readReferred(r *pb.Referral) ([][]byte, bool) {
+func (h *hosted) readReferred(r *pb.Referral, space *rpc.Space) ([][]byte, bool) {
 	var all []stream.Batch
 	from, end, left := stream.Offset(r.Start), stream.Offset(r.End), referralBytes(r)
 	for from < end {
-		batches, err := h.log.Read(from, end, left)
+		batches, err := h.log.ReadInto(space.Take, from, end, left)
 		left -= storedBytes(batches)
 		if err != nil || len(batches) == 0 || left < 0 { // the log itself reports corruption
 			return nil, false
@@ -126,7 +126,7 @@ func (s *Data) ReadReferralsHolding(req *pb.ReadReferralsRequest, holds *membudg
 		if hold.TrySet(s.Host.readShare(h, true), int64(bytes)) {
 			holds.Add(hold)
 			left -= bytes
-			responses[i].Batches, _ = h.readReferred(r)
+			responses[i].Batches, _ = h.readReferred(r, nil)
 		}
 	}
 	return out
@@ -148,7 +148,7 @@ func (c inProcessData) ReadReferred(ctx context.Context, in *pb.Referral, _ ...g
 		defer close(done)
 		var hold membudget.Hold
 		defer hold.Release() // the caller has its own reservation
-		response, err = c.service.ReadReferredHolding(in, &hold)
+		response, err = c.service.ReadReferredHolding(in, nil, &hold)
 	}()
 	select {
 	case <-done:

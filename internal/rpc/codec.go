@@ -39,7 +39,8 @@ func DialOptions(more ...grpc.DialOption) []grpc.DialOption {
 }
 
 type codec struct {
-	loan *Loan // nil unless a call has asked for one
+	loan     *Loan // nil unless a call has asked for one
+	mustCopy bool  // the message's memory is reused after Marshal
 }
 
 func (codec) Name() string { return "proto" }
@@ -56,7 +57,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return nil, fmt.Errorf("codec: %T is not a protobuf message", v)
 	}
 	size := proto.Size(m)
-	if r, ok := m.(*pb.ReadResponse); ok && len(r.GetBatches()) > 0 && size/len(r.Batches) >= largeField {
+	if r, ok := m.(*pb.ReadResponse); ok && !c.mustCopy && hasLargeBatches(r, size) {
 		return shareBatches(r)
 	}
 	options := proto.MarshalOptions{UseCachedSize: true}
@@ -70,6 +71,10 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		return nil, err
 	}
 	return mem.BufferSlice{mem.NewBuffer(b, &buffers)}, nil
+}
+
+func hasLargeBatches(r *pb.ReadResponse, size int) bool {
+	return len(r.GetBatches()) > 0 && size/len(r.Batches) >= largeField
 }
 
 // shareBatches encodes the other fields first, and then refers to each batch without a copy.

@@ -81,7 +81,7 @@ func checkUnmarshal(t rapid.TB, wire []byte, frameSize int, like proto.Message) 
 	wantErr := proto.Unmarshal(wire, want)
 	var loan Loan
 	defer loan.Return()
-	for _, c := range []codec{{}, {&loan}} {
+	for _, c := range []codec{{}, {loan: &loan}} {
 		got, data := proto.Clone(like), frames(wire, frameSize)
 		err := c.Unmarshal(data, got)
 		for _, frame := range data {

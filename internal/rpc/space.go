@@ -5,9 +5,9 @@ import "google.golang.org/grpc"
 // maxSpaceBuffers bounds what a Space holds. A read that passes over damage asks for many buffers.
 const maxSpaceBuffers = 4
 
-// A Space is an option of a Read. A broker in the same process reads its disk into the space, and so
-// causes no garbage collections, which would delay puts. Other brokers ignore the option. The caller
-// must not use the answer's batches after Return. The zero value is ready to use.
+// A Space is pooled memory into which a broker reads its disk. Such reads cause no garbage collections,
+// which would delay puts. As an option of a Read, it reaches only a broker in the same process. Its owner
+// must not use the response's batches after Return. The zero value is ready to use.
 type Space struct {
 	grpc.EmptyCallOption
 	loan Loan
@@ -29,6 +29,17 @@ func (s *Space) Take(n int) []byte {
 		return make([]byte, n)
 	}
 	return s.loan.Take(n)
+}
+
+// size returns the bytes that the space has taken from the pool.
+func (s *Space) size() (bytes int) {
+	if s == nil {
+		return 0
+	}
+	for _, b := range s.loan.taken {
+		bytes += cap(*b)
+	}
+	return bytes
 }
 
 // Return returns the memory to the pool.

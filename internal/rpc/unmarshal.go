@@ -23,7 +23,7 @@ type Loan struct {
 func (l *Loan) OnReturn(f func()) { l.returned = f }
 
 // Option returns the option that makes a call use the loan.
-func (l *Loan) Option() grpc.CallOption { return grpc.ForceCodecV2(codec{l}) }
+func (l *Loan) Option() grpc.CallOption { return grpc.ForceCodecV2(codec{loan: l}) }
 
 // LoanOf returns the Loan among a call's options, or nil.
 func LoanOf(options []grpc.CallOption) *Loan {

@@ -30,6 +30,19 @@ func skipOtherCommands(args []string) kong.Option {
 	return kong.IgnoreFields(`^commandLine\.(` + strings.Join(others, "|") + `)$`)
 }
 
+// firstCommand returns the top-level command in args without parsing them, or "". Each flag before a command that runs has a value.
+func firstCommand(args []string) string {
+	for i := 0; i < len(args); i++ {
+		switch arg := args[i]; {
+		case !strings.HasPrefix(arg, "-"):
+			return arg
+		case arg != "--" && !strings.Contains(arg, "="):
+			i++
+		}
+	}
+	return ""
+}
+
 // leadsToLeaf reports whether args name subcommands until there is none. Otherwise an error may suggest any command.
 func leadsToLeaf(command reflect.Type, args []string) bool {
 	below := subcommands(command)

@@ -105,9 +105,14 @@ func main() {
 // status.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	var c commandLine
-	parser, err := cli.NewParser(&c, helpGroups, kong.Description(description), kong.Writers(stdout, stderr), skipOtherCommands(args))
+	out := directOutputs(stdout, stderr)
+	if slices.Contains(servers, firstCommand(args)) {
+		out = queuedOutputs(stdout, stderr, &c.LogFormat)
+	}
+	defer out.close()
+	parser, err := cli.NewParser(&c, helpGroups, kong.Description(description), kong.Writers(stdout, out.stderr), skipOtherCommands(args))
 	if err != nil {
-		fmt.Fprintf(stderr, "shardstream: %v\n", err)
+		fmt.Fprintf(out.fatal, "shardstream: %v\n", err)
 		return cli.ExitFailure
 	}
 	command, status := parser.Command(args)
@@ -118,7 +123,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	ctx, release := stopInOrder(ctx, path)
 	defer release()
 	recent, build := new(support.Recent), readBuildInfo()
-	logger := cli.NewLogger(stderr, recent, c.LogFormat, c.LogLevel)
+	logger := cli.NewLogger(out.stderr, recent, c.LogFormat, c.LogLevel)
 	var tracer *tracing.Tracer
 	if path == "dev" || path == "broker" || path == "gateway" {
 		relaxTimers()
@@ -130,13 +135,18 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
 		life, end := context.WithCancel(ctx)
-		e := &cli.Env{Ctx: life, Stdin: stdin, Stdout: stdout, Stderr: stderr, Log: logger, Build: build, JSON: printsJSON(command)}
+		e := &cli.Env{
+			Ctx: life, Stdin: stdin, Stdout: out.stdout, Stderr: out.stderr, DirectStdout: stdout,
+			Log: logger, Build: build, JSON: printsJSON(command),
+		}
 		e.Metrics, e.Tracer = newMetrics(build), tracer
+		e.Metrics.MustRegister(out.metrics...)
 		e.Support = &support.Source{Version: build, Settings: settingsOf(command), Log: recent, Metrics: e.Metrics}
 		err = command.Run(e)
 		end()
 		e.Wait()
 	}
+	parser.Stderr = out.fatal
 	return parser.Finish(ctx, command, err)
 }
 

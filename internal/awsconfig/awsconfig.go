@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/smithy-go/logging"
 )
 
 // rotationWindow is how long after a rotation a request with the previous key can still be in flight.
@@ -30,7 +32,9 @@ func Files() (configFile, credentialsFile string) {
 func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
 	// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
 	early := config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) })
-	c := &Credentials{options: append(slices.Clone(options), early)}
+	// The SDK's default logger writes to os.Stderr, which can block a server.
+	defaults := []func(*config.LoadOptions) error{config.WithLogger(logging.NewStandardLogger(log.Writer()))}
+	c := &Credentials{options: append(slices.Concat(defaults, options), early)}
 	c.paths[0], c.paths[1] = Files()
 	c.versions = c.stat()
 	cfg, err := config.LoadDefaultConfig(ctx, c.options...)

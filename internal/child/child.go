@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -192,7 +193,7 @@ func Stop(children []*Process) {
 // signalUnlessDone sends a signal. It does no harm if the process has ended.
 func signalUnlessDone(p *os.Process, s syscall.Signal) {
 	if err := p.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		fmt.Fprintf(os.Stderr, "shardstream: can't signal process %d: %v\n", p.Pid, err)
+		slog.Warn("can't signal a child process", "pid", p.Pid, "error", err)
 	}
 }
 

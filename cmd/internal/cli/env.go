@@ -24,6 +24,9 @@ type Env struct {
 	Build  BuildInfo
 	JSON   bool // the command has --json, so a program reads its output
 
+	// DirectStdout bypasses the queue behind a server's Stdout, so writes can block. It is for a writer with its own queue.
+	DirectStdout io.Writer
+
 	Metrics *prometheus.Registry
 	Support *support.Source
 	Tracer  *tracing.Tracer // nil if traces are off

@@ -75,7 +75,7 @@ func (f *gatewayFlags) auditLog(e *cli.Env) (sink audit.Sink, stream string, err
 	case isStream:
 		stream = name
 	case name == "-":
-		sink = audit.Writer(e.Stdout)
+		sink = audit.Writer(e.DirectStdout)
 	case name != "":
 		if sink, err = audit.File(name); err != nil {
 			err = cli.Usagef("--audit-log %s: %w: name a file that this user can read and write, - or stream:NAME", name, err)

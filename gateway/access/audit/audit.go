@@ -11,12 +11,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"shardstream/internal/logqueue"
 	"shardstream/internal/throttle"
 )
 
 // Event is the kind of a line. Each kind has its own rate and its own room in the queue, so that
 // a flood of one kind can't push out the others.
-type Event string
+type Event = logqueue.Kind
 
 const (
 	Change          Event = "change"          // a control operation that has changed something, or may have
@@ -40,8 +41,7 @@ const (
 	maxBatch  = 500    // lines; the limit of PutRecords
 	maxField  = 600    // bytes
 	// writeEvery is also the pause after a failed write.
-	writeEvery  = 200 * time.Millisecond
-	reportEvery = 10 * time.Second // least time between two lines about dropped lines
+	writeEvery = 200 * time.Millisecond
 )
 
 // Line is described in docs/audit.md. The log sets Time, Event and Gateway.
@@ -62,9 +62,8 @@ type Line struct {
 	Dropped   map[Event]int `json:"dropped,omitempty"`
 }
 
-// Sink stores lines, each of which ends with a newline. It returns how many leading lines it has
-// stored, and an error if those are not all. The next call then has exactly the remaining lines.
-type Sink func(ctx context.Context, lines [][]byte) (int, error)
+// Sink stores the lines.
+type Sink = logqueue.Sink
 
 type Config struct {
 	Sink    Sink
@@ -75,23 +74,14 @@ type Config struct {
 }
 
 type Log struct {
-	cfg           Config
-	started       time.Time
-	abort         context.CancelFunc
-	closing, done chan struct{}
-	closeOnce     sync.Once
+	cfg       Config
+	started   time.Time
+	queue     *logqueue.Queue
+	failing   bool // only write uses it
+	closeOnce sync.Once
 
-	mu       sync.Mutex
-	queue    []entry // includes the lines that the sink is writing
-	queued   map[Event]int
-	dropped  map[Event]int // since reported
-	reported time.Time
-	budgets  throttle.Table[source, budget, *budget]
-}
-
-type entry struct {
-	event Event
-	text  []byte
+	mu      sync.Mutex
+	budgets throttle.Table[source, budget, *budget]
 }
 
 type source struct {
@@ -108,50 +98,46 @@ func (b *budget) Idle(now time.Duration) bool { return b.bucket.Full(b.rate, now
 
 // Start returns a log that writes in the background until Close.
 func Start(cfg Config) *Log {
-	ctx, abort := context.WithCancel(context.Background())
-	l := &Log{
-		cfg: cfg, started: time.Now(), abort: abort, closing: make(chan struct{}), done: make(chan struct{}),
-		queued: make(map[Event]int), dropped: make(map[Event]int),
-	}
+	l := &Log{cfg: cfg, started: time.Now()}
 	for _, e := range []Event{Change, Control, Refused, Unauthenticated, KeyUsed} {
 		cfg.Dropped.WithLabelValues(string(e)) // an alert sees the first drop only if the series starts at 0
 	}
-	go l.run(ctx)
+	l.queue = logqueue.Start(logqueue.Config{
+		Sink:     l.write,
+		MaxBatch: maxBatch,
+		Interval: writeEvery,
+		Capacity: maxQueued,
+		Size:     func([]byte) int { return 1 },
+		OnDrop:   func(e Event) { cfg.Dropped.WithLabelValues(string(e)).Inc() },
+		Report:   func(dropped map[Event]int) []byte { return l.encode(logqueue.Dropped, Line{Dropped: dropped}) },
+	})
 	return l
 }
 
-// Add queues a line, or drops it without calling line. provenKey is "" for an unknown caller.
+// Add queues a line or drops it. Above the rate limit, it does not call line. provenKey is "" for an unknown caller.
 func (l *Log) Add(e Event, provenKey string, line func() Line) {
-	if !l.admit(e, provenKey) {
-		l.cfg.Dropped.WithLabelValues(string(e)).Inc()
-		return
-	}
-	encoded := l.encode(e, line())
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.queue = append(l.queue, encoded)
-}
-
-// admit reserves room in the queue for a line, or counts the line as dropped.
-func (l *Log) admit(e Event, provenKey string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ok := l.queued[e] < maxQueued
-	if rate, limited := rates[e]; ok && limited {
-		now := time.Since(l.started)
-		b := l.budgets.At(source{e, provenKey}, now)
-		b.rate = rate
-		ok = b.bucket.Take(rate, now, 1)
-	}
-	if ok {
-		l.queued[e]++
+	if l.admit(e, provenKey) {
+		l.queue.Add(e, l.encode(e, line()))
 	} else {
-		l.dropped[e]++
+		l.queue.Drop(e)
 	}
-	return ok
 }
 
-func (l *Log) encode(e Event, line Line) entry {
+// admit counts a line against its rate limit, and reports whether the limit allows it.
+func (l *Log) admit(e Event, provenKey string) bool {
+	rate, limited := rates[e]
+	if !limited {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Since(l.started)
+	b := l.budgets.At(source{e, provenKey}, now)
+	b.rate = rate
+	return b.bucket.Take(rate, now, 1)
+}
+
+func (l *Log) encode(e Event, line Line) []byte {
 	line.Time, line.Event, line.Gateway = l.cfg.Now().UTC().Format("2006-01-02T15:04:05.000Z"), e, l.cfg.Gateway
 	for _, field := range []*string{&line.Key, &line.User, &line.Subject, &line.Resource} {
 		if len(*field) > maxField {
@@ -159,84 +145,31 @@ func (l *Log) encode(e Event, line Line) entry {
 		}
 	}
 	text, _ := json.Marshal(line) // can't fail for these types
-	return entry{e, append(text, '\n')}
+	return append(text, '\n')
 }
 
-func (l *Log) run(ctx context.Context) {
-	defer close(l.done)
-	var batch [][]byte
-	closing, failing := l.closing, false // closing is nil after Close
-	for ctx.Err() == nil {
-		if len(batch) == 0 {
-			batch = l.next(closing == nil)
-		}
-		if len(batch) > 0 {
-			n, err := l.cfg.Sink(ctx, batch)
-			batch = batch[n:]
-			l.remove(n)
-			if err != nil && !failing {
-				l.cfg.Logger.Error("cannot write the audit log; lines wait in memory", "error", err)
-			} else if err == nil && failing {
-				l.cfg.Logger.Info("the audit log works again")
-			}
-			if failing = err != nil; !failing && (n == maxBatch || closing == nil) {
-				continue
-			}
-		} else if closing == nil {
-			return
-		}
-		select {
-		case <-time.After(writeEvery):
-		case <-closing:
-			closing = nil
-		case <-ctx.Done():
-		}
+// write calls the sink, and logs when the sink starts or stops failing.
+func (l *Log) write(ctx context.Context, lines [][]byte) (int, error) {
+	n, err := l.cfg.Sink(ctx, lines)
+	if err != nil && !l.failing {
+		l.cfg.Logger.Error("cannot write the audit log; lines wait in memory", "error", err)
+	} else if err == nil && l.failing {
+		l.cfg.Logger.Info("the audit log works again")
 	}
+	l.failing = err != nil
+	return n, err
 }
 
-// next returns the oldest lines. It first queues a line about dropped lines, if one is due.
-func (l *Log) next(closing bool) (batch [][]byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.dropped) > 0 && (closing || time.Since(l.reported) >= reportEvery) {
-		report := l.encode("dropped", Line{Dropped: l.dropped})
-		l.queue, l.reported = append(l.queue, report), time.Now()
-		l.queued[report.event]++
-		clear(l.dropped)
-	}
-	for _, e := range l.queue[:min(len(l.queue), maxBatch)] {
-		batch = append(batch, e.text)
-	}
-	return batch
-}
-
-func (l *Log) remove(n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.queue[:n] {
-		l.queued[e.event]--
-	}
-	clear(l.queue[:n])
-	l.queue = l.queue[n:]
-}
-
-// Close writes the queued lines. If that takes longer than timeout, Close passes the changes among
-// them to the Logger. It does not wait for the sink then, because a write to a pipe can't be canceled.
+// Close writes the queued lines. If that takes longer than timeout, Close passes the changes among them to the Logger.
 func (l *Log) Close(timeout time.Duration) {
 	l.closeOnce.Do(func() {
-		defer l.abort()
-		close(l.closing)
-		select {
-		case <-l.done:
-			return
-		case <-time.After(timeout):
+		unwritten, dropped := l.queue.Close(timeout)
+		if len(unwritten) > 0 || len(dropped) > 0 {
+			l.cfg.Logger.Error("stopping before the audit log is complete", "unwritten_lines", len(unwritten), "dropped_lines", dropped)
 		}
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.cfg.Logger.Error("stopping before the audit log is complete", "unwritten_lines", len(l.queue), "dropped_lines", l.dropped)
-		for _, e := range l.queue {
-			if e.event == Change {
-				l.cfg.Logger.Error("the audit log may lack this change", "line", string(e.text))
+		for _, line := range unwritten {
+			if line.Kind == Change {
+				l.cfg.Logger.Error("the audit log may lack this change", "line", string(line.Text))
 			}
 		}
 	})

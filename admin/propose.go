@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -42,6 +43,7 @@ func Propose(ctx context.Context, id *mtls.Identity, addresses []string, cmd *pb
 }
 
 func proposeAt(ctx context.Context, id *mtls.Identity, address string, cmd *pb.Command) (*pb.CommandResult, error) {
+	dns.System.Await(ctx, address)
 	conn, err := Dial(id, address, actTimeout)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"shardstream/broker/founding"
 	"shardstream/broker/recall"
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -149,6 +150,9 @@ func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, 
 		return false, nil
 	case local.neverRegistered && !hasOtherVoters && !restored:
 		return false, nil // the peers can remember only a previous disk
+	}
+	if !hasOtherVoters {
+		dns.System.Await(ctx, b.cfg.Join...) // such a node waits only briefly for its seeds
 	}
 	copied, err := b.isOldCopy(ctx, local.registered, corrupt)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"shardstream/internal/dns"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -45,6 +46,7 @@ func (b *Broker) refuseMovedTwin(ctx context.Context) error {
 
 // twinAt returns the answer of a process of this node at a gRPC address, or nil.
 func (b *Broker) twinAt(ctx context.Context, address string) *pb.InspectResponse {
+	dns.System.Await(ctx, address)
 	ctx, cancel := context.WithTimeout(ctx, twinTimeout)
 	defer cancel()
 	conn, end, err := b.conns.DialOnce(ctx, address)

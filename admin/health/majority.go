@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"shardstream/admin"
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -96,6 +97,7 @@ func FindLostMajority(ctx context.Context, tls *mtls.Identity, addresses []strin
 }
 
 func inspect(ctx context.Context, tls *mtls.Identity, address string) (*pb.InspectResponse, error) {
+	dns.System.Await(ctx, address)
 	conn, err := admin.Dial(tls, address, admin.MaxSilence)
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 
 	"shardstream/admin"
 	"shardstream/admin/lag"
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/internal/parallel"
 	"shardstream/internal/rpc"
@@ -56,14 +57,18 @@ func (n *Node) Answers() bool { return n.Status != nil || n.Problem == OlderRele
 func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }
 
 // Look reads the metadata from the first address that answers. View.Nodes stays nil until AskNodes
-// is called.
+// is called. Look also resolves the brokers' names, so that slow DNS does not use up the deadlines of later calls.
 func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, error) {
 	var errs []error
 	starting := false
+	dns.System.Prefetch(addresses...)
 	for _, a := range addresses {
+		dns.System.Await(ctx, a)
 		meta, ahead, err := fetchMetadata(ctx, tls, a)
 		if err == nil {
-			return &View{TLS: tls, AskedAt: a, Meta: meta, ClockAhead: ahead}, nil
+			v := &View{TLS: tls, AskedAt: a, Meta: meta, ClockAhead: ahead}
+			v.resolveBrokers(ctx)
+			return v, nil
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -78,6 +83,16 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 		errs = append(errs, errors.New("if that lasts, read the logs. After a restore, all brokers wait until the first by name runs on its restored directory"))
 	}
 	return nil, admin.OneLine(errs...)
+}
+
+func (v *View) resolveBrokers(ctx context.Context) {
+	var addresses []string
+	for _, b := range v.Meta.Brokers {
+		if b.State != pb.BrokerState_BROKER_STATE_GONE {
+			addresses = append(addresses, v.Address(b))
+		}
+	}
+	dns.System.Await(ctx, addresses...)
 }
 
 // fetchMetadata opens a watch and reads its first step, which is a complete snapshot.

@@ -12,6 +12,7 @@ import (
 
 	"shardstream/admin"
 	"shardstream/admin/health"
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/internal/shardread"
 	"shardstream/internal/wait"
@@ -87,6 +88,7 @@ func (c *Cluster) Metadata(ctx context.Context) (*metadata.View, error) {
 func (c *Cluster) refreshLocked(ctx context.Context) error {
 	var errs []error
 	for _, address := range c.Brokers {
+		dns.System.Await(ctx, address)
 		call, cancel := context.WithTimeout(ctx, admin.MaxSilence)
 		conn, err := c.connLocked(address)
 		var index *pb.ReadIndexResponse

@@ -27,6 +27,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
 	"shardstream/stream"
@@ -91,8 +92,8 @@ type Config struct {
 	Logger *slog.Logger
 
 	// Tests replace the network and DNS.
-	Transport  memberlist.Transport
-	LookupHost func(ctx context.Context, host string) ([]string, error)
+	Transport memberlist.Transport
+	Resolver  *dns.Resolver
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -114,9 +115,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.LookupHost == nil {
-		c.LookupHost = net.DefaultResolver.LookupHost
-	}
+	c.Resolver = cmp.Or(c.Resolver, dns.System)
 	return c, nil
 }
 
@@ -347,6 +346,7 @@ func (g *Group) note(n *memberlist.Node, alive bool) {
 	}
 	if n.Name != g.self && (!known || old.State != m.State) {
 		g.logger.Info("member "+string(m.State), "node", m.NodeID, "gossip", m.Gossip, "zone", m.Zone, "cluster", m.ClusterID)
+		g.cfg.Resolver.Prefetch(m.GRPC) // the name may have moved, and DNS may be down by the first dial
 	}
 	close(g.changed)
 	g.changed = make(chan struct{})

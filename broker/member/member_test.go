@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"shardstream/broker/member/memnet"
+	"shardstream/internal/dns"
+	"shardstream/internal/wait"
 	"shardstream/stream"
 	_ "shardstream/test/harness/bubble"
 	"shardstream/test/harness/testkit"
@@ -41,6 +43,7 @@ func start(t *testing.T, n *memnet.Network, at string, facts Facts, options ...f
 		facts.DiskID = "disk-of-" + string(facts.NodeID)
 	}
 	cfg := Config{Facts: facts, Transport: n.Transport(at), Seeds: []string{address(1)}}
+	cfg.Resolver = dns.NewResolver(func(context.Context, string) ([]string, error) { return nil, errors.New("no DNS") })
 	for _, o := range options {
 		o(&cfg)
 	}
@@ -241,7 +244,7 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 				return nil, &net.DNSError{Err: "no such host", Name: host}
 			}
 		}
-		named := func(c *Config) { c.Seeds, c.LookupHost = []string{"brokers.example:7072"}, lookup }
+		named := func(c *Config) { c.Seeds, c.Resolver = []string{"brokers.example:7072"}, dns.NewResolver(lookup) }
 		a := start(t, n, address(1), Facts{NodeID: "a"}, named)
 		b := start(t, n, address(2), Facts{NodeID: "b"}, named)
 		time.Sleep(time.Minute)
@@ -249,6 +252,22 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 		close(known)
 		await(t, a, "a=alive b=alive")
 		await(t, b, "a=alive b=alive")
+	})
+}
+
+func TestSeedWithSlowDNS(t *testing.T) {
+	bubble(t, func(t *testing.T, n *memnet.Network) {
+		slow := dns.NewResolver(func(ctx context.Context, _ string) ([]string, error) {
+			return []string{"10.0.0.1"}, wait.For(ctx, 5*time.Second)
+		})
+		start(t, n, address(1), Facts{NodeID: "a"}, func(c *Config) { c.Seeds = nil })
+		start(t, n, address(2), Facts{NodeID: "b"}, func(c *Config) { c.Seeds = nil })
+		c := start(t, n, address(3), Facts{NodeID: "c"}, func(c *Config) { c.Seeds, c.Resolver = []string{"a.example:7072", address(2)}, slow })
+		time.Sleep(time.Second)
+		if members := c.Members(); len(members) != 2 {
+			t.Errorf("the name delays the other seed: %v", members)
+		}
+		await(t, c, "a=alive b=alive c=alive")
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	"shardstream/internal/wait"
 )
@@ -21,8 +22,7 @@ const (
 	// rejoinEvery is how often, on average, a node that has found others tries the seeds again.
 	// After a long partition, two parts of a cluster have forgotten each other, and only the seeds
 	// connect them again.
-	rejoinEvery   = 15 * time.Second
-	lookupTimeout = 3 * time.Second
+	rejoinEvery = 15 * time.Second
 	// warnEvery is the minimum time between two warnings about the same seed.
 	warnEvery = time.Minute
 )
@@ -81,7 +81,8 @@ func (g *Group) seek(ctx context.Context) {
 // whether another node is alive; problems has an error for each seed that failed.
 func (g *Group) seekOnce(ctx context.Context) (foundOthers bool, problems map[string]error) {
 	problems = make(map[string]error)
-	for _, seed := range g.cfg.Seeds {
+	g.cfg.Resolver.Prefetch(g.cfg.Seeds...)
+	for _, seed := range namesLast(g.cfg.Seeds) {
 		addresses, err := g.resolve(ctx, seed)
 		if err != nil {
 			problems[seed] = err
@@ -105,6 +106,19 @@ func (g *Group) seekOnce(ctx context.Context) (foundOthers bool, problems map[st
 	return foundOthers, problems
 }
 
+// namesLast orders the seeds so that slow DNS does not delay those that are IP addresses.
+func namesLast(seeds []string) []string {
+	var ips, names []string
+	for _, seed := range seeds {
+		if dns.IsName(dns.Host(seed)) {
+			names = append(names, seed)
+		} else {
+			ips = append(ips, seed)
+		}
+	}
+	return append(ips, names...)
+}
+
 // Foreign returns the refusal of a seed that belongs to another cluster, nil if there
 // was none. It ignores refusals that came while this node had found other members.
 func (g *Group) Foreign() error {
@@ -120,12 +134,7 @@ func (g *Group) resolve(ctx context.Context, seed string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if net.ParseIP(host) != nil {
-		return []string{seed}, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	ips, err := g.cfg.LookupHost(ctx, host)
+	ips, err := g.cfg.Resolver.Lookup(ctx, host)
 	if err != nil {
 		return nil, fmt.Errorf("DNS lookup failed: %w", err)
 	}

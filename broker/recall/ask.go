@@ -8,6 +8,7 @@ import (
 	"shardstream/broker/identity"
 	"shardstream/broker/link"
 	"shardstream/broker/member"
+	"shardstream/internal/dns"
 	"shardstream/internal/wait"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -168,6 +169,7 @@ func (q Inquiry) askAnybody(ctx context.Context) (copied bool, err error) {
 	for {
 		var newer stream.NodeID
 		for _, m := range q.Group.Members() {
+			dns.System.Await(ctx, m.GRPC) // a node that does not respond in time is not asked again
 			answer := Ask(ctx, q.Conns, &q.Disk.Identity, m)
 			if answer.GetIncarnation() <= q.Disk.newest() {
 				continue

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-const lookupTimeout = 2 * time.Second
+// lookupWait is how long a slow name may delay the other candidates. Its lookup continues afterwards.
+const lookupWait = 500 * time.Millisecond
 
 // candidates returns the addresses to try: the brokers in the metadata, plus the seeds if those
 // brokers do not answer. The watched broker comes first, unless the parameter another is true. The
@@ -48,25 +49,32 @@ func (p *Pool) candidates(ctx context.Context, another bool) []string {
 // resolve returns all addresses of the seeds. A name that does not resolve stays in the list, so that
 // dialing it reports the reason.
 func (p *Pool) resolve(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupWait)
 	defer cancel()
+	p.resolver.Prefetch(p.seeds...)
 	var list []string
 	for _, s := range p.seeds {
 		host, port, _ := net.SplitHostPort(s) // New has validated the seeds
-		hosts := []string{host}
-		if net.ParseIP(host) == nil {
-			found, err := p.lookup(ctx, host)
-			if err != nil {
-				p.log.Debug("cannot resolve the name of a seed", "seed", s, "error", err)
-			} else if len(found) > 0 {
-				hosts = found
-			}
+		hosts, err := p.resolver.Lookup(ctx, host)
+		if err != nil {
+			hosts = []string{host}
 		}
 		for _, h := range hosts {
 			list = append(list, net.JoinHostPort(h, port))
 		}
 	}
 	return list
+}
+
+// isSeed reports whether a seed resolves to the address now. An earlier result does not count, because
+// another cluster may have taken over that address.
+func (p *Pool) isSeed(ctx context.Context, address string) bool {
+	p.resolver.Prefetch(p.seeds...)
+	return slices.ContainsFunc(p.seeds, func(seed string) bool {
+		host, port, _ := net.SplitHostPort(seed)
+		ips, _ := p.resolver.LookupFresh(ctx, host)
+		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == address })
+	})
 }
 
 // chosen records that the pool tries an address now.

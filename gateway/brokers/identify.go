@@ -3,7 +3,6 @@ package brokers
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -71,7 +70,7 @@ func (p *Pool) accept(ctx context.Context, address string, c *pb.ClusterInfo) er
 	switch {
 	case c.RefoundedMs < successor.GetRefoundedMs() && cmp.Or(c.OriginId, c.Id) == successor.OriginId:
 		return stream.Errorf(stream.Stale, op, "%s belongs to cluster %s, which the recovered cluster %s has replaced: stop that broker", address, c.Id, successor.Id)
-	case known != "" && known != c.Id && !slices.Contains(p.resolve(ctx), address):
+	case known != "" && known != c.Id && !p.isSeed(ctx, address):
 		return stream.Errorf(stream.Stale, op, "%s now belongs to another cluster, %s", address, c.Id)
 	}
 	return nil

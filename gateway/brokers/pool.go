@@ -8,7 +8,7 @@
 package brokers
 
 import (
-	"context"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/gateway/rejections"
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -40,19 +41,18 @@ type Config struct {
 	// Zone is the gateway's zone, for the count of cross-zone bytes. It may be empty.
 	Zone string
 
-	// Lookup resolves a seed's name. Default: the system's resolver.
-	Lookup func(ctx context.Context, host string) ([]string, error)
+	Resolver *dns.Resolver // for the seeds; default: dns.System
 }
 
 // Pool has the connections to the brokers. It is a pb.ClusterClient whose calls go to any
 // broker that answers. Data returns a client for one broker.
 type Pool struct {
 	// These fields never change after New.
-	seeds   []string
-	tls     *mtls.Identity
-	options []grpc.DialOption
-	lookup  func(ctx context.Context, host string) ([]string, error)
-	log     *slog.Logger
+	seeds    []string
+	tls      *mtls.Identity
+	options  []grpc.DialOption
+	resolver *dns.Resolver
+	log      *slog.Logger
 
 	id, name, version string // for reports
 	rejections        *rejections.Tracker
@@ -96,14 +96,11 @@ func New(cfg Config) (*Pool, error) {
 		return nil, &stream.Error{Kind: stream.Invalid, Op: "brokers.New", Err: errors.Join(errs...)}
 	}
 	p := &Pool{
-		seeds: cfg.Seeds, tls: cfg.TLS, lookup: cfg.Lookup, log: cfg.Logger, zone: cfg.Zone,
+		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), log: cfg.Logger, zone: cfg.Zone,
 		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, routes: make(map[string]*route),
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)
-	if p.lookup == nil {
-		p.lookup = net.DefaultResolver.LookupHost
-	}
 	if p.log == nil {
 		p.log = slog.New(slog.DiscardHandler)
 	}

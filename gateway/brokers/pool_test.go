@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -121,12 +123,12 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 	found := []string{"127.0.0.2", "127.0.0.3"}
 	p := newPool(t, Config{
 		Seeds: []string{"brokers:7070", "10.0.0.1:7071", "unknown:1"},
-		Lookup: func(_ context.Context, host string) ([]string, error) {
+		Resolver: dns.NewResolver(func(_ context.Context, host string) ([]string, error) {
 			if host != "brokers" {
 				return nil, errors.New("no such host")
 			}
 			return found, nil
-		},
+		}),
 	})
 	sorted := func() []string { return slices.Sorted(slices.Values(p.candidates(t.Context(), false))) }
 	if got, want := sorted(), []string{"10.0.0.1:7071", "127.0.0.2:7070", "127.0.0.3:7070", "unknown:1"}; !slices.Equal(got, want) {
@@ -146,6 +148,31 @@ func TestSeedNameWithSeveralAddresses(t *testing.T) {
 	p.chosen("m1:1")
 	if got := sorted(); len(got) != 4 {
 		t.Errorf("%q", got)
+	}
+}
+
+// TestSeedsDuringDNSOutage checks that the pool still tries a seed's last address, but accepts no other cluster there.
+func TestSeedsDuringDNSOutage(t *testing.T) {
+	const address = "127.0.0.2:7070"
+	var failing atomic.Bool
+	p := newPool(t, Config{
+		Seeds: []string{"brokers:7070"},
+		Resolver: dns.NewResolver(func(context.Context, string) ([]string, error) {
+			if failing.Load() {
+				return nil, errors.New("server misbehaving")
+			}
+			return []string{"127.0.0.2"}, nil
+		}),
+	})
+	p.use("ours")
+	other := &pb.ClusterInfo{Id: "other"}
+	must(t, p.accept(t.Context(), address, other))
+	failing.Store(true)
+	if got := p.candidates(t.Context(), false); !slices.Equal(got, []string{address}) {
+		t.Errorf("candidates: %q", got)
+	}
+	if err := p.accept(t.Context(), address, other); !errors.Is(err, stream.Stale) {
+		t.Errorf("another cluster at the last address: %v", err)
 	}
 }
 
@@ -202,8 +229,8 @@ func TestCallsWithoutLookups(t *testing.T) {
 	_, port, _ := net.SplitHostPort(n.address)
 	lookups := 0
 	p := newPool(t, Config{
-		Seeds:  []string{"brokers:" + port},
-		Lookup: func(context.Context, string) ([]string, error) { lookups++; return []string{"127.0.0.1"}, nil },
+		Seeds:    []string{"brokers:" + port},
+		Resolver: dns.NewResolver(func(context.Context, string) ([]string, error) { lookups++; return []string{"127.0.0.1"}, nil }),
 	})
 	w, err := p.WatchMetadata(t.Context(), &pb.WatchMetadataRequest{})
 	must(t, err)

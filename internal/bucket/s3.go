@@ -77,7 +77,7 @@ func (s s3Server) Open(name, owner string) Store {
 
 // AWS returns the region and the credentials with which the server's requests are signed.
 func (c S3Config) AWS(ctx context.Context) (aws.Config, error) {
-	client := awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)
+	client := awsconfig.HTTPClient().WithTimeout(credentialsTimeout)
 	options := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(client), config.WithRegion(c.Region),
 		config.WithDefaultRegion("us-east-1"), // the SDK needs a region for signing, and to find STS

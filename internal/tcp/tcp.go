@@ -7,6 +7,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"shardstream/internal/dns"
 )
 
 const (
@@ -27,7 +29,7 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: int(deadAfter / time.Second)},
 		ControlContext:  limitUnacknowledged,
 	}
-	conn, err := d.DialContext(ctx, "tcp", address)
+	conn, err := dns.System.Wrap(d.DialContext)(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

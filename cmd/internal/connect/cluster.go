@@ -1,9 +1,11 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -12,6 +14,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/dns"
 )
 
 // ClusterFlags serve the commands for streams and consumers, which can reach a cluster through a
@@ -113,6 +116,7 @@ func (f *ClusterFlags) Gateway(e *cli.Env, mayIgnore cli.Rank) (*kinesis.Client,
 	if brokers == cli.ByDefault || brokers < endpoint || f.invalid != nil {
 		return f.Client(e.Ctx)
 	}
+	dns.System.Await(e.Ctx, f.brokers.Broker...)
 	ctx, cancel := context.WithTimeout(e.Ctx, compareTimeout)
 	defer cancel()
 	v, doubt := f.brokers.Look(ctx)
@@ -136,6 +140,7 @@ func (f *ClusterFlags) compare(ctx context.Context, v *health.View) (same bool, 
 	if f.Endpoint == "aws" {
 		return false, nil
 	}
+	resolveEndpoint(ctx, f.Endpoint)
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	client, err := f.Client(ctx)
@@ -143,6 +148,16 @@ func (f *ClusterFlags) compare(ctx context.Context, v *health.View) (same bool, 
 		return false, err
 	}
 	return sdk.ServesCluster(ctx, client, v.Meta)
+}
+
+// resolveEndpoint waits for the lookup of an endpoint's host, or of its proxy. The call that follows reports any error.
+func resolveEndpoint(ctx context.Context, endpoint string) {
+	request, err := http.NewRequest(http.MethodGet, endpoint, nil)
+	if err != nil {
+		return
+	}
+	proxy, _ := http.ProxyFromEnvironment(request)
+	_, _ = dns.System.Lookup(ctx, cmp.Or(proxy, request.URL).Hostname())
 }
 
 func (f *ClusterFlags) brokerTitle(v *health.View) string {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/values"
 )
 
@@ -52,7 +53,9 @@ type server struct {
 
 // newServer reads the files again for each fetch, because Kubernetes replaces a pod's token.
 func newServer(c Config, podFiles string) (s server, err error) {
-	s = server{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{}}}
+	s = server{transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: dns.Dialer(fetchTimeout), DisableKeepAlives: true, TLSClientConfig: &tls.Config{},
+	}}
 	if c.URL == OwnCluster {
 		token, err := os.ReadFile(filepath.Join(podFiles, "token"))
 		if errors.Is(err, fs.ErrNotExist) && c.CAFile == "" {

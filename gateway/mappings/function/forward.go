@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"shardstream/gateway/outcall"
+	"shardstream/internal/dns"
 	"shardstream/internal/payload"
 	"shardstream/internal/wait"
 	"shardstream/stream"
@@ -40,7 +40,7 @@ const (
 )
 
 // distant has patient connections, because a link between two sites can stall for seconds.
-var distant = outcall.NewTransport((&net.Dialer{Timeout: 10 * time.Second}).DialContext, true)
+var distant = outcall.NewTransport(dns.Dialer(10*time.Second), true)
 
 type forwarder struct {
 	endpoint

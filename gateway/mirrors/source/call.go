@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 
 	"shardstream/gateway/outcall"
 	"shardstream/gateway/transport"
+	"shardstream/internal/dns"
 	"shardstream/internal/foreign"
 	"shardstream/internal/memplan"
 )
@@ -59,7 +59,7 @@ type Server struct {
 
 // NewServer makes no call. Its idle connections close by themselves.
 func NewServer(c Config) *Server {
-	t := outcall.NewTransport((&net.Dialer{Timeout: headerTimeout}).DialContext, true)
+	t := outcall.NewTransport(dns.Dialer(headerTimeout), true)
 	t.ResponseHeaderTimeout, t.TLSClientConfig = headerTimeout, &tls.Config{RootCAs: c.Authorities}
 	return &Server{c, t, newBudget()}
 }

@@ -10,6 +10,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"shardstream/internal/dns"
 )
 
 // Timeout bounds the time from the first byte of a request to the last byte of its answer.
@@ -49,8 +51,7 @@ func (c *Conn) Do(ctx context.Context, r *Request) (status int, body []byte, err
 }
 
 func (c *Conn) dial(ctx context.Context) error {
-	d := net.Dialer{Timeout: 5 * time.Second}
-	n, err := d.DialContext(ctx, "tcp", c.target.address)
+	n, err := dns.Dialer(5*time.Second)(ctx, "tcp", c.target.address)
 	if err != nil {
 		return err
 	}

@@ -17,13 +17,23 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/foreign"
 )
 
 const maxAnswer = 128 << 20
 
 // The client follows no redirect, because only the operator names addresses (D9).
-var client = &http.Client{Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+var client = &http.Client{
+	Transport: newTransport(), Timeout: time.Minute,
+	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+}
+
+func newTransport() *http.Transport {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.DialContext = dns.System.Wrap(t.DialContext)
+	return t
+}
 
 // Config names a catalog. It comes from the operator, never from a request (D9).
 type Config struct {

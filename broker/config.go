@@ -53,8 +53,7 @@ type Config struct {
 	GossipBind   string       // HOST:PORT, for gossip by TCP and UDP
 
 	// Advertise is the host at which other nodes and gateways reach this node, without a
-	// port. By default, it is the host of GRPCListener, or the machine's private address if
-	// GRPCListener has no particular host.
+	// port. If it is empty, package advertise chooses an address.
 	Advertise   string
 	HTTPAddress string // HOST:PORT of the admin port, for other nodes; empty if there is none
 

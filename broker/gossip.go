@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"shardstream/broker/advertise"
 	"shardstream/broker/datadir"
 	"shardstream/broker/founding"
 	"shardstream/broker/identity"
@@ -22,18 +23,15 @@ import (
 
 // startGossip starts gossip and returns the founding.Node, which finds the node's cluster.
 // hasRaft reports whether the disk has raft state. The caller closes the group.
-func startGossip(cfg Config, c *link.Conns, id *identity.Identity, hasRaft bool) (*member.Group, *founding.Node, error) {
-	host, ip, err := advertised(cfg)
-	if err != nil {
-		return nil, nil, err
-	}
+func startGossip(cfg Config, self advertise.Address, c *link.Conns, id *identity.Identity, hasRaft bool) (*member.Group, *founding.Node, error) {
 	facts := member.Facts{
 		NodeID: id.NodeID, DiskID: id.DiskID, Zone: cfg.Zone, ClusterID: id.ClusterID,
-		GRPC: withPort(host, cfg.GRPCListener), Raft: withPort(host, cfg.RaftListener), HTTP: cfg.HTTPAddress,
+		GRPC: withPort(self.Host, cfg.GRPCListener), Raft: withPort(self.Host, cfg.RaftListener), HTTP: cfg.HTTPAddress,
 		Expect: cfg.BootstrapExpect,
 	}
 	gossip := member.Config{
-		Facts: facts, Bind: cfg.GossipBind, AdvertiseIP: ip, Seeds: cfg.Join, Keys: cfg.GossipKeys, TLS: cfg.TLS, Shaper: cfg.Shaper, Logger: cfg.Logger,
+		Facts: facts, Bind: cfg.GossipBind, AdvertiseIP: self.IP.AsSlice(), Seeds: cfg.Join,
+		Keys: cfg.GossipKeys, TLS: cfg.TLS, Shaper: cfg.Shaper, Logger: cfg.Logger,
 	}
 	if cfg.gossip != nil {
 		cfg.gossip(&gossip)
@@ -50,43 +48,6 @@ func startGossip(cfg Config, c *link.Conns, id *identity.Identity, hasRaft bool)
 		return nil, nil, errors.Join(err, group.Close())
 	}
 	return group, f, nil
-}
-
-// lookupAdvertised is how long a DNS lookup of this node's own name may take.
-const lookupAdvertised = 5 * time.Second
-
-// advertised returns the host at which other nodes reach this node, and its IP for gossip, which
-// cannot use names. If ip is nil, gossip chooses an IP itself.
-func advertised(cfg Config) (host string, ip net.IP, err error) {
-	if cfg.Advertise == "" {
-		if a, ok := cfg.GRPCListener.Addr().(*net.TCPAddr); ok && !a.IP.IsUnspecified() {
-			return a.IP.String(), a.IP, nil
-		}
-		if ip, err = member.PrivateIP(); err != nil {
-			return "", nil, err
-		}
-		return ip.String(), ip, nil
-	}
-	if ip := net.ParseIP(cfg.Advertise); ip != nil {
-		return cfg.Advertise, ip, nil
-	}
-	if _, _, err := net.SplitHostPort(cfg.Advertise); err == nil {
-		return "", nil, stream.Errorf(stream.Invalid, "broker.Open", "--advertise %s: want a host without a port; the ports are those that the node listens on", cfg.Advertise)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupAdvertised)
-	defer cancel()
-	ips, err := net.DefaultResolver.LookupIPAddr(ctx, cfg.Advertise)
-	if err != nil {
-		// A pod's name may appear in DNS only when the pod runs.
-		cfg.Logger.Warn("DNS does not know this node's own name yet; gossip uses its address instead", "advertise", cfg.Advertise, "error", err)
-		return cfg.Advertise, nil, nil
-	}
-	for _, a := range ips {
-		if a.IP.To4() != nil {
-			return cfg.Advertise, a.IP, nil
-		}
-	}
-	return cfg.Advertise, ips[0].IP, nil
 }
 
 func withPort(host string, l net.Listener) string {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"shardstream/broker/advertise"
 	"shardstream/broker/founding"
 	"shardstream/broker/recall"
 	"shardstream/internal/dns"
@@ -36,12 +37,8 @@ func (b *Broker) findPlace(ctx context.Context) (raftfsm.Config, error) {
 		return c, err
 	}
 	b.identity.ClusterID = place.ClusterID
-	host, _, err := advertised(b.cfg)
-	if err != nil {
-		return c, err
-	}
 	c.Listener = b.cfg.TLS.Listener(b.cfg.RaftListener, mtls.Broker)
-	c.Advertise, c.AddressOf, c.Dial = withPort(host, b.cfg.RaftListener), addressOf(b.group.Members), b.cfg.dial
+	c.Advertise, c.AddressOf, c.Dial = b.group.Self().Raft, addressOf(b.group.Members), b.cfg.dial
 	for _, f := range place.Bootstrap {
 		c.Founders = append(c.Founders, raftfsm.Server{ID: raftfsm.ServerID(f.NodeId, f.DiskId), NodeID: f.NodeId, Addr: f.RaftAddress, Voter: true})
 	}
@@ -55,10 +52,17 @@ func (b *Broker) contactPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.refuseRegisteredTwin(ctx); err != nil {
+	self, err := advertise.Choose(ctx, advertise.Config{
+		Host: b.cfg.Advertise, GRPCBind: b.cfg.GRPCListener.Addr().String(), GossipBind: b.cfg.GossipBind,
+		Seeds: b.cfg.Join, Registered: b.recovery.disk.GRPCAddress, Logger: b.logger,
+	})
+	if err != nil {
 		return err
 	}
-	if err := b.joinGossip(local.hasRaft); err != nil {
+	if err := b.refuseRegisteredTwin(ctx, self.Host); err != nil {
+		return err
+	}
+	if err := b.joinGossip(self, local.hasRaft); err != nil {
 		return err
 	}
 	b.serveWhileStarting(local)
@@ -66,7 +70,7 @@ func (b *Broker) contactPeers(ctx context.Context) error {
 	if err != nil || !renew {
 		return err
 	}
-	return b.rejoinAsNewDisk()
+	return b.rejoinAsNewDisk(self)
 }
 
 // localMetadata is what a start finds in raft/ and incarnation.json.
@@ -109,8 +113,8 @@ func (b *Broker) inspectLocalMetadata() (local localMetadata, err error) {
 }
 
 // joinGossip starts gossip under the disk's current id, and points the gRPC services at it.
-func (b *Broker) joinGossip(hasRaft bool) (err error) {
-	if b.group, b.founding, err = startGossip(b.cfg, b.conns, &b.identity, hasRaft); err != nil {
+func (b *Broker) joinGossip(self advertise.Address, hasRaft bool) (err error) {
+	if b.group, b.founding, err = startGossip(b.cfg, self, b.conns, &b.identity, hasRaft); err != nil {
 		return err
 	}
 	b.promises.Store(b.founding)
@@ -167,14 +171,14 @@ func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, 
 }
 
 // rejoinAsNewDisk gives the disk a new id, and starts gossip again under that id.
-func (b *Broker) rejoinAsNewDisk() error {
+func (b *Broker) rejoinAsNewDisk(self advertise.Address) error {
 	if err := b.startAnew(); err != nil {
 		return fmt.Errorf("can't make this disk a new one: %w", err)
 	}
 	if err := b.group.Close(); err != nil {
 		return err
 	}
-	if err := b.joinGossip(false); err != nil {
+	if err := b.joinGossip(self, false); err != nil {
 		return err
 	}
 	b.recovery.oldCopy.Store(false)

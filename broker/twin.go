@@ -18,14 +18,10 @@ const twinTimeout = 500 * time.Millisecond
 
 // refuseRegisteredTwin asks at the address that this disk last registered. It runs before gossip
 // starts, because gossip would lead the twin's traffic to this process.
-func (b *Broker) refuseRegisteredTwin(ctx context.Context) error {
+func (b *Broker) refuseRegisteredTwin(ctx context.Context, ownHost string) error {
 	address := b.recovery.disk.GRPCAddress
-	if address == "" || address == withPort(b.cfg.Advertise, b.cfg.GRPCListener) {
+	if address == "" || address == withPort(ownHost, b.cfg.GRPCListener) || b.twinAt(ctx, address) == nil {
 		return nil
-	}
-	host, _, err := advertised(b.cfg)
-	if err != nil || address == withPort(host, b.cfg.GRPCListener) || b.twinAt(ctx, address) == nil {
-		return err
 	}
 	return b.twinError(address)
 }

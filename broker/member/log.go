@@ -33,7 +33,7 @@ var advices = []struct {
 	},
 	{
 		regexp.MustCompile(`over TCP but UDP probes failed`),
-		"gossip reaches another node by TCP but not by UDP; open the gossip port for UDP too",
+		"gossip reaches another node by TCP but not by UDP; open the gossip port for UDP too, and check that the nodes can reach each other at their advertised addresses (--advertise)",
 	},
 	{
 		regexp.MustCompile(`Binding to public address without encryption`),

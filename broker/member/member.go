@@ -77,8 +77,7 @@ type Config struct {
 
 	Bind string // HOST:PORT, for TCP and UDP
 	// AdvertiseIP is the address at which other nodes reach this node's gossip. The
-	// default is Bind's host, or the machine's private address if Bind has no
-	// particular host.
+	// default is Bind's host. It is required if Bind has no particular host.
 	AdvertiseIP net.IP
 	// Seeds are gossip addresses of other nodes, HOST:PORT. The node keeps trying all
 	// addresses of each host, and resolves the names again each time.
@@ -200,9 +199,7 @@ func (g *Group) memberlistConfig(ctx context.Context) (*memberlist.Config, error
 	}
 	ip := g.cfg.AdvertiseIP
 	if ip == nil {
-		if ip, err = t.ip(); err != nil {
-			return nil, errors.Join(err, t.Shutdown())
-		}
+		ip = t.bind
 	}
 	conf.Transport = t
 	conf.AdvertiseAddr, conf.AdvertisePort = ip.String(), t.GetAutoBindPort()

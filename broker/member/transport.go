@@ -9,12 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
 
 	"shardstream/internal/mtls"
 	"shardstream/internal/tcp"
-	"shardstream/stream"
 )
 
 // transport is memberlist's NetTransport with TLS on its connections. Its dials and connections end
@@ -119,28 +117,6 @@ func (t transport) StreamCh() <-chan net.Conn { return t.streams }
 func (t transport) Shutdown() error {
 	defer t.stop() // NetTransport waits until forward has taken its last connection
 	return t.NetTransport.Shutdown()
-}
-
-// ip returns the address to advertise: the bound address, or the machine's private address if the
-// transport listens on all addresses.
-func (t transport) ip() (net.IP, error) {
-	if t.bind != nil && !t.bind.IsUnspecified() {
-		return t.bind, nil
-	}
-	return PrivateIP()
-}
-
-// PrivateIP returns the machine's private address. A node that listens on all addresses advertises
-// this address by default.
-func PrivateIP() (net.IP, error) {
-	text, err := sockaddr.GetPrivateIP()
-	if err == nil && text == "" {
-		err = fmt.Errorf("this machine has no private address")
-	}
-	if err != nil {
-		return nil, stream.Errorf(stream.Invalid, "member.Open", "%w: set --advertise to an address at which other nodes reach this one", err)
-	}
-	return net.ParseIP(text), nil
 }
 
 func (t transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {

@@ -41,7 +41,7 @@ type BrokerCmd struct {
 	GossipListen string `name:"gossip-listen" default:":7072" placeholder:"HOST:PORT" help:"Gossip port, through which brokers find each other, TCP and UDP (${default})."`
 	HTTPListen   string `name:"http-listen" default:":7073" placeholder:"HOST:PORT" help:"Admin port for health and metrics: /healthz, /readyz, /v1/restart-check, /metrics (${default}). Off when empty."`
 	adminFlags
-	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or its private address)."`
+	Advertise string `placeholder:"HOST" help:"Hostname or address by which other nodes reach this one, without a port (default: the address it listens on, or else an address of this machine that the nodes in --join can reach)."`
 
 	Join            []string  `placeholder:"HOST:PORT" help:"Gossip addresses of other nodes, repeatable or comma-separated. One reachable node is enough. A DNS name stands for all its addresses. The node keeps trying."`
 	BootstrapExpect int       `placeholder:"N" help:"Form a new cluster when N nodes without a cluster have found each other. Give all N nodes the same number. If a cluster exists, the node joins it and ignores this flag."`

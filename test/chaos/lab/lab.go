@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -36,6 +37,10 @@ type Config struct {
 	Insecure bool
 	// Keyring gives the gateways a keyring, so that they can encrypt streams.
 	Keyring bool
+	// Names selects the addresses that are DNS names.
+	Names Names
+	// LogPipes makes the servers write their output to pipes, for StallLogs.
+	LogPipes bool
 	// Disks returns a broker's disk. If Disks is nil, the disk is a plain directory.
 	Disks func(node, backing string) (Disk, error)
 	// Prepare, if set, runs before the processes start. It may start servers on the clients' host,
@@ -62,10 +67,15 @@ type Lab struct {
 	Clients  *network.Host
 	TLS      bool // false with Config.Insecure, or if the program has no --certs
 
+	NameServers []*NameServer // in the order of resolv.conf; nil with NoNames
+
 	cfg   Config
 	nodes *cluster.Cluster
 	made  int        // number of brokers that were ever added
 	mu    sync.Mutex // guards changes of Brokers
+
+	running     sync.WaitGroup // name servers and readers of logs
+	logsStalled sync.RWMutex   // locked while the logs are stalled
 }
 
 // DiskReserve is the free disk space below which brokers refuse puts, in bytes.
@@ -88,7 +98,11 @@ func (l *Lab) build(ctx context.Context) error {
 		return err
 	}
 	l.Clients = clients
-	l.nodes.Spawn, l.nodes.HTTP = clients.Start, l.HTTP(15*time.Second)
+	l.nodes.HTTP = l.HTTP(15 * time.Second)
+	l.nodes.Spawn = func(cmd *exec.Cmd) error { return l.spawn(clients, cmd) }
+	if err := l.startNameServers(); err != nil {
+		return err
+	}
 	if l.cfg.Prepare != nil {
 		l.cfg.Prepare(clients, &l.cfg)
 	}
@@ -128,6 +142,11 @@ func (l *Lab) build(ctx context.Context) error {
 	return l.Healthy(ctx)
 }
 
+func (l *Lab) spawn(host *network.Host, cmd *exec.Cmd) error {
+	l.useNames(host, cmd)
+	return host.Start(cmd)
+}
+
 func (l *Lab) ready(ctx context.Context) (err error) {
 	for _, p := range l.Processes() {
 		if err == nil {
@@ -149,7 +168,10 @@ func (l *Lab) addBroker(ctx context.Context) (*Broker, error) {
 	if err := os.MkdirAll(backing, 0o755); err != nil {
 		return nil, err
 	}
-	b := &Broker{Process: onHost(l.nodes.Add(cluster.Broker, name), host), Disk: directory(backing)}
+	b := &Broker{Process: l.onHost(l.nodes.Add(cluster.Broker, name), host), Disk: directory(backing)}
+	if err := l.pipeLog(b.Process); err != nil {
+		return nil, err
+	}
 	if b.Env, err = l.issue(ctx, "broker", name); err != nil {
 		return nil, err
 	}
@@ -188,7 +210,7 @@ func (l *Lab) Twin(b *Broker, dir string) *Broker {
 	twin := *b.Node
 	twin.Process, twin.Dir, twin.Log = nil, dir, filepath.Join(l.cfg.Dir, b.Name+"-twin.log")
 	twin.Join(l.nodes.Brokers, 0)
-	return &Broker{Process: onHost(&twin, l.Clients), Disk: b.Disk}
+	return &Broker{Process: l.onHost(&twin, l.Clients), Disk: b.Disk}
 }
 
 func (l *Lab) addGateway(ctx context.Context, name string) error {
@@ -196,7 +218,10 @@ func (l *Lab) addGateway(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	p := onHost(l.nodes.Add(cluster.Gateway, name), host)
+	p := l.onHost(l.nodes.Add(cluster.Gateway, name), host)
+	if err := l.pipeLog(p); err != nil {
+		return err
+	}
 	if p.Env, err = l.issue(ctx, "gateway", name); err != nil {
 		return err
 	}
@@ -365,6 +390,7 @@ func (l *Lab) Close() {
 		}
 	}
 	l.nodes.Close()
+	l.running.Wait()
 	l.Network.Close()
 }
 

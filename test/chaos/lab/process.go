@@ -5,6 +5,7 @@ package lab
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -22,6 +23,8 @@ type Process struct {
 	*cluster.Node
 	Host *network.Host
 
+	logPipe *os.File // nil without Config.LogPipes
+
 	mu      sync.Mutex
 	running bool // Kill and Stop clear this first, so that the exit does not count as a crash
 	paused  bool
@@ -29,16 +32,20 @@ type Process struct {
 }
 
 // onHost moves a node to a host. The ports are the same on each host.
-func onHost(n *cluster.Node, host *network.Host) *Process {
+func (l *Lab) onHost(n *cluster.Node, host *network.Host) *Process {
 	n.Listen(host.Address, 7070)
 	if n.Role == cluster.Broker {
 		n.Flags = []string{"--advertise", host.Address}
 	}
+	p := &Process{Node: n, Host: host}
 	n.Spawn = func(cmd *exec.Cmd) error {
 		fmt.Fprintf(cmd.Stderr, "--- started %s\n", time.Now().UTC().Format(time.RFC3339Nano))
-		return host.Start(cmd)
+		if p.logPipe != nil {
+			cmd.Stdout, cmd.Stderr = p.logPipe, p.logPipe
+		}
+		return l.spawn(host, cmd)
 	}
-	return &Process{Node: n, Host: host}
+	return p
 }
 
 // lock also notes a crash since the previous call.

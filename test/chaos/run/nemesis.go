@@ -34,6 +34,9 @@ type Nemesis struct {
 	Padding int
 	Args    []string
 	Shards  int32 // if set, it replaces Config.Shards
+	// Names and LogPipes set the fields of lab.Config.
+	Names    lab.Names
+	LogPipes bool
 	// Stall is added to maxStall.
 	Stall time.Duration
 	// Leaves has regular expressions for findings and alerts whose cause the nemesis does not end.
@@ -217,7 +220,7 @@ func (w *World) startGateway(ctx context.Context, g *lab.Process) error {
 // likely to find bugs come first.
 func Nemeses() []Nemesis {
 	all := slices.Concat(fileNemeses(), lagNemeses(), clockNemeses(), linkNemeses(), powerNemeses(), processNemeses(), networkNemeses(), diskNemeses(), lifeNemeses())
-	all = slices.Concat(all, grayNemeses(), mappingNemeses())
+	all = slices.Concat(all, grayNemeses(), hostNemeses(), mappingNemeses())
 	return append(all, together(without(slices.Concat(processNemeses(), powerNemeses(), diskNemeses()), "none"), networkNemeses()))
 }
 

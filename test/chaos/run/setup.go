@@ -61,7 +61,7 @@ func (s settings) String() string {
 func labConfig(cfg Config, n Nemesis, seed uint64, dir string, style load.Style, s settings) lab.Config {
 	c := lab.Config{
 		Dir: dir, Program: cfg.Program, Brokers: cfg.Brokers, Gateways: 2, Seed: seed, Args: slices.Clone(n.Args),
-		Insecure: cfg.Insecure, Keyring: style.Encrypted,
+		Insecure: cfg.Insecure, Keyring: style.Encrypted, Names: n.Names, LogPipes: n.LogPipes,
 	}
 	if style.Limited {
 		c.Args = append(c.Args, "--shard-limits", "aws")

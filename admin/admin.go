@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/dns"
 	"shardstream/internal/mtls"
 )
 
@@ -35,8 +36,7 @@ var MaxSilence = 15 * time.Second
 // silence is how long the broker may send nothing before the connection breaks.
 func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
-		dialer := net.Dialer{Timeout: connectTimeout}
-		conn, err := dialer.DialContext(ctx, "tcp", address)
+		conn, err := dns.Dialer(connectTimeout)(ctx, "tcp", address)
 		return &noSilenceConn{conn, min(greetTimeout, silence), silence}, err
 	})
 	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -27,6 +27,7 @@ import (
 	"shardstream/cmd/internal/serve"
 	"shardstream/cmd/internal/use"
 	"shardstream/internal/bucket"
+	"shardstream/internal/dns"
 	"shardstream/internal/tracing"
 )
 
@@ -127,6 +128,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	var tracer *tracing.Tracer
 	if path == "dev" || path == "broker" || path == "gateway" {
 		relaxTimers()
+		dns.System.SetLogger(logger)
 		// A platform may set the variables for all its programs, so a mistake must not stop a node.
 		if tracer, err = tracing.Open(ctx, "shardstream-"+path, build.Short(), logger); err != nil {
 			logger.Warn("traces are off", "error", err)

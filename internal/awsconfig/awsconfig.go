@@ -33,7 +33,7 @@ func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.
 	// By default, the SDK signs with temporary credentials until their last moment, and the request arrives too late.
 	early := config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) })
 	// The SDK's default logger writes to os.Stderr, which can block a server.
-	defaults := []func(*config.LoadOptions) error{config.WithLogger(logging.NewStandardLogger(log.Writer()))}
+	defaults := []func(*config.LoadOptions) error{config.WithLogger(logging.NewStandardLogger(log.Writer())), config.WithHTTPClient(HTTPClient())}
 	c := &Credentials{options: append(slices.Concat(defaults, options), early)}
 	c.paths[0], c.paths[1] = Files()
 	c.versions = c.stat()

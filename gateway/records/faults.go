@@ -18,11 +18,12 @@ import (
 //
 // An SDK repeats a PutRecords if the answer is lost. The repeat must fail the same records, or the
 // leader would not recognise the batch (I22). A PutRecord gets a new chance with each attempt,
-// because the SDK repeats it after the injected error.
+// because the SDK repeats it after the injected error. With FailWholeBatches, so does a PutRecords,
+// and the survey prevents duplicates.
 func (p *put) takeFaults(c *operation.Call, v *metadata.Stream) {
 	switch p.faults = c.Config.Faults.OfStream(v.Name); {
 	case p.faults == nil:
-	case c.Op == kinesis.PutRecords && p.invocation != [16]byte{}:
+	case c.Op == kinesis.PutRecords && p.invocation != [16]byte{} && !c.Config.FailWholeBatches:
 		p.faultSeed = xxhash.Sum64(p.invocation[:])
 	default:
 		p.faultSeed = xxhash.Sum64(p.request[:]) + uint64(p.attempt)

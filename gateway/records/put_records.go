@@ -20,7 +20,7 @@ import (
 //   - The status is 200 even if all records fail. Results are in the request's
 //     order. A stored record has SequenceNumber and ShardId; a failed record
 //     has ErrorCode and ErrorMessage. FailedRecordCount is present even if it
-//     is 0.
+//     is 0. With Config.FailWholeBatches, see batchFailure.
 //   - ErrorCode is ProvisionedThroughputExceededException or InternalFailure.
 //     If the broker's disk is almost full or the shard does not serve, ErrorMessage says so.
 //   - A shard at its limits stores the leading records that fit and fails all
@@ -36,10 +36,11 @@ func putRecords(c *operation.Call, s *shared) *kinesis.Error {
 	if p.scan.ScanPutRecords(c.Format, c.Body) {
 		p.fromScan()
 		failure := putAll(c, p, p.scan.StreamName, p.scan.StreamARN, "")
-		if failure == nil {
-			return nil
-		}
-		if failure != undecoded {
+		switch {
+		case failure == undecoded:
+		case failure == nil, p.failed > 0: // decoding each failed batch again would add load during an outage
+			return failure
+		default:
 			return exactFailure[kinesis.PutRecordsInput](c, failure)
 		}
 	}
@@ -112,11 +113,33 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	case p.overtaken:
 		return operation.Overtaken
 	case c.Op == kinesis.PutRecords:
+		if failure := p.batchFailure(c); failure != nil {
+			return failure
+		}
 		c.Out = kinesis.AppendPutRecordsOutput(c.Out[:0], c.Format, p.results, p.encryptionType())
 	case p.failed > 0:
 		return p.failure
 	default:
 		c.Out = kinesis.AppendPutRecordOutput(c.Out[:0], c.Format, p.results[0].Sequence, p.encryptionType())
+	}
+	return nil
+}
+
+// batchFailure returns the error that replaces the results of a PutRecords, or nil.
+//
+// SDKs retry a failed call, and leaders deduplicate that retry (I22), but no SDK retries failed records.
+// A call with a stored record keeps its results, so that an offline shard does not block the other shards.
+// So does a call that was only throttled, because producers must see that error to slow down.
+func (p *put) batchFailure(c *operation.Call) *kinesis.Error {
+	if p.stored > 0 || !c.Config.FailWholeBatches {
+		return nil
+	}
+	for _, result := range p.results {
+		if result.ErrorCode == kinesis.CodeInternalFailure {
+			failure := kinesis.ServiceUnavailable()
+			failure.Message = result.ErrorMessage
+			return failure
+		}
 	}
 	return nil
 }

@@ -32,7 +32,8 @@ spec:
   publishNotReadyAddresses: true
   selector: *labels
   ports:
-    - {name: grpc, port: 7070, targetPort: grpc}
+    # Without appProtocol, Istio would infer plaintext HTTP/2 from the name, and break the TLS handshake.
+    - {name: grpc, port: 7070, targetPort: grpc, appProtocol: tcp}
     - {name: raft, port: 7071, targetPort: raft}
     - {name: gossip, port: 7072, targetPort: gossip}
     - {name: gossip-udp, port: 7072, targetPort: gossip-udp, protocol: UDP}
@@ -73,7 +74,10 @@ spec:
     spec:
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
-      terminationGracePeriodSeconds: 86745
+      #
+      # Keep this period short. Karpenter deletes a pod this long before its node's deadline, regardless
+      # of the disruption budget. The long wait for a broker that is catching up is in the readiness probe.
+      terminationGracePeriodSeconds: 345
       automountServiceAccountToken: false
       # Without this, Kubernetes sets environment variables named after Services. The broker
       # would read SHARDSTREAM_... as its own settings.
@@ -82,8 +86,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        # This group may write to the root of the disk, and read the Secrets.
-        fsGroup: 65532
+        fsGroup: 65532 # gives the process access to its volumes and Secrets
         # Without this, each start opens all files to the group, which can take long. Kubernetes
         # checks only the root of the disk, so --data-dir, which has mode 0700, must be below it.
         fsGroupChangePolicy: OnRootMismatch
@@ -144,7 +147,7 @@ spec:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait=300s&catch-up=86400s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait=300s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -155,8 +158,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-            # A hung broker must not get the pod's time for waiting until others have caught up.
-            terminationGracePeriodSeconds: 345
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
           # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays

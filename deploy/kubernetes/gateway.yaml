@@ -60,7 +60,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
-        fsGroup: 65532 # lets the process read the Secrets
+        fsGroup: 65532 # gives the process access to its volumes and Secrets
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:

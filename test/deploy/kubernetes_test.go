@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -31,8 +32,8 @@ type object struct {
 		ClusterIP                string
 		PublishNotReadyAddresses bool
 		Ports                    []struct {
-			Name, TargetPort, Protocol string
-			Port                       int
+			Name, TargetPort, Protocol, AppProtocol string
+			Port                                    int
 		}
 		Selector json.RawMessage // for a Service, the labels themselves
 		// For a StatefulSet or Deployment.
@@ -244,14 +245,17 @@ func checkWorkload(t *testing.T, w object, all []object) (problems []string) {
 	preStop := time.Duration(c.Lifecycle.PreStop.Sleep.Seconds) * time.Second
 	if cmd.name == "broker" {
 		hook := c.Lifecycle.PreStop.HTTPGet
-		bothWaits := strings.NewReplacer("/v1/restart-check?wait=", "", "&catch-up=", "").Replace(hook.Path) // 300s60s is their sum
-		if preStop, err = time.ParseDuration(bothWaits); err != nil || hook.Port != "admin" {
+		preStop, err = time.ParseDuration(strings.TrimPrefix(hook.Path, "/v1/restart-check?wait="))
+		if err != nil || hook.Port != "admin" {
 			bad("stops without the restart check of the admin port")
 		}
 	}
 	delay, _ := time.ParseDuration(flagsOf(t, cmd.name)["shutdown-delay"]) // 0 for a broker
 	if least := preStop + delay + cmd.shutdownTimeout(t) + 5*time.Second; time.Duration(pod.TerminationGracePeriodSeconds)*time.Second < least {
 		bad("is killed after %d s, preStop, --shutdown-timeout and a margin need %s", pod.TerminationGracePeriodSeconds, least)
+	}
+	if pod.TerminationGracePeriodSeconds > 600 {
+		bad("Karpenter would bypass its disruption budget %d s before a node's deadline", pod.TerminationGracePeriodSeconds)
 	}
 	problems = append(problems, checkPorts(t, w, c, cmd, all)...)
 	problems = append(problems, checkProbes(w, c)...)
@@ -397,6 +401,9 @@ func checkPorts(t *testing.T, w object, c container, cmd command, all []object) 
 			for _, p := range o.Spec.Ports {
 				if protocol, ok := ports[p.TargetPort]; !ok || protocol != p.Protocol {
 					bad("%s sends to %s %s, which the pod does not have", o, p.Protocol, p.TargetPort)
+				}
+				if protocol := cmp.Or(p.AppProtocol, p.Name); strings.HasPrefix(protocol, "grpc") || protocol == "http" || protocol == "http2" {
+					bad("Istio would expect plaintext at port %s of %s", p.Name, o)
 				}
 			}
 		case o.Kind == "NetworkPolicy" && maps.Equal(o.Spec.PodSelector.MatchLabels, w.selector()):
@@ -546,7 +553,9 @@ func TestKubernetes(t *testing.T) {
 		{"a port that the network policy blocks", "        - {port: raft}\n", "", "opens"},
 		{"killed during the shutdown", "terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 30", "is killed after 30 s"},
 		{"a shutdown longer than the grace period", "--shutdown-timeout=30s", "--shutdown-timeout=60s", "is killed after 45 s"},
-		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 86745 s"},
+		{"killed during the restart check", "wait=300s", "wait=330s", "is killed after 345 s"},
+		{"a grace period of a day", "terminationGracePeriodSeconds: 345", "terminationGracePeriodSeconds: 86745", "Karpenter"},
+		{"a protocol by the port's name", ", appProtocol: tcp", "", "Istio"},
 		{"no restart check", "/v1/restart-check?wait=300s", "/healthz", "without the restart check"},
 		{"liveness that depends on the cluster", "path: /healthz", "path: /readyz", "liveness"},
 		{"impatient", "failureThreshold: 6", "failureThreshold: 1", "is killed after 10 s"},

@@ -18,6 +18,11 @@ import (
 // render returns the chart's objects by KIND/NAME, each as one line of JSON.
 func render(t *testing.T, values string) (map[string]string, error) {
 	t.Helper()
+	return renderChart(t, chart, values)
+}
+
+func renderChart(t *testing.T, chart, values string) (map[string]string, error) {
+	t.Helper()
 	file := filepath.Join(t.TempDir(), "values.yaml")
 	must(t, os.WriteFile(file, []byte(values), 0o600))
 	out, err := try("helm", "template", "shardstream", chart, "--kube-version=1.30.0", "--namespace=eu", "--values", file)
@@ -50,8 +55,10 @@ func TestValues(t *testing.T) {
 		{"image: {pullSecrets: [registry]}", job, `"imagePullSecrets":[{"name":"registry"}]`, ""},
 		{"broker: {memory: 8Gi, nodeSelector: {disk: ssd}}", broker, `"6960MiB"`, "4Gi"},
 		{"broker: {replicas: 6}", broker, "--bootstrap-expect=4", ""},
-		{"broker: {restartCheckSeconds: 600}", broker, `"terminationGracePeriodSeconds":87045`, "300s"},
+		{"broker: {restartCheckSeconds: 600}", broker, `"terminationGracePeriodSeconds":645,`, "300s"},
 		{"broker: {catchUpSeconds: 0}", broker, `"terminationGracePeriodSeconds":345`, "86400"},
+		{"broker: {catchUpSeconds: 2592000}", broker, `"/readyz/in-sync?catch-up=2592000s"`, "2592345"},
+		{"gateway: {failedBatchStatus: 503}", gateway, `"--failed-batch-status=503"`, ""},
 		{"broker: {spreadZones: required}", broker, "DoNotSchedule", ""},
 		{string(threeZones), "Service/shardstream", `"trafficDistribution":"PreferClose"`, ""},
 		{string(threeZones), gateway, "DoNotSchedule", `"replicas":2`},
@@ -120,6 +127,7 @@ func TestValues(t *testing.T) {
 	}
 	for values, want := range map[string]string{
 		"broker: {replicas: 2}":                  "replicas",
+		"gateway: {failedBatchStatus: 500}":      "failedBatchStatus",
 		"broker: {replica: 5}":                   "replica",
 		"backup: {enabled: true}":                "either backup.s3.url or backup.claim",
 		"restore: {enabled: true}":               "either backup.s3.url or backup.claim",
@@ -130,6 +138,49 @@ func TestValues(t *testing.T) {
 	} {
 		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+// TestOpenShift checks all pods, because OpenShift's default policy rejects IDs outside the namespace's range.
+func TestOpenShift(t *testing.T) {
+	needsKubernetes(t)
+	for _, openShift := range []bool{false, true} {
+		for _, restore := range []bool{false, true} {
+			objects, err := render(t, fmt.Sprintf("{openShift: %t, backup: {enabled: true, claim: c}, restore: {enabled: %t}}", openShift, restore))
+			must(t, err)
+			for name, text := range objects {
+				if !strings.Contains(text, `"containers"`) {
+					continue
+				}
+				for field, want := range map[string]bool{`"runAsNonRoot":true`: true, `"runAsUser"`: !openShift, `"runAsGroup"`: !openShift, `"fsGroup"`: !openShift} {
+					if strings.Contains(text, field) != want {
+						t.Errorf("openShift=%t: %s has %s: want %t", openShift, name, field, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+// TestReusedValues replaces the chart's defaults with those of the previous release, as `helm upgrade --reuse-values`
+// does. A value that is missing there must act like its default.
+func TestReusedValues(t *testing.T) {
+	needsKubernetes(t)
+	if previousTree == "" {
+		t.Fatal("this test needs the commits of the releases: git fetch --unshallow")
+	}
+	reused := t.TempDir()
+	run(t, "cp --recursive --dereference", chart+"/.", reused)
+	run(t, "cp", previousTree+"/deploy/helm/shardstream/values.yaml", reused)
+	const values = "{image: {tag: same}, backup: {enabled: true, claim: c}}"
+	got, err := renderChart(t, reused, values)
+	must(t, err)
+	want, err := render(t, values)
+	must(t, err)
+	for name := range want {
+		if got[name] != want[name] {
+			t.Errorf("%s:\ngot  %s\nwant %s", name, got[name], want[name])
 		}
 	}
 }

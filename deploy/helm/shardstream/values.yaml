@@ -43,7 +43,7 @@ broker:
   holdUpgrade: false
   # Before a broker stops, it waits up to this long until all shards can stay available without it.
   restartCheckSeconds: 300
-  # How long a rollout or a node drain also waits for a running broker that is catching up. At the
+  # How long a broker that is catching up stays unready, which holds back rollouts and node drains. At the
   # default --catch-up-rate, a day is enough to rebuild about 5 TB.
   catchUpSeconds: 86400
   # To reach the archive without static access keys, set one of the next two values.
@@ -63,6 +63,9 @@ gateway:
   memory: 1Gi
   # As for the brokers: "preferred" or "required".
   spreadZones: preferred
+  # The HTTP status of a PutRecords call in which no record succeeded: 200 or 503. Use 503 in production,
+  # so that SDKs retry the call. See "Retry failed records" in docs/clients.md.
+  failedBatchStatus: 200
   service:
     type: ClusterIP
     # PreferClose sends clients to a gateway in their own zone, if one is ready. It needs Kubernetes 1.31.
@@ -177,6 +180,9 @@ secrets:
   keys: shardstream-keys
   # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, with which "helm test" puts records.
   admin: shardstream-admin
+
+# Omits the user and group IDs from all pods, so that OpenShift can assign them. Set it before you install.
+openShift: false
 
 networkPolicy:
   enabled: true

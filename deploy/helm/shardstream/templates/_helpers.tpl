@@ -23,6 +23,19 @@ imagePullPolicy: {{ . }}
       {{- end }}
 {{- end }}
 
+{{/*
+Returns fields of a pod's securityContext. The chart does not detect OpenShift, because that would change
+the user of an existing installation whose volumes belong to 65532.
+*/}}
+{{- define "shardstream.user" -}}
+runAsNonRoot: true
+{{- if not .Values.openShift }}
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532 # gives the process access to its volumes and Secrets
+{{- end }}
+{{- end }}
+
 {{/* Takes a limit such as 4Gi, and returns about 85 % of it. */}}
 {{- define "shardstream.goMemory" -}}
 {{- $mebibytes := mul (regexFind "[0-9]+" .) (hasSuffix "Gi" . | ternary 1024 1) -}}

@@ -55,10 +55,7 @@ automountServiceAccountToken: false
 {{- end }}
 enableServiceLinks: false
 securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- include "shardstream.user" .root | nindent 2 }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 containers:

@@ -19,7 +19,8 @@ spec:
   publishNotReadyAddresses: true
   selector: *labels
   ports:
-    - {name: grpc, port: 7070, targetPort: grpc}
+    # Without appProtocol, Istio would infer plaintext HTTP/2 from the name, and break the TLS handshake.
+    - {name: grpc, port: 7070, targetPort: grpc, appProtocol: tcp}
     - {name: raft, port: 7071, targetPort: raft}
     - {name: gossip, port: 7072, targetPort: gossip}
     - {name: gossip-udp, port: 7072, targetPort: gossip-udp, protocol: UDP}
@@ -73,11 +74,12 @@ spec:
         prometheus.io/path: /metrics
         {{- include "shardstream.accountChecksum" .Values.broker }}
     spec:
-      {{- /* --reuse-values of an older release has no such value. */}}
-      {{- $catchUp := int (dig "catchUpSeconds" 86400 .Values.broker) }}
       # The time for preStop and --shutdown-timeout, and a margin. After SIGTERM, a broker hands
       # over its shards, finishes running calls and syncs its disk.
-      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds $catchUp 45 }}
+      #
+      # Keep this period short. Karpenter deletes a pod this long before its node's deadline, regardless
+      # of the disruption budget. The long wait for a broker that is catching up is in the readiness probe.
+      terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
       {{- include "shardstream.placement" (list . .Values.broker) }}
       {{- with and .Values.restore.enabled (include "shardstream.account" (list . "backup")) | default (include "shardstream.account" (list . "broker")) }}
       {{- include "shardstream.useAccount" . | nindent 6 }}
@@ -87,11 +89,7 @@ spec:
       # would read SHARDSTREAM_... as its own settings.
       enableServiceLinks: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        # This group may write to the root of the disk, and read the Secrets.
-        fsGroup: 65532
+        {{- include "shardstream.user" . | nindent 8 }}
         # Without this, each start opens all files to the group, which can take long. Kubernetes
         # checks only the root of the disk, so --data-dir, which has mode 0700, must be below it.
         fsGroupChangePolicy: OnRootMismatch
@@ -187,7 +185,7 @@ spec:
             # Kubernetes sends SIGTERM after this call. The broker answers when its stop would
             # neither lose records nor block a shard, or when the wait has ended.
             preStop:
-              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s&catch-up={{ $catchUp }}s", port: admin}
+              httpGet: {path: "/v1/restart-check?wait={{ .Values.broker.restartCheckSeconds }}s", port: admin}
           # The probes need no certificate, because the admin port serves plain HTTP.
           #
           # This probe succeeds as long as the process runs, even during a long recovery. It
@@ -198,14 +196,13 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-            # A hung broker must not get the pod's time for waiting until others have caught up.
-            terminationGracePeriodSeconds: {{ add .Values.broker.restartCheckSeconds 45 }}
           # A broker becomes ready when it serves and its replicas have caught up. Before that,
           # no other broker may stop, or shards could lose too many replicas. After catch-up,
           # the broker becomes ready anyway, so that a slow disk does not block updates. It stays
           # ready if a replica falls behind later.
           readinessProbe:
-            httpGet: {path: "/readyz/in-sync?catch-up={{ $catchUp }}s", port: admin}
+            {{- /* --reuse-values of an older release has no such value. */}}
+            httpGet: {path: "/readyz/in-sync?catch-up={{ int (dig "catchUpSeconds" 86400 .Values.broker) }}s", port: admin}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2

@@ -74,10 +74,7 @@ spec:
       {{- end }}
       enableServiceLinks: false # see broker.yaml
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532 # lets the process read the Secrets
+        {{- include "shardstream.user" . | nindent 8 }}
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -116,6 +113,9 @@ spec:
             - --max-in-flight=268435456
             - --shutdown-timeout=30s
             - --log-format=json
+            {{- if eq (toString .Values.gateway.failedBatchStatus) "503" }}
+            - --failed-batch-status=503
+            {{- end }}
             {{- if .Values.channels.secret }}
             - --delivery-roles=/etc/shardstream/channels/roles.yaml
             {{- end }}

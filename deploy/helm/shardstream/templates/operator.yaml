@@ -28,10 +28,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # see broker.yaml
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532 # lets the process read the Secret
+        {{- include "shardstream.user" . | nindent 8 }}
         seccompProfile:
           type: RuntimeDefault
       containers:

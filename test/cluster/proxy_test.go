@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 	"golang.org/x/sync/errgroup"
@@ -22,19 +23,29 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestProxies runs the shipped configurations with only their addresses, users and certificates changed.
-func TestProxies(t *testing.T) {
+var proxyFiles = []string{"nginx.conf", "haproxy.cfg"}
+
+// gatewayName is the example name in the proxies' files and in docs/cluster.md. Nothing resolves it.
+const gatewayName = "kinesis.example.org"
+
+func needsProxies(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_PROXIES") == "" {
 		t.Skip("make test-outside ONLY=proxies runs it")
 	}
-	for _, file := range []string{"nginx.conf", "haproxy.cfg"} {
+}
+
+// TestProxies runs the shipped configurations of the proxies and the gateway, with their addresses, users and paths changed.
+func TestProxies(t *testing.T) {
+	needsProxies(t)
+	for _, file := range proxyFiles {
 		for _, http2 := range []bool{false, true} {
 			t.Run(fmt.Sprint(file, "/http2=", http2), func(t *testing.T) {
 				t.Parallel()
-				c, flags := newCluster(t, 1), append(twoKeys(t), "--shutdown-delay", "5s", "--queues-on-provisioned")
-				gateways := []*process{c.addGateway(flags...), c.Add(harness.Gateway, "second", flags...)}
-				c.up(t)
-				k := startProxy(t, file, http2, gateways)
+				certs := proctest.Setup(t, program, t.TempDir(), gatewayName)
+				gateways := startPackagedGateways(t, certs)
+				p := startProxy(t, file, http2, certs, gateways)
+				p.AwaitReady(t, p.client, p.endpoint+"/_shardstream/readyz")
+				k := proctest.Client(p.endpoint, p.client, signedByAdmin(t, certs))
 				proctest.CreateStream(t, k, stream, 1)
 				checkLargestRequest(t, k)
 				checkFanOutAndLongPoll(t, k)
@@ -44,8 +55,64 @@ func TestProxies(t *testing.T) {
 	}
 }
 
-// startProxy returns a client that signs, and does not retry.
-func startProxy(t *testing.T, file string, http2 bool, gateways []*process) *kinesis.Client {
+func TestProxiesVerifyTheGateways(t *testing.T) {
+	needsProxies(t)
+	right := proctest.Setup(t, program, t.TempDir(), gatewayName)
+	other := proctest.Setup(t, program, t.TempDir(), "other.example.org")
+	for name, certs := range map[string]string{"another CA": right, "another name": other} {
+		gateways := startPackagedGateways(t, certs)
+		for _, file := range proxyFiles {
+			t.Run(name+"/"+file, func(t *testing.T) {
+				p := startProxy(t, file, false, other, gateways)
+				var response *http.Response
+				proctest.Eventually(t, func() (err error) {
+					response, err = p.client.Get(p.endpoint + "/_shardstream/readyz")
+					return err
+				})
+				defer response.Body.Close()
+				if response.StatusCode != http.StatusBadGateway && response.StatusCode != http.StatusServiceUnavailable {
+					t.Errorf("got status %d, want 502 or 503", response.StatusCode)
+				}
+			})
+		}
+	}
+}
+
+// startPackagedGateways starts a broker, and two gateways with the packages' gateway.yaml. certs comes from setup.sh.
+func startPackagedGateways(t *testing.T, certs string) (gateways []*process) {
+	shipped, err := os.ReadFile(proctest.Repository("deploy", "systemd", "gateway.yaml"))
+	must(t, err)
+	c := newCluster(t, 1, "--certs", filepath.Join(certs, "broker"))
+	config := filepath.Join(c.Dir, "gateway.yaml")
+	local := strings.NewReplacer("/etc/shardstream", certs, "10.0.0.1:7070, 10.0.0.2:7070, 10.0.0.3:7070", c.Addresses())
+	must(t, os.WriteFile(config, []byte(local.Replace(string(shipped))), 0o600))
+	for _, name := range []string{"first", "second"} {
+		g := c.Add(harness.Gateway, name, "--config", config, "--shutdown-delay", "5s", "--queues-on-provisioned")
+		g.ReadyURL = "http://" + g.Admin + "/readyz"
+		gateways = append(gateways, g)
+	}
+	c.up(t)
+	return gateways
+}
+
+// signedByAdmin returns an option for the access key that setup.sh has created.
+func signedByAdmin(t *testing.T, certs string) func(*kinesis.Options) {
+	env, err := os.ReadFile(filepath.Join(certs, "admin.env"))
+	must(t, err)
+	_, secret, _ := strings.Cut(strings.TrimSpace(string(env)), "AWS_SECRET_ACCESS_KEY=")
+	return func(o *kinesis.Options) {
+		o.Credentials = credentials.NewStaticCredentialsProvider("admin", secret, "")
+	}
+}
+
+type loadBalancer struct {
+	*proctest.Process
+	endpoint string
+	client   *http.Client // trusts the load balancer's certificate
+}
+
+// startProxy starts a proxy that trusts the CA in certs. It does not wait until the proxy serves.
+func startProxy(t *testing.T, file string, http2 bool, certs string, gateways []*process) loadBalancer {
 	dir, address := t.TempDir(), proctest.Addresses(t, 1)[0]
 	write := func(name, text string) string {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
@@ -64,6 +131,7 @@ func startProxy(t *testing.T, file string, http2 bool, gateways []*process) *kin
 	config := write(file, strings.NewReplacer(
 		"10.0.0.1:4567", gateways[0].API, "10.0.0.2:4567", gateways[1].API, "listen 443", "listen "+address, "bind :443", "bind "+address,
 		"/etc/shardstream/proxy.pem", write("proxy.pem", string(pair)), "user haproxy", "", "group haproxy", "",
+		"/etc/shardstream/ca.crt", filepath.Join(certs, "ca.crt"),
 	).Replace(string(shipped)))
 	cmd := exec.Command("haproxy", "-db", "-f", config)
 	if file == "nginx.conf" {
@@ -74,9 +142,11 @@ func startProxy(t *testing.T, file string, http2 bool, gateways []*process) *kin
 		}
 		cmd = exec.Command("nginx", "-p", dir, "-e", "stderr", "-c", write("outer.conf", outer+"}"))
 	}
-	client := &http.Client{Transport: model.Client().Transport, Timeout: proctest.MaxWait}
-	proctest.Start(t, file, filepath.Join(dir, "log"), cmd).AwaitReady(t, client, "https://"+address+"/_shardstream/readyz")
-	return proctest.Client("https://"+address, client, signedBy("AKIDFIRST"))
+	return loadBalancer{
+		Process:  proctest.Start(t, file, filepath.Join(dir, "log"), cmd),
+		endpoint: "https://" + address,
+		client:   &http.Client{Transport: model.Client().Transport, Timeout: proctest.MaxWait},
+	}
 }
 
 func checkLargestRequest(t *testing.T, k *kinesis.Client) {

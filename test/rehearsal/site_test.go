@@ -111,7 +111,8 @@ func (s *site) configureServers() {
 	s.mirror.LimitMemory(s.t, memoryLimit)
 }
 
-// configureProxy changes only the addresses, the user and the certificate of the shipped configuration.
+// configureProxy changes the addresses, the user and the certificate of the shipped configuration, and calls the gateways
+// over plain HTTP.
 func (s *site) configureProxy() {
 	shipped := s.read(proctest.Repository("deploy/proxy/haproxy.cfg"))
 	_, lastServer, _ := strings.Cut(shipped, "server gateway-2 10.0.0.2:4567")
@@ -121,6 +122,7 @@ func (s *site) configureProxy() {
 		"10.0.0.2:4567", s.gateways[1].API,
 		"bind :443", "bind "+s.proxy.API,
 		"/etc/shardstream/proxy.pem", s.path("proxy.pem"),
+		"default-server ssl ", "# ",
 		"user haproxy", "",
 		"group haproxy", "",
 	).Replace(shipped)

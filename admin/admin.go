@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,25 +28,33 @@ const (
 	greetTimeout = 3 * time.Second
 )
 
-// MaxSilence is how long a broker may send nothing during a call. The whole call has no timeout,
-// because the answer grows with the number of shards: with 100,000 shards, a busy broker needs more
-// than 5 s to prepare it. Tests shorten MaxSilence.
+// MaxSilence is how long a broker may take to begin or continue its response. With 100,000 shards, a busy broker needs more
+// than 5 s to prepare a response. Tests shorten MaxSilence.
 var MaxSilence = 15 * time.Second
 
 // Dial returns a client for a broker's gRPC port. The client connects on its first call.
-// silence is how long the broker may send nothing before the connection breaks.
+// silence is how long the broker may send nothing before the connection breaks. A broker whose call hangs still sends pings,
+// so a call also fails if its response stalls for that long, unless its context has a deadline.
 func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
+	return dialWith(func(ctx context.Context, address string) (net.Conn, error) {
+		return dns.Dialer(connectTimeout)(ctx, "tcp", address)
+	}, tls, address, silence)
+}
+
+func dialWith(connect mtls.DialFunc, tls *mtls.Identity, address string, silence time.Duration) (*grpc.ClientConn, error) {
+	deadline := &defaultDeadline{timeout: silence}
 	dial := tls.Dialer(func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := dns.Dialer(connectTimeout)(ctx, "tcp", address)
-		return &noSilenceConn{conn, min(greetTimeout, silence), silence}, err
+		conn, err := connect(ctx, address)
+		return &noSilenceConn{conn, min(greetTimeout, silence), silence, &deadline.received}, err
 	})
 	return grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithUnaryInterceptor(deadline.unary), grpc.WithStreamInterceptor(deadline.stream))
 }
 
 type noSilenceConn struct {
 	net.Conn
 	limit, later time.Duration // timeouts of the next read, and of the reads after it
+	received     *atomic.Int64 // bytes
 }
 
 func (c *noSilenceConn) Read(p []byte) (int, error) {
@@ -53,6 +62,7 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := c.Conn.Read(p)
+	c.received.Add(int64(n))
 	c.limit = c.later
 	return n, err
 }

@@ -210,7 +210,9 @@ func (f *archiveCheckFlags) checkShard(
 ) error {
 	request := &pb.CheckArchiveRequest{Shard: &pb.ShardRef{StreamId: shard.StreamId, Shard: shard.Number}, Read: f.Read}
 	for {
-		answer, err := client.CheckArchive(ctx, request) // the connection breaks if the broker stays silent
+		call, cancel := context.WithTimeout(ctx, admin.StorageTimeout)
+		answer, err := client.CheckArchive(call, request)
+		cancel()
 		switch {
 		case status.Code(err) == codes.Unimplemented:
 			return fmt.Errorf("broker %s runs an older release: upgrade all brokers first", metadata.LeaderNode(shard))

@@ -189,7 +189,9 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 	defer conn.Close()
 	before := s.saved
 	for next := l.Start; next < l.Start+l.Records; {
-		answer, err := pb.NewSalvageClient(conn).ReadCopy(ctx, &pb.ReadCopyRequest{Copy: l.Ref, From: next})
+		call, cancel := context.WithTimeout(ctx, admin.StorageTimeout)
+		answer, err := pb.NewSalvageClient(conn).ReadCopy(call, &pb.ReadCopyRequest{Copy: l.Ref, From: next})
+		cancel()
 		if err != nil {
 			return admin.BrokerError(address, err)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/alecthomas/kong"
 	"github.com/aws/aws-sdk-go-v2/aws/arn"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
-	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
@@ -120,10 +119,10 @@ func (c *mappingCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 // isSwapped reports whether the function's argument names a stream, and the stream's argument does not.
 func (c *mappingCreateCmd) isSwapped(e *cli.Env, client *kinesis.Client, source string) bool {
 	describe := func(name string) error {
-		_, err := client.DescribeStreamSummary(e.Ctx, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
+		_, err := sdk.Call(e.Ctx, client.DescribeStreamSummary, &kinesis.DescribeStreamSummaryInput{StreamName: &name})
 		return err
 	}
-	_, isMissing := errors.AsType[*types.ResourceNotFoundException](describe(source))
+	isMissing := sdk.CallCode(describe(source)) == "ResourceNotFoundException"
 	return isMissing && describe(c.Function) == nil
 }
 

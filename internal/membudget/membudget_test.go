@@ -13,9 +13,13 @@ func TestCgroupLimit(t *testing.T) {
 		"sys/fs/cgroup/pod/app/memory.max":                "max\n",
 		"sys/fs/cgroup/memory/memory.limit_in_bytes":      "9223372036854771712\n",
 		"sys/fs/cgroup/memory/unit/memory.limit_in_bytes": "1000\n",
+		"sys/fs/cgroup/pod/soft/memory.high":              "1500\n",
+		"sys/fs/cgroup/pod/app/memory.high":               "3000\n",
+		"sys/fs/cgroup/memory/task/memory.stat":           "cache 5\nhierarchical_memory_limit 700\nhierarchical_memsw_limit 900\n",
 	}
 	for groups, want := range map[string]int64{
 		"": Unlimited, "rubbish": Unlimited, "0::/pod/app\n": 2000, "4:memory:/unit/x\n0::/\n": 1000, "4:memory:/\n1:cpu:/pod\n": Unlimited,
+		"0::/pod/soft/app\n": 1500, "4:memory:/task\n": 700,
 	} {
 		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(groups)}}
 		for name, text := range files {
@@ -23,6 +27,24 @@ func TestCgroupLimit(t *testing.T) {
 		}
 		if got := cgroupLimit(root); got != want {
 			t.Errorf("%q: got %d, want %d", groups, got, want)
+		}
+	}
+}
+
+func TestRAMIsNoConfiguredLimit(t *testing.T) {
+	const small = "MemTotal:         524288 kB\nMemFree:            1000 kB\n"
+	for _, c := range []struct {
+		meminfo   string
+		heapLimit int64
+		want      Limits
+	}{
+		{"", Unlimited, Limits{Unlimited, Unlimited}},
+		{small, Unlimited, Limits{Unlimited, 512 << 20}},
+		{small, 217 << 20, Limits{256 << 20, 256 << 20}},
+		{small, 870 << 20, Limits{1 << 30, 512 << 20}},
+	} {
+		if got := readLimits(fstest.MapFS{"proc/meminfo": {Data: []byte(c.meminfo)}}, c.heapLimit); got != c.want {
+			t.Errorf("%+v: got %+v", c, got)
 		}
 	}
 }

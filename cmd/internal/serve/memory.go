@@ -8,12 +8,20 @@ import (
 	"shardstream/internal/memplan"
 )
 
+// ampleMemory is the limit from which a server gets its full default for request bodies and caches.
+const ampleMemory = 1 << 30
+
 // fitMemory lowers the budgets that the user has not set to their parts of the process's memory limit. g or s is nil if the
 // process has no gateway or no broker. If it has both, each gets half.
 func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFlags) {
-	limit := membudget.Limit()
+	process := membudget.ProcessLimits()
+	limit, usable := process.Configured, process.Usable
 	if g != nil && s != nil {
-		limit /= 2
+		limit, usable = limit/2, usable/2
+	}
+	if usable < min(limit, ampleMemory) {
+		e.Log.Warn("this machine has little RAM, so an overload can exhaust it; to reject requests instead, set GOMEMLIMIT to at most 80 % of the RAM",
+			"ram_bytes", process.Usable)
 	}
 	fit := func(flag string, bytes *int64, fitting int64) {
 		if fitting < *bytes && cli.OriginOf(command, flag).Rank == cli.ByDefault {
@@ -22,15 +30,14 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 		}
 	}
 	if g != nil {
-		g.memoryLimit, g.processMemory = limit, membudget.Limit()
+		g.memoryLimit, g.processMemory = limit, process.Configured
 		fit("max-in-flight", &g.MaxInFlight, memplan.ForGateway(memplan.Limits{Own: limit}).Bodies)
 	}
 	if s == nil { // a broker's caches keep the heap large
-		membudget.SetMinHeap(memplan.MinHeap(limit))
+		membudget.SetMinHeap(memplan.MinHeap(usable))
 	} else {
 		s.memoryLimit = limit
-		plan := memplan.ForBroker(limit)
-		fit("tail-cache", &s.TailCache, plan.TailCache)
-		fit("archive-cache", &s.ArchiveCache, plan.ArchiveCache)
+		fit("tail-cache", &s.TailCache, memplan.ForBroker(limit).TailCache) // puts wait for it
+		fit("archive-cache", &s.ArchiveCache, memplan.ForBroker(usable).ArchiveCache)
 	}
 }

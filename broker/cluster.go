@@ -344,6 +344,9 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 	if disks := s.records.Disks(); len(disks) > 1 {
 		response.DiskFolder = strings.ToValidUTF8(disks[0].Folder, "?")
 	}
+	if err := s.records.WriteError(); err != nil {
+		response.DiskWriteError = strings.ToValidUTF8(err.Error(), "?")
+	}
 	if s.tls != nil {
 		response.TlsMode, response.CertificateExpiryMs = string(s.tls.Mode()), s.tls.Expiry().UnixMilli()
 	}

@@ -47,7 +47,7 @@ var metrics = []struct {
 	{"shardstream_read_memory_ratio", "Share of the memory for responses to readers that is in use. From 0.75, reads may wait.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(max(s.b.host.ReadMemory.InUse(), s.b.host.TipMemory.InUse())) / float64(s.b.host.ReadMemory.Size)
 	}},
-	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
+	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve, or inodes or a disk quota are exhausted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
 	{"shardstream_load_ratio", "This node's load in the last second. From 1 it is busy, and shares its leaderships with brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},

@@ -49,7 +49,9 @@ func (x *examiner) nodes() {
 			// A broker that is cut off never learns that it is fenced, so its metadata looks healthy.
 			x.find(Warning, "check its network, and ask another broker with --broker", "%s does not hear the metadata's leader, so this report may be outdated", name)
 		}
-		if n.Status.DiskFull {
+		if n.Status.DiskWriteError != "" {
+			x.unwritableDisk(name, n.Status)
+		} else if n.Status.DiskFull {
 			where := ""
 			if n.Status.DiskFolder != "" {
 				where = " at " + n.Status.DiskFolder

@@ -24,6 +24,7 @@ type DiskUsage struct {
 	FullInSeconds    int64        `json:"fullInSeconds,omitempty"` // at the current rates and retentions; 0: never
 	Streams          []DiskStream `json:"streams"`                 // the few that fill the disk most
 	evicts           bool
+	unwritable       bool // despite its free bytes
 }
 
 // DiskStream is one stream's part of a disk.
@@ -40,7 +41,7 @@ func (v *View) Disk(node string) *DiskUsage {
 		return nil
 	}
 	s := n.Status.Disk
-	d := &DiskUsage{s.Capacity, s.Used, s.HighWaterPercent, s.FullInSeconds, []DiskStream{}, s.Evicts}
+	d := &DiskUsage{s.Capacity, s.Used, s.HighWaterPercent, s.FullInSeconds, []DiskStream{}, s.Evicts, n.Status.DiskWriteError != ""}
 	for _, u := range s.Streams {
 		name := "(deleted)" // a gateway's view lacks the deleted streams that the cluster keeps
 		if stream := v.Meta.Stream(u.StreamId); stream != nil {
@@ -75,6 +76,8 @@ func (d *DiskUsage) String() string {
 		line = "full even without records, because the journal, other files and --disk-reserve take all space"
 	case d.Used >= d.Capacity:
 		line = "full, with room for only " + text.Bytes(d.Capacity) + " of records"
+	case d.unwritable:
+		line += ", but writes fail"
 	case d.FullInSeconds > 0:
 		line += ", full in about " + roughly(time.Duration(d.FullInSeconds)*time.Second)
 	default:
@@ -136,6 +139,16 @@ func (x *examiner) disks() {
 			x.find(Note, "add brokers or disk space, or accept that some shards would keep two replicas until it returns", "%s", r)
 		}
 	}
+}
+
+// unwritableDisk reports a disk on which writes fail although it has free bytes.
+func (x *examiner) unwritableDisk(broker string, s *pb.NodeStatusResponse) {
+	severity, effect := Warning, "puts fail as soon as it needs a new file"
+	if s.DiskFull {
+		severity, effect = Critical, "it accepts no puts"
+	}
+	x.find(severity, "check the inodes (df -i) and the quotas of the file system; delete files of other programs, raise the quota, or enlarge the disk",
+		"the disk of %s has %s free, but writes fail (%s): %s", broker, text.Bytes(s.DiskFree), s.DiskWriteError, effect)
 }
 
 func (x *examiner) noteLowDisk(what string, args ...any) {

@@ -269,18 +269,7 @@ func (j *journal) prepareStandbys(stop <-chan struct{}) {
 			return
 		case <-j.prepare:
 		}
-		j.mu.Lock()
-		missing := standbysWanted
-		for _, s := range j.standbys {
-			if s.size >= j.log.cfg.JournalFileSize {
-				missing--
-			}
-		}
-		if j.failed != nil || j.log.cfg.Lazy && j.files[len(j.files)-1].seq <= lazyFiles {
-			missing = 0
-		}
-		j.mu.Unlock()
-		if missing <= 0 || j.log.spaceLeft() < j.log.cfg.JournalFileSize {
+		if !j.needsStandby() {
 			continue
 		}
 		s, err := j.createStandby(j.log.cfg.JournalFileSize)
@@ -298,6 +287,22 @@ func (j *journal) prepareStandbys(stop <-chan struct{}) {
 		signal(j.freed)
 		signal(j.prepare) // another standby file may be missing
 	}
+}
+
+// needsStandby reports whether a standby file is missing, and the disk has the free bytes for it.
+func (j *journal) needsStandby() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.failed != nil || j.log.cfg.Lazy && j.files[len(j.files)-1].seq <= lazyFiles {
+		return false
+	}
+	missing := standbysWanted
+	for _, s := range j.standbys {
+		if s.size >= j.log.cfg.JournalFileSize {
+			missing--
+		}
+	}
+	return missing > 0 && j.log.spaceLeft() >= j.log.cfg.JournalFileSize
 }
 
 // retire frees the journal files before first, after a checkpoint. It moves damaged files to trash/,

@@ -38,6 +38,8 @@ type space struct {
 	replicaShare atomic.Int64 // the capacity for each replica at the last Measure; 0 before the first
 	inReserve    atomic.Bool  // the journal has grown into the disk reserve since the flusher last checked
 
+	writeError atomic.Pointer[error] // see WriteError; the first checkSpace sets it
+
 	// outOfFiles is the number of checks of the free space for which OutOfFiles still holds.
 	outOfFiles atomic.Int64
 }
@@ -159,10 +161,12 @@ func (l *Log) checkSpace() {
 	}
 	fullest := l.Disks()[0]
 	l.free.Store(fullest.Free)
+	var writeError error
 	// Retry writes only when there is space for a whole journal file.
 	if fullest.Free > l.cfg.DiskReserve && min(l.journalDisk.free.Load(), l.shardsDisk.free.Load()) > l.cfg.JournalFileSize {
-		l.full.Store(false)
+		writeError = l.probeDisks()
 	}
+	l.setWriteError(writeError)
 	// Retention frees nothing on a disk without segments. Only a checkpoint does.
 	if l.journalDisk != l.shardsDisk && l.spaceLeft() < l.cfg.JournalFileSize {
 		l.inReserve.Store(true)

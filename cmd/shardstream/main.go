@@ -22,6 +22,7 @@ import (
 
 	"shardstream/admin/support"
 	"shardstream/broker"
+	"shardstream/broker/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/operate"
 	"shardstream/cmd/internal/serve"
@@ -149,7 +150,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		e.Wait()
 	}
 	parser.Stderr = out.fatal
-	return parser.Finish(ctx, command, err)
+	return parser.Finish(ctx, command, vfs.ExplainFull(vfs.Disk{}, err))
 }
 
 func printsJSON(command *kong.Context) bool {

@@ -25,15 +25,14 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestDiskFull fills a small file system. Puts must then fail with an error that clients retry, and
-// reads must continue. When there is room again, puts must succeed.
-func TestDiskFull(t *testing.T) {
-	t.Parallel()
+// mountTmpfs mounts a file system for the rest of the test, and returns its directory.
+func mountTmpfs(t *testing.T, options string) string {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: only root can mount a small file system")
 	}
 	dir := t.TempDir()
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=128m", "shardstream-test", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", options, "shardstream-test", dir).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: can't mount a small file system: %v %s", err, out)
 	}
 	t.Cleanup(func() {
@@ -41,6 +40,46 @@ func TestDiskFull(t *testing.T) {
 			t.Errorf("umount: %v %s", err, out)
 		}
 	})
+	return dir
+}
+
+func TestExhaustedInodes(t *testing.T) {
+	t.Parallel()
+	dir := mountTmpfs(t, "size=1g,nr_inodes=200")
+	n := startIn(t, filepath.Join(dir, "data"), "--transition-delay=0s", "--request-timeout=2s", "--journal-budget=16MiB", "--disk-reserve=16MiB")
+	c, h := client(n.endpoint, once), history.New()
+	proctest.CreateStream(t, c, "s", 2)
+	other := filepath.Join(dir, "other")
+	batches := 0
+	put := func() error {
+		batches++
+		return cmp.Or(h.PutRecords(t.Context(), c, "s", batchOf("s", batches, 50, 20_000))...)
+	}
+	proctest.Eventually(t, func() error {
+		for i := range 200 {
+			_ = os.MkdirAll(filepath.Join(other, strconv.Itoa(i)), 0o700) // the last ones must fail
+		}
+		_ = put() // the node must need a new file
+		out, _, status := proctest.Command(program, nil, "cluster", "status", "--broker", n.operator)
+		if status != 1 || !strings.Contains(out, "no free inodes): it accepts no puts") {
+			return fmt.Errorf("status %d: %s", status, out)
+		}
+		return nil
+	})
+	_, stderr, _ := proctest.Command(program, nil, "dev", "--data-dir", filepath.Join(dir, "new"), "--listen=127.0.0.1:0", "--grpc-listen=127.0.0.1:0")
+	if !strings.Contains(stderr, "no free inodes") {
+		t.Errorf("a start fails with %q", stderr)
+	}
+	must(t, os.RemoveAll(other))
+	proctest.Eventually(t, put)
+	h.Verify(t, client(n.endpoint), "s")
+}
+
+// TestDiskFull fills a small file system. Puts must then fail with an error that clients retry, and
+// reads must continue. When there is room again, puts must succeed.
+func TestDiskFull(t *testing.T) {
+	t.Parallel()
+	dir := mountTmpfs(t, "size=128m")
 	// The journal may use the last free bytes, so hold back some room for the restart.
 	ballast := filepath.Join(dir, "ballast")
 	must(t, os.WriteFile(ballast, make([]byte, 32<<20), 0o600))

@@ -548,21 +548,22 @@ func (x *NodeStatusRequest) GetRebalanceDryRun() bool {
 }
 
 type NodeStatusResponse struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId      string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Incarnation uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Version     string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the program
-	StartedMs   int64                  `protobuf:"varint,5,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	Raft        *RaftStatus            `protobuf:"bytes,6,opt,name=raft,proto3" json:"raft,omitempty"`
-	DiskFree    int64                  `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`       // bytes, on the fullest file system
-	DiskFolder  string                 `protobuf:"bytes,32,opt,name=disk_folder,json=diskFolder,proto3" json:"disk_folder,omitempty"` // a folder on that file system; empty if the node has only one, or its release is older
-	DiskFull    bool                   `protobuf:"varint,8,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	DiskStalled bool                   `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
-	OutOfFiles  bool                   `protobuf:"varint,70,opt,name=out_of_files,json=outOfFiles,proto3" json:"out_of_files,omitempty"` // the record log has lately failed to open a file, because too many are open
-	Leaders     uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"`                           // shards that the node leads and serves
-	Replicas    []*ReplicaStatus       `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Members     []*Member              `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"` // as gossip sees them
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId         string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation    uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Version        string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"` // of the program
+	StartedMs      int64                  `protobuf:"varint,5,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	Raft           *RaftStatus            `protobuf:"bytes,6,opt,name=raft,proto3" json:"raft,omitempty"`
+	DiskFree       int64                  `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`       // bytes, on the fullest file system
+	DiskFolder     string                 `protobuf:"bytes,32,opt,name=disk_folder,json=diskFolder,proto3" json:"disk_folder,omitempty"` // a folder on that file system; empty if the node has only one, or its release is older
+	DiskFull       bool                   `protobuf:"varint,8,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	DiskWriteError string                 `protobuf:"bytes,79,opt,name=disk_write_error,json=diskWriteError,proto3" json:"disk_write_error,omitempty"` // why writes fail on a disk with enough free bytes; empty from 1.2.0 and earlier
+	DiskStalled    bool                   `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	OutOfFiles     bool                   `protobuf:"varint,70,opt,name=out_of_files,json=outOfFiles,proto3" json:"out_of_files,omitempty"` // the record log has lately failed to open a file, because too many are open
+	Leaders        uint32                 `protobuf:"varint,10,opt,name=leaders,proto3" json:"leaders,omitempty"`                           // shards that the node leads and serves
+	Replicas       []*ReplicaStatus       `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Members        []*Member              `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"` // as gossip sees them
 	// Copies on this node's disk that it does not serve, because they are damaged or
 	// the metadata no longer uses them.
 	OnDisk              []*ReplicaStatus `protobuf:"bytes,13,rep,name=on_disk,json=onDisk,proto3" json:"on_disk,omitempty"`
@@ -684,6 +685,13 @@ func (x *NodeStatusResponse) GetDiskFull() bool {
 		return x.DiskFull
 	}
 	return false
+}
+
+func (x *NodeStatusResponse) GetDiskWriteError() string {
+	if x != nil {
+		return x.DiskWriteError
+	}
+	return ""
 }
 
 func (x *NodeStatusResponse) GetDiskStalled() bool {
@@ -2380,7 +2388,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xc5\f\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xef\f\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2393,7 +2401,8 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12\x1f\n" +
 	"\vdisk_folder\x18  \x01(\tR\n" +
 	"diskFolder\x12\x1b\n" +
-	"\tdisk_full\x18\b \x01(\bR\bdiskFull\x12!\n" +
+	"\tdisk_full\x18\b \x01(\bR\bdiskFull\x12(\n" +
+	"\x10disk_write_error\x18O \x01(\tR\x0ediskWriteError\x12!\n" +
 	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\x12 \n" +
 	"\fout_of_files\x18F \x01(\bR\n" +
 	"outOfFiles\x12\x18\n" +

@@ -1,0 +1,82 @@
+package recordlog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"shardstream/broker/recordlog/vfs"
+)
+
+// quotaFS does not show its capacity as a lack of free bytes.
+type quotaFS struct{ *vfs.Mem }
+
+func (quotaFS) Free(string) (int64, error) { return 1 << 40, nil }
+
+func TestQuotaKeepsTheDiskFullUntilAWriteSucceeds(t *testing.T) {
+	disk, said := quotaFS{vfs.NewMem()}, new(bytes.Buffer)
+	cfg := reserving(disk)
+	cfg.Logger = slog.New(slog.NewTextHandler(said, nil))
+	l := open(t, cfg)
+	r := create(t, l, key(1))
+	add(t, r, 1, 100)
+	waitForStandbys(t, l)
+	disk.SetCapacity(disk.Used() + pageSize)
+	if err := flushNow(r); !errors.Is(err, errFull) {
+		t.Fatalf("the spill returns %v", err)
+	}
+	for range 10 {
+		l.checkSpace()
+		if !l.DiskFull() || !vfs.IsFull(l.WriteError()) {
+			t.Fatalf("disk full: %v, write error: %v", l.DiskFull(), l.WriteError())
+		}
+	}
+	disk.SetCapacity(0)
+	l.checkSpace()
+	add(t, r, 1, 100)
+	must(t, l.WriteError(), l.Close())
+	if strings.Count(said.String(), "has space again") != 1 || strings.Count(said.String(), "quotas") != 1 {
+		t.Errorf("the log has:\n%s", said)
+	}
+	if files := fmt.Sprint(disk.Files()); strings.Contains(files, probeName) {
+		t.Errorf("a probe is left in %s", files)
+	}
+}
+
+// inodelessFS always reports that it has no free inodes, as some network file systems do.
+type inodelessFS struct {
+	*vfs.Mem
+	exhausted atomic.Bool
+}
+
+func (*inodelessFS) OutOfInodes(string) bool { return true }
+
+func (f *inodelessFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	if _, err := f.Stat(name); err != nil && mode&vfs.Create != 0 && f.exhausted.Load() {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: unix.ENOSPC}
+	}
+	return f.Mem.Open(name, mode)
+}
+
+func TestExhaustedInodesAreReportedBeforeAppendsFail(t *testing.T) {
+	disk := &inodelessFS{Mem: vfs.NewMem()}
+	l := open(t, reserving(disk))
+	r := create(t, l, key(1))
+	waitForStandbys(t, l)
+	l.checkSpace()
+	must(t, l.WriteError())
+	disk.exhausted.Store(true)
+	l.checkSpace()
+	if err := l.WriteError(); !strings.Contains(fmt.Sprint(err), "no free inodes") {
+		t.Errorf("got %v", err)
+	}
+	add(t, r, 1, 100)
+	disk.exhausted.Store(false)
+}

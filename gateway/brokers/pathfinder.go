@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"shardstream/internal/netpath"
 	"shardstream/internal/parallel"
 	"shardstream/internal/wait"
@@ -16,6 +18,8 @@ import (
 const (
 	reportEvery   = time.Second
 	reportTimeout = 1500 * time.Millisecond
+	// checkEvery is how often a route must carry full-sized packets, which reports do not fill.
+	checkEvery = 20 * time.Second
 	// A report is late if it takes minLate longer than the distance explains. lateReports of the last eight start a comparison.
 	minLate     = 30 * time.Millisecond
 	lateReports = 2
@@ -39,7 +43,9 @@ type pathfinder struct {
 
 	distance   netpath.Distance
 	late       uint8     // a bit for each of the last reports
-	workedAt   time.Time // when the broker last responded, or was down
+	workedAt   time.Time // when the route last worked, or the broker was down
+	checkedAt  time.Time // when full-sized packets were last tried
+	verified   bool      // they passed, and no report has failed since
 	comparedAt time.Time
 	pause      time.Duration // from comparedAt to the next comparison
 	votes      int           // comparisons in a row that were for a change
@@ -47,8 +53,13 @@ type pathfinder struct {
 
 func (f *pathfinder) run(ctx context.Context) {
 	f.workedAt = time.Now()
+	everyReport(ctx, f.step)
+}
+
+// everyReport repeats step until ctx ends. All routes use the same moments, so that an idle gateway seldom wakes up.
+func everyReport(ctx context.Context, step func(context.Context)) {
 	for {
-		f.step(ctx)
+		step(ctx)
 		if wait.For(ctx, time.Until(time.Now().Truncate(reportEvery).Add(reportEvery))) != nil {
 			return
 		}
@@ -62,7 +73,7 @@ func (f *pathfinder) step(ctx context.Context) {
 		f.route.use("", nil)
 		return
 	}
-	works := f.report(ctx)
+	works := f.probe(ctx)
 	if works && via == "" {
 		f.route.use("", nil)
 	}
@@ -83,30 +94,45 @@ func (f *pathfinder) step(ctx context.Context) {
 
 func serves(b *pb.Broker) bool { return b.State != pb.BrokerState_BROKER_STATE_FENCED }
 
-// report sends the gateway's report, and returns whether the broker has responded.
-func (f *pathfinder) report(ctx context.Context) bool {
-	p := f.pool
-	conn, err := p.dataConn(f.route.address)
+// probe sends the gateway's report, and returns whether the route can carry records.
+func (f *pathfinder) probe(ctx context.Context) bool {
+	conn, err := f.pool.dataConn(f.route.address)
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
-	defer cancel()
-	report := &pb.GatewayReport{
-		Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours(), Rejections: p.rejections.Lasting(),
-	}
-	began := time.Now()
-	if _, err := pb.NewRelayClient(conn.calls).Report(ctx, report); netpath.UnlessOlder(err) != nil {
+	took, err := sendReport(ctx, conn.calls, f.pool.newReport())
+	if err != nil {
+		f.verified = false
 		return false
 	}
-	took := time.Since(began)
-	f.workedAt = time.Now()
 	f.distance.Add(took)
 	f.late <<= 1
 	if netpath.IsFarSlower(took-minLate, 0, f.distance.RoundTrip()) {
 		f.late |= 1
 	}
-	return true
+	// A failed check also blocks small calls on its connection. So without a path, the comparisons look for a recovery.
+	if time.Since(f.checkedAt) >= checkEvery || !f.verified && !f.route.hasNoPath() {
+		f.verified = netpath.Check(ctx, conn.calls) == nil
+		f.checkedAt = time.Now()
+	}
+	if f.verified {
+		f.workedAt = time.Now()
+	}
+	return f.verified
+}
+
+func (p *Pool) newReport() *pb.GatewayReport {
+	return &pb.GatewayReport{
+		Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours(), Rejections: p.rejections.Lasting(),
+	}
+}
+
+func sendReport(ctx context.Context, conn *grpc.ClientConn, report *pb.GatewayReport) (took time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	began := time.Now()
+	_, err = pb.NewRelayClient(conn).Report(ctx, report)
+	return time.Since(began), netpath.UnlessOlder(err)
 }
 
 // A path is a candidate for a route.
@@ -134,7 +160,7 @@ func (f *pathfinder) compare(ctx context.Context, node, via string, reported boo
 		detour = &pb.Detour{NodeId: node, Via: best.relay.GetNodeId(), Slow: paths[0].works}
 	}
 	switch {
-	case !best.works && time.Since(f.workedAt) < unreachableAfter:
+	case !best.works && (reported || time.Since(f.workedAt) < unreachableAfter):
 	case stillWorks && best.via() != via && f.votes+1 < confirmations:
 		f.votes, f.pause = f.votes+1, compareEvery
 	default:
@@ -173,6 +199,9 @@ func (f *pathfinder) measure(ctx context.Context, p path) path {
 		return p
 	}
 	defer conn.Close()
+	if netpath.Check(ctx, conn) != nil {
+		return p
+	}
 	times, err := netpath.Measure(ctx, conn, netpath.MinEcho)
 	return path{relay: p.relay, works: err == nil, took: time.Duration(times.GetMeanNs())}
 }

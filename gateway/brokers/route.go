@@ -21,7 +21,8 @@ import (
 // tell the difference, so permissions and the deduplication of retries work the same way on both.
 type route struct {
 	address string
-	stop    context.CancelFunc // ends its pathfinder
+	stop    context.CancelFunc // ends its goroutines
+	prompt  atomic.Int64       // see promptReports
 
 	mu      sync.Mutex
 	broker  *pb.Broker
@@ -65,6 +66,12 @@ func (r *route) state() (_ *pb.Broker, via string, _ *pb.Detour) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.broker, r.via, r.detour
+}
+
+// hasNoPath reports whether the broker is running, but neither the direct path nor a relay carries records to it.
+func (r *route) hasNoPath() bool {
+	_, _, detour := r.state()
+	return detour != nil && detour.Via == ""
 }
 
 // use changes the route. It closes the sockets of another path, so that their calls fail at once and gRPC dials again.
@@ -164,6 +171,7 @@ func (p *Pool) updateRoutesLocked(brokers map[string]*pb.Broker) {
 		r := &route{address: address, stop: stop, broker: b, sockets: make(map[*routedConn]struct{})}
 		p.routes[address] = r
 		p.running.Go(func() { (&pathfinder{pool: p, route: r}).run(ctx) })
+		p.running.Go(func() { p.watchForBlackHole(ctx, r) })
 	}
 }
 

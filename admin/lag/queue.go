@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"strings"
 	"time"
 
 	words "shardstream/internal/text"
@@ -29,6 +30,9 @@ func QueueTroubles(name string, b *pb.Backlog, removal Removal) []Trouble {
 	case b.GetHeldBack():
 		n.trouble(Stalled, "acknowledge the received records, and restore or acknowledge the dead letters",
 			"holds back new records, because too many are unacknowledged or dead letters")
+	case t.GetIncomplete() && len(b.UnreachableLeaders) > 0:
+		n.trouble(Stalled, "check the network and the firewall between the brokers",
+			"can't read some shards, because its leader can't reach broker %s", strings.Join(b.UnreachableLeaders, " or "))
 	case t.GetIncomplete():
 		n.trouble(Stalled, "'shardstream cluster status' names the cause", "can't read some shards")
 	case a.GetBlockedShards() > 0:

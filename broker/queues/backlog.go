@@ -2,6 +2,8 @@ package queues
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -72,10 +74,15 @@ func (s *Service) measure(ctx context.Context, q *queue) (_ *pb.Backlog, err err
 		return last.backlog, nil
 	}
 	var snapshot dispatch.Snapshot
-	if q.with(func(l *dispatch.Leader) { snapshot, err = l.Snapshot() }); err != nil {
+	var unreachable []string
+	q.with(func(l *dispatch.Leader) {
+		snapshot, err = l.Snapshot()
+		unreachable = slices.Sorted(maps.Keys(q.unreachable))
+	})
+	if err != nil {
 		return nil, err
 	}
-	b := snapshot.Backlog()
+	b := snapshot.Backlog(unreachable...)
 	q.with(func(l *dispatch.Leader) { b.Losses, b.Activity = l.Account(s.control.Clock.ArrivalMs()) })
 	s.addAges(ctx, q.streamID, b)
 	last.backlog, last.until = b, time.Now().Add(min(reuseFactor*time.Since(began), maxReuse))
@@ -132,6 +139,6 @@ func (s *Service) data(ctx context.Context, node string) (pb.DataClient, error) 
 	if node == s.control.Node {
 		return (&shards.Data{Host: s.host}).Client(), nil
 	}
-	conn, err := s.control.Conns.To(ctx, node, s.control.Address(node))
+	conn, err := s.routes.To(ctx, node)
 	return pb.NewDataClient(conn), err
 }

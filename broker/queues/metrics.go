@@ -96,15 +96,18 @@ func (q *queue) export(out chan<- prometheus.Metric, cluster *pb.ClusterInfo, so
 	send := func(d *prometheus.Desc, kind prometheus.ValueType, n uint64, path ...string) {
 		out <- prometheus.MustNewConstMetric(d, kind, float64(n), append([]string{source.Name, name}, path...)...)
 	}
-	sendPath := func(path string, c *counters, visible, inFlight uint64) {
+	sendPath := func(path string, c *counters, inFlight uint64) {
 		send(descReceived, counter, c.received.Load(), path)
 		send(descAcknowledged, counter, c.acknowledged.Load(), path)
 		send(descEmpty, counter, c.empty.Load(), path)
-		send(descVisible, gauge, visible, path)
 		send(descInFlight, gauge, inFlight, path)
 	}
-	sendPath("records", &q.records, b.Total.Visible, b.Total.InFlight)
-	sendPath("dead", &q.dead, b.Total.DeadVisible, b.Total.DeadInFlight)
+	sendPath("records", &q.records, b.Total.InFlight)
+	sendPath("dead", &q.dead, b.Total.DeadInFlight)
+	if b.Total.Visible > 0 || !b.Total.Incomplete { // an unknown count must not look like an empty queue
+		send(descVisible, gauge, b.Total.Visible, "records")
+	}
+	send(descVisible, gauge, b.Total.DeadVisible, "dead")
 	send(descRestored, counter, q.dead.restored.Load())
 	send(descExpired, counter, b.Losses.GetExpired())
 	send(descRetention, gauge, uint64(source.RetentionHours)*3600)

@@ -19,8 +19,10 @@ const watchAgain = 100 * time.Millisecond
 
 // queue is a ledger.Leader with its lock and its metrics.
 type queue struct {
-	mu     sync.Mutex // guards leader
+	mu     sync.Mutex // guards leader and unreachable
 	leader *dispatch.Leader
+	// unreachable has the shard leaders whose watch has failed, and has delivered no marks since.
+	unreachable map[string]bool
 
 	service            *Service
 	ledgerID, streamID uint64
@@ -42,7 +44,7 @@ func (q *queue) with(f func(*dispatch.Leader)) {
 func (s *Service) newQueue(ctx context.Context, c ledger.Config) *queue {
 	settings := c.Ledger.Queue
 	q := &queue{
-		service: s, ledgerID: c.Ledger.Id, streamID: settings.StreamId,
+		service: s, ledgerID: c.Ledger.Id, streamID: settings.StreamId, unreachable: make(map[string]bool),
 		settings: settings, shards: c.State.Shards(settings.StreamId), watches: ledger.NewTasks[string](ctx),
 	}
 	q.measured.turn = make(chan struct{}, 1)
@@ -79,15 +81,29 @@ func (s *Service) watchLeaders(q *queue) {
 	for _, shard := range q.shards {
 		if node := metadata.LeaderNode(shard); node != "" && !leads[node] {
 			leads[node] = true
-			q.watches.Start(node, func(ctx context.Context) {
-				for pause := time.Duration(0); wait.For(ctx, pause) == nil; pause = watchAgain {
-					err := s.watch(ctx, node, shard.StreamId, q.setMarks)
-					s.logger.Debug("a node no longer sends the marks for a queue", "node", node, "stream", shard.StreamId, "error", err)
-				}
-			})
+			q.watches.Start(node, func(ctx context.Context) { s.keepWatching(ctx, q, node) })
 		}
 	}
 	q.watches.Keep(leads)
+}
+
+// keepWatching passes a node's marks to the queue until ctx ends, and tracks whether they are current.
+func (s *Service) keepWatching(ctx context.Context, q *queue, node string) {
+	defer q.with(func(*dispatch.Leader) { delete(q.unreachable, node) })
+	setMarks := func(e *pb.MarksEvent) error {
+		q.with(func(l *dispatch.Leader) {
+			delete(q.unreachable, node)
+			for _, m := range e.Marks {
+				l.SetMark(m)
+			}
+		})
+		return nil
+	}
+	for pause := time.Duration(0); wait.For(ctx, pause) == nil; pause = watchAgain {
+		err := s.watch(ctx, node, q.streamID, setMarks)
+		q.with(func(*dispatch.Leader) { q.unreachable[node] = true })
+		s.logger.Debug("a node no longer sends the marks for a queue", "node", node, "stream", q.streamID, "error", err)
+	}
 }
 
 // watch passes a node's marks of a stream to set, until ctx ends or the connection breaks.
@@ -95,7 +111,7 @@ func (s *Service) watch(ctx context.Context, node string, streamID uint64, set f
 	if node == s.control.Node {
 		return s.host.WatchMarks(ctx, streamID, set)
 	}
-	conn, err := s.control.Conns.To(ctx, node, s.control.Address(node))
+	conn, err := s.routes.To(ctx, node)
 	if err != nil {
 		return err
 	}
@@ -107,13 +123,4 @@ func (s *Service) watch(ctx context.Context, node string, streamID uint64, set f
 		}
 	}
 	return err
-}
-
-func (q *queue) setMarks(e *pb.MarksEvent) error {
-	q.with(func(l *dispatch.Leader) {
-		for _, m := range e.Marks {
-			l.SetMark(m)
-		}
-	})
-	return nil
 }

@@ -11,7 +11,9 @@ import (
 	"shardstream/broker/ledger"
 	"shardstream/broker/link"
 	"shardstream/broker/queues/dispatch"
+	"shardstream/broker/relay"
 	"shardstream/broker/shards"
+	"shardstream/internal/mtls"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -23,19 +25,23 @@ const maxRecords = 10
 type Service struct {
 	host    *shards.Host
 	control *link.Control
+	routes  *relay.Routes // to the shard leaders
 	logger  *slog.Logger
 	held    atomic.Int64 // see ledger.Config.Held
 	queues  ledger.Leaders[*queue]
 }
 
-func New(host *shards.Host, control *link.Control, logger *slog.Logger) *Service {
-	s := &Service{host: host, control: control, logger: logger}
+func New(host *shards.Host, control *link.Control, tls *mtls.Identity, logger *slog.Logger) *Service {
+	s := &Service{host: host, control: control, routes: relay.NewRoutes(control, tls, logger), logger: logger}
 	s.queues = ledger.Leaders[*queue]{Host: host, Control: control, Logger: logger, Serves: metadata.IsQueue, New: s.newQueue}
 	return s
 }
 
 // Run leads the queues that the metadata assigns to this node, until ctx ends.
-func (s *Service) Run(ctx context.Context) { s.queues.Run(ctx) }
+func (s *Service) Run(ctx context.Context) {
+	defer s.routes.Close()
+	s.queues.Run(ctx)
+}
 
 // Receive grants visible records. If the caller leaves before the answer, the records become visible again.
 func (s *Service) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {

@@ -1,4 +1,4 @@
-// Package relay lets a gateway reach other brokers through this one, and keeps the gateways' reports for the status.
+// Package relay lets gateways and queue leaders reach a broker through another one, and keeps the gateways' reports for the status.
 package relay
 
 import (
@@ -28,7 +28,7 @@ const (
 	maxTunnels = 512
 )
 
-// Service serves gateways. The exported fields must be set before the first call.
+// Service makes this broker a relay. The exported fields must be set before the first call.
 type Service struct {
 	pb.UnimplementedRelayServer
 	Brokers func() []*pb.Broker

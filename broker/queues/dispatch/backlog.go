@@ -1,6 +1,8 @@
 package dispatch
 
 import (
+	"slices"
+
 	"github.com/google/btree"
 
 	"shardstream/metadata"
@@ -42,9 +44,13 @@ func (l *Leader) Snapshot() (Snapshot, error) {
 }
 
 // Backlog counts the unfinished records. It sets no ages, because a ledger has no arrival times.
-func (s Snapshot) Backlog() *pb.Backlog {
-	b := &pb.Backlog{Total: &pb.BacklogFigures{}, Standby: s.standby}
+// The marks from unreachable nodes are stale, so the figures of their shards are incomplete.
+func (s Snapshot) Backlog(unreachable ...string) *pb.Backlog {
+	b := &pb.Backlog{Total: &pb.BacklogFigures{}, Standby: s.standby, UnreachableLeaders: unreachable}
 	for _, h := range s.shards {
+		if slices.Contains(unreachable, metadata.LeaderNode(h.meta)) {
+			h.known = metadata.IsClosedEmpty(h.meta)
+		}
 		of := &pb.ShardBacklog{Shard: h.meta.Number, Figures: &pb.BacklogFigures{Incomplete: !h.known}}
 		h.runs.Ascend(func(r *run) bool {
 			from, to, oldest := r.from, r.to, &of.OldestOffset

@@ -190,8 +190,11 @@ func (d queueDetails) print(w io.Writer) {
 	line("visibility", ageOf(d.Visibility).String())
 	line("max receives", receives)
 	if b := d.Backlog; b != nil {
-		line("backlog", fmt.Sprintf("%s visible, %s in flight, %s",
-			text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter")))
+		counts := fmt.Sprintf("%s visible, %s in flight, %s", text.Count(b.Visible), text.Count(b.InFlight), text.Plural(b.Dead, "dead letter"))
+		if b.Incomplete {
+			counts += " (more records may wait in unreadable shards)"
+		}
+		line("backlog", counts)
 		line("oldest record", b.oldest())
 		for _, s := range d.FurthestBehind {
 			printOldestRecord(line, d.Stream, s.Number, s.OldestSequence)

@@ -53,6 +53,8 @@ func (b *backlogRow) oldest() string {
 	s := "none"
 	if b.Visible+b.InFlight > 0 {
 		s = ageOf(b.Oldest).String()
+	} else if b.Incomplete {
+		s = "unknown"
 	}
 	if b.Incomplete {
 		s += " (some shards are unreadable)"

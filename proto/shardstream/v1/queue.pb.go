@@ -798,15 +798,16 @@ func (x *BacklogResponse) GetPositions() map[uint32]uint64 {
 // Backlog describes the unfinished records of a queue. Gateways pass it to the command line as
 // JSON, so the names of its fields are a format too.
 type Backlog struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Total         *BacklogFigures        `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
-	Shards        []*ShardBacklog        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
-	HeldBack      bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
-	Losses        *QueueLosses           `protobuf:"bytes,4,opt,name=losses,proto3" json:"losses,omitempty"`
-	Activity      *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"` // absent if the queue leader runs 1.0.0 or older
-	Standby       bool                   `protobuf:"varint,6,opt,name=standby,proto3" json:"standby,omitempty"`  // the queue delivers nothing until the promotion; the figures show where it would begin
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Total              *BacklogFigures        `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
+	Shards             []*ShardBacklog        `protobuf:"bytes,2,rep,name=shards,proto3" json:"shards,omitempty"`
+	HeldBack           bool                   `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // fresh records wait because the queue or its node is at a limit (Q8)
+	Losses             *QueueLosses           `protobuf:"bytes,4,opt,name=losses,proto3" json:"losses,omitempty"`
+	Activity           *QueueActivity         `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"`                                               // absent if the queue leader runs 1.0.0 or older
+	Standby            bool                   `protobuf:"varint,6,opt,name=standby,proto3" json:"standby,omitempty"`                                                // the queue delivers nothing until the promotion; the figures show where it would begin
+	UnreachableLeaders []string               `protobuf:"bytes,7,rep,name=unreachable_leaders,json=unreachableLeaders,proto3" json:"unreachable_leaders,omitempty"` // shard leaders that the queue leader reaches neither directly nor through a relay
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Backlog) Reset() {
@@ -879,6 +880,13 @@ func (x *Backlog) GetStandby() bool {
 		return x.Standby
 	}
 	return false
+}
+
+func (x *Backlog) GetUnreachableLeaders() []string {
+	if x != nil {
+		return x.UnreachableLeaders
+	}
+	return nil
 }
 
 // QueueLosses counts the records that expired or were lost without an acknowledgement.
@@ -1610,14 +1618,15 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\tpositions\x18\x05 \x03(\v2..shardstream.v1.BacklogResponse.PositionsEntryR\tpositions\x1a<\n" +
 	"\x0ePositionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9c\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcd\x02\n" +
 	"\aBacklog\x124\n" +
 	"\x05total\x18\x01 \x01(\v2\x1e.shardstream.v1.BacklogFiguresR\x05total\x124\n" +
 	"\x06shards\x18\x02 \x03(\v2\x1c.shardstream.v1.ShardBacklogR\x06shards\x12\x1b\n" +
 	"\theld_back\x18\x03 \x01(\bR\bheldBack\x123\n" +
 	"\x06losses\x18\x04 \x01(\v2\x1b.shardstream.v1.QueueLossesR\x06losses\x129\n" +
 	"\bactivity\x18\x05 \x01(\v2\x1d.shardstream.v1.QueueActivityR\bactivity\x12\x18\n" +
-	"\astandby\x18\x06 \x01(\bR\astandby\"F\n" +
+	"\astandby\x18\x06 \x01(\bR\astandby\x12/\n" +
+	"\x13unreachable_leaders\x18\a \x03(\tR\x12unreachableLeaders\"F\n" +
 	"\vQueueLosses\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\x04R\aexpired\x12\x1d\n" +
 	"\n" +

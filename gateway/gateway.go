@@ -120,6 +120,11 @@ func (g *Gateway) Unready() error {
 	}
 	g.gate.RLock()
 	defer g.gate.RUnlock()
+	if g.cfg.CheckPaths != nil {
+		if err := g.cfg.CheckPaths(); err != nil {
+			return err
+		}
+	}
 	return g.service.Metacache.Unready()
 }
 

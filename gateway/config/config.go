@@ -35,6 +35,8 @@ type Config struct {
 	// Node is like Data for the console's questions about one broker. The default returns Cluster,
 	// which suits a single node.
 	Node func(nodeID, address string) (pb.ClusterClient, error)
+	// CheckPaths returns an error if the network keeps this gateway from using any broker. It may be nil.
+	CheckPaths func() error
 	// ReadZone is the zone from whose replicas the gateway prefers to read records. If it is empty, leaders send all records.
 	ReadZone string
 	// Rejections counts failed requests for the cluster's status. It may be nil.

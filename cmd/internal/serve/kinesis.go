@@ -208,7 +208,7 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 // start serves the API in the background. node is the broker in this process, or nil. The gateway
 // calls that broker without the network.
 func (p *kinesisPort) start(node *broker.Broker, metrics prometheus.Registerer) (err error) {
-	p.config.Registerer = metrics
+	p.config.Registerer, p.config.CheckPaths = metrics, p.pool.Unready
 	metrics.MustRegister(p.pool.Metrics()...)
 	p.connect(&p.config, node)
 	if p.gateway, err = gateway.New(p.config, p.destinations); err != nil {

@@ -61,3 +61,15 @@ func TestBacklogNeedsNoLeaderOfAPassingShard(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 }
+
+func TestBacklogOfAnUnreachableShardIsIncomplete(t *testing.T) {
+	r := newRig(t, DefaultLimits, 4)
+	r.SetMetadata(r.cfg.Queue, []*pb.Shard{{Leader: 1, Epoch: 1, Replicas: []*pb.Replica{{Id: 1, NodeId: "a"}}}})
+	r.pass(0)
+	s, err := r.Snapshot()
+	for unreachable, want := range map[string]bool{"a": true, "b": false} {
+		if got := s.Backlog(unreachable).Total; err != nil || got.Incomplete != want || got.Visible != 4 {
+			t.Errorf("without node %s: got %v, %v", unreachable, got, err)
+		}
+	}
+}

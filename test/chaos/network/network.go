@@ -31,7 +31,9 @@ type Rule struct {
 	// Reorder is the share of frames that get no Delay and no Jitter, so that they
 	// overtake earlier frames.
 	Reorder float64
-	Rate    int // bytes per second; 0: no limit
+	Rate    int    // bytes per second; 0: no limit
+	MTU     int    // silently drop larger IP packets; 0: no limit
+	CutPort uint16 // silently drop TCP segments to this port; 0: none
 }
 
 // Network is a set of hosts and the switch that connects them.

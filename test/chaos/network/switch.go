@@ -4,6 +4,7 @@ package network
 
 import (
 	"container/heap"
+	"encoding/binary"
 	"sync"
 	"time"
 	"unsafe"
@@ -74,9 +75,16 @@ func (n *Network) forward(from int, frame []byte) {
 	}
 }
 
+// blocks reports whether the rule always drops an Ethernet frame. The hosts send no IP options.
+func (r Rule) blocks(frame []byte) bool {
+	packet := frame[14:]
+	isTCP := binary.BigEndian.Uint16(frame[12:]) == unix.ETH_P_IP && len(packet) >= 24 && packet[9] == unix.IPPROTO_TCP
+	return r.Cut || r.MTU > 0 && len(packet) > r.MTU || isTCP && binary.BigEndian.Uint16(packet[22:]) == r.CutPort
+}
+
 func (n *Network) passLocked(from int, to *Host, frame []byte) {
 	r := n.rules[pair{from, to.index}]
-	if r.Cut || r.Loss > 0 && n.noise.Float64() < r.Loss {
+	if r.blocks(frame) || r.Loss > 0 && n.noise.Float64() < r.Loss {
 		n.Dropped++
 		return
 	}

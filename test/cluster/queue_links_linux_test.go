@@ -33,7 +33,7 @@ func (z *threeZones) secure() {
 	}
 }
 
-// TestLinksOfAQueueLeaderAreCut cuts a queue leader off from a shard leader, first with a relay and then without one.
+// TestLinksOfAQueueLeaderAreCut cuts a queue leader off from a shard leader, first without a relay and then with one.
 func TestLinksOfAQueueLeaderAreCut(t *testing.T) {
 	skipUnlessLong(t, "links")
 	t.Parallel()
@@ -97,9 +97,6 @@ func TestLinksOfAQueueLeaderAreCut(t *testing.T) {
 	// A firewall in front of the gRPC port leaves the shard leader's own connections intact, so it keeps its shards.
 	firewall := network.Rule{CutPort: 7070}
 	z.Set(z.Hosts[queueLeader], z.Hosts[shardLeader], firewall)
-	deliver("relayed")
-	awaitCommand(`oldest record:? +none\n`, "queue", "describe", name)
-
 	z.Set(z.Hosts[relay], z.Hosts[shardLeader], firewall)
 	cause := "its leader can't reach broker " + shardLeader.Name
 	awaitCommand(`(?s)`+cause+`.*oldest record:? +unknown`, "queue", "describe", name)
@@ -109,6 +106,10 @@ func TestLinksOfAQueueLeaderAreCut(t *testing.T) {
 	awaitSeries(queueLeader, false, fmt.Sprintf(`shardstream_queue_oldest_record_seconds{queue=%q`, name))
 	awaitSeries(relay, false, fmt.Sprintf(`shardstream_consumer_lag_records{consumer=%q`, name))
 	awaitSeries(relay, true, fmt.Sprintf(`shardstream_consumer_trouble{consumer=%q,kind="queue",reason="stalled"`, name))
+
+	z.Set(z.Hosts[relay], z.Hosts[shardLeader], network.Rule{})
+	deliver("relayed")
+	awaitCommand(`oldest record:? +none\n`, "queue", "describe", name)
 
 	z.Heal()
 	deliver("healed")

@@ -43,6 +43,7 @@ type bubbleCluster struct {
 	keepDeleted        time.Duration
 	catchUpRate        int64
 	diskReserve        int64
+	journalBudget      int64
 	acknowledgeTwo     bool // the setting of the processes that start from now on
 	holdUpgrade        bool
 	leadersByLoad      bool // otherwise the leaders are spread, so that a fault of any node meets leaders and followers
@@ -153,7 +154,7 @@ func (n *bubbleNode) config() Config {
 		DataDir: n.dir, NodeID: stream.NodeID(n.name), Zone: "z",
 		GRPCListener: c.net.listen(n.machine, 7070), RaftListener: c.net.listen(n.machine, 7071), GossipBind: n.machine + ":7072",
 		Join: seeds, BootstrapExpect: len(c.nodes) - c.spares,
-		JournalBudget: 8 << 20, TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, KeepDeleted: c.keepDeleted, CatchUpRate: c.catchUpRate,
+		JournalBudget: max(8<<20, c.journalBudget), TailCache: 4 << 20, DiskReserve: max(1, c.diskReserve), ReplaceAfter: c.replaceAfter, KeepDeleted: c.keepDeleted, CatchUpRate: c.catchUpRate,
 		SpreadLeaders: !c.leadersByLoad,
 		load: func() placement.LoadSample {
 			return placement.LoadSample{Used: float64(n.usedCores.Load()), Free: float64(2 - n.usedCores.Load())}

@@ -338,7 +338,8 @@ func (s *clusterService) NodeStatus(_ context.Context, req *pb.NodeStatusRequest
 		FsyncNs: s.syncs.Median().Nanoseconds(), Archive: s.host.Archive.Status(), MetadataCheck: s.comparer.Last(),
 		AcknowledgeTwo: s.acknowledgeTwo, Alarms: s.host.Alarms(), ForgottenNote: s.forgotten(),
 		FeatureLevel: metadata.FeatureLevel, HeldSinceMs: s.heldSinceMs, UnlistedCopies: s.host.UnlistedCopies(),
-		SlowBrokers: s.host.Gray().Slow(), Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade,
+		SlowBrokers: s.host.Gray().Findings(), SlowVerdicts: s.host.Slow().Verdicts(), GrowingLags: s.host.GrowingLags(),
+		Gateways: s.relay.Gateways(), FinishesUpgrade: s.finishesUpgrade,
 	}
 	s.older.addTo(response)
 	if disks := s.records.Disks(); len(disks) > 1 {

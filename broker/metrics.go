@@ -43,7 +43,7 @@ var metrics = []struct {
 		}
 		return bytes
 	}},
-	{"shardstream_slow_broker_findings_total", "Times that this node has found a broker, or itself, far slower than its peers.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Gray().Findings()) }},
+	{"shardstream_slow_broker_findings_total", "Times that this node has found a broker, or itself, far slower than its peers.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Slow().Decided()) }},
 	{"shardstream_read_memory_ratio", "Share of the memory for responses to readers that is in use. From 0.75, reads may wait.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(max(s.b.host.ReadMemory.InUse(), s.b.host.TipMemory.InUse())) / float64(s.b.host.ReadMemory.Size)
 	}},
@@ -97,7 +97,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(folderFree, prometheus.GaugeValue, float64(d.Free), strings.ToValidUTF8(d.Folder, "?"))
 	}
 	ratios := map[string]float64{string(c.b.identity.NodeID): 0}
-	for _, slow := range c.b.host.Gray().Slow() {
+	for _, slow := range c.b.host.Slow().Verdicts().GetBrokers() {
 		ratios[slow.NodeId] = float64(slow.TookNs) / float64(max(slow.PeersTookNs, 1))
 	}
 	for node, ratio := range ratios {

@@ -37,7 +37,9 @@ func (b *Broker) startPeerTasks(running context.Context) context.Context {
 	b.running.Go(func() { b.comparer.Run(running, distrust) })
 	b.running.Go(func() { b.session.Run(trusted) })
 	b.running.Go(func() { b.load.Run(running, b.cfg.load) })
-	b.running.Go(func() { b.detectSlowBrokers(trusted) })
+	if !b.cfg.KeepSlowBrokers {
+		b.startSlowDetection(trusted)
+	}
 	b.running.Go(func() { b.recalls.Run(running, b.meta, b.fail) })
 	return trusted
 }
@@ -74,7 +76,7 @@ func (b *Broker) startLeaderTasks(trusted context.Context) {
 	b.running.Go(func() { limits.Run(trusted) })
 	controls := controller.Config{
 		ReplaceAfter: b.cfg.ReplaceAfter, SpreadLeaders: b.cfg.SpreadLeaders, OnDemand: b.cfg.OnDemand, Holds: b.host.Holds, Logger: b.logger,
-		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance,
+		HighWater: b.cfg.HighWater, AutoBalance: !b.cfg.NoAutoBalance, Slow: b.host.Slow(),
 	}
 	if b.session != nil {
 		controls.Lag = b.session.Lag
@@ -84,19 +86,19 @@ func (b *Broker) startLeaderTasks(trusted context.Context) {
 	})
 }
 
-func (b *Broker) detectSlowBrokers(ctx context.Context) {
-	if b.cfg.KeepSlowBrokers {
-		return
-	}
-	resign := func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, handOverPatience)
-		defer cancel()
-		if b.meta.IsLeader() {
-			_ = b.meta.TransferLeadership(ctx) // the detector calls again
-		}
-	}
-	b.host.Gray().Run(ctx, gray.Config{
-		Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Resign: resign, Logger: b.logger,
+// startSlowDetection starts to collect evidence of slow brokers, and to reach or adopt verdicts on them.
+func (b *Broker) startSlowDetection(ctx context.Context) {
+	detector, judge := b.host.Gray(), b.host.Slow()
+	disk := gray.Disk{SyncTime: b.syncs.MedianWithin, Written: func() int64 { return b.records.Stats().AppendBytes }, Probe: b.records.ProbeDisk}
+	b.running.Go(func() {
+		detector.Run(ctx, gray.Config{
+			Node: b.identity.NodeID, Network: b.probes.Brokers, Sent: b.load.Sent, Lag: b.session.Lag, Disk: disk, Verdicts: judge.Verdicts,
+		})
+	})
+	b.running.Go(func() {
+		judge.Run(ctx, gray.JudgeConfig{
+			Node: b.control.Node, Evidence: detector.Evidence, Brokers: func() []*pb.Broker { return b.meta.State().Brokers() }, Logger: b.logger,
+		})
 	})
 }
 

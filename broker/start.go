@@ -304,11 +304,13 @@ func (b *Broker) newSession(incarnation uint64) *link.Session {
 		Health: func() link.Health {
 			return link.Health{
 				Stalled: b.watchdog.Stalled(), Full: b.records.DiskFull(), Crowded: b.records.Crowded(), Stopping: b.stopping.Load(),
-				Slow: b.host.Gray().IsSlow(b.identity.NodeID),
+				Slow: b.host.Slow().IsSlow(b.identity.NodeID),
 			}
 		},
 		Frame:         func() uint64 { _, frame := b.records.Position(); return frame },
 		Load:          b.load.Report,
+		SlowEvidence:  func() *pb.SlowEvidence { return b.host.Gray().Evidence() },
+		SlowVerdicts:  func(v *pb.SlowVerdicts) { b.host.Slow().Adopt(v) },
 		LeaderSuspect: b.meta.LeaderSuspect, Superseded: b.fail, Logger: b.logger,
 	})
 }

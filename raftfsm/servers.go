@@ -189,6 +189,16 @@ const transferSlack = 3 * time.Second
 // does nothing on a follower. A stuck transfer stops the node, because raft
 // would refuse all commands for as long as the node leads.
 func (n *Node) TransferLeadership(ctx context.Context) error {
+	return n.transferWith(ctx, n.raft.LeadershipTransfer)
+}
+
+// TransferLeadershipTo is like TransferLeadership, but the caller chooses the voter.
+func (n *Node) TransferLeadershipTo(ctx context.Context, to Server) error {
+	id := raft.ServerID(to.ID)
+	return n.transferWith(ctx, func() raft.Future { return n.raft.LeadershipTransferToServer(id, peerAddress(id, to.Addr)) })
+}
+
+func (n *Node) transferWith(ctx context.Context, begin func() raft.Future) error {
 	const op = "raftfsm.TransferLeadership"
 	if r, _ := n.role.load(); !r.leading {
 		return nil
@@ -203,7 +213,7 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 	}
 	// Do not use n.start. Close must stop raft first, because only stopping raft ends a stuck
 	// transfer.
-	n.wg.Go(func() { answered <- n.transfer() })
+	n.wg.Go(func() { answered <- n.transfer(begin) })
 	n.closing.Unlock()
 	select {
 	case err := <-answered:
@@ -218,11 +228,11 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 
 var errStuck = errors.New("raft's leadership transfer is stuck")
 
-func (n *Node) transfer() error {
+func (n *Node) transfer(begin func() raft.Future) error {
 	answered := make(chan error, 1)
 	// Raft allows one election timeout for the successor to catch up, and another for the election.
 	longest := 2*n.raft.ReloadableConfig().ElectionTimeout + transferSlack
-	future := n.raft.LeadershipTransfer()
+	future := begin()
 	go func() { answered <- future.Error() }() // leaks if raft is stuck; see await
 	// Count short waits, so that a pause of the whole process does not use up the limit.
 	for waited := time.Duration(0); waited < longest; waited += callAgain {

@@ -166,10 +166,11 @@ func (x *examiner) expiry(s Severity, holder string, at time.Time) {
 // 10 ms.
 const slowSync = 50 * time.Millisecond
 
-// disk reports a slow disk. The finding is only a note, because no record is at risk, and because
+// disk reports a high fsync latency on a broker that the cluster does not avoid, as when all disks are slow.
+// The finding is only a note, because no record is at risk, and because
 // rolling updates wait for a healthy cluster: a slow disk must not block them.
 func (x *examiner) disk(node string, sync time.Duration) {
-	if sync < slowSync {
+	if sync < slowSync || x.slow[node] != nil {
 		return
 	}
 	var others []time.Duration

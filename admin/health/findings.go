@@ -66,6 +66,8 @@ func Examine(v *View) *Report {
 		x.live[b.NodeId] = x.answers[b.NodeId] && b.State != pb.BrokerState_BROKER_STATE_FENCED
 	}
 	x.lacksSpace = len(v.Placement().GetShortages()) > 0
+	x.slow = v.slowVerdicts()
+	x.growingLags = v.growingLags()
 	x.expiredPeers()
 	x.raft()
 	x.nodes()
@@ -82,6 +84,7 @@ func Examine(v *View) *Report {
 	x.slowBrokers()
 	x.gateways()
 	x.barred()
+	x.fallingBehind()
 	x.progress()
 	x.regrouping()
 	x.disks()
@@ -106,6 +109,9 @@ type examiner struct {
 	brokers map[string]*pb.Broker
 	answers map[string]bool // nodes that answered
 	live    map[string]bool // nodes that answered and are not fenced
+
+	slow        map[string]*pb.SlowBroker
+	growingLags map[string]*pb.GrowingLag
 
 	lacksSpace bool             // some copies wait for disk space
 	noMajority bool             // the metadata can't change

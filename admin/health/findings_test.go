@@ -87,6 +87,23 @@ func TestFindings(t *testing.T) {
 			v.Nodes["node-1"].Status.FsyncNs = int64(49 * time.Millisecond)
 			v.Nodes["node-2"].Status.FsyncNs = int64(200 * time.Millisecond)
 		}, []string{"note: broker node-2 is slow, and puts wait for it: an fsync takes 200ms (49ms on the fastest|ShardstreamDiskSlow"}, health.ShardCounts{Total: 6}},
+		{"a verdict replaces the findings behind it", func(v *health.View) {
+			verdict := &pb.SlowBroker{NodeId: "node-2", Signal: pb.SlowSignal_SLOW_SIGNAL_DISK, Peers: []string{"node-1"}, TookNs: 3e8, PeersTookNs: 1e6}
+			v.Nodes["node-1"].Status.SlowVerdicts = &pb.SlowVerdicts{Brokers: []*pb.SlowBroker{verdict}}
+			v.Nodes["node-1"].Status.SlowBrokers = []*pb.SlowBroker{{NodeId: "node-3"}}
+			v.Nodes["node-2"].Status.FsyncNs = 3e8
+		}, []string{"warning: node-2 is slow: its fsync calls take 300ms, and those of node-1 take 1ms|iostat"}, health.ShardCounts{Total: 6}},
+		{"findings of 1.2.0", func(v *health.View) {
+			v.Nodes["node-1"].Status.SlowBrokers = []*pb.SlowBroker{{NodeId: "node-1"}, {NodeId: "node-2"}}
+		}, []string{"warning: node-1 is slow: its probes|link", "warning: to acknowledge records from node-1|disk"}, health.ShardCounts{Total: 6}},
+		{"a replica falls behind", func(v *health.View) {
+			v.Meta.Stream(1).Shards[0].InSync = []uint64{1, 2}
+			v.Nodes["node-1"].Status.GrowingLags = []*pb.GrowingLag{{NodeId: "node-3", Bytes: 1 << 20, BytesPerSecond: 1536}}
+			v.Nodes["node-1"].Status.Replicas = []*pb.ReplicaStatus{{Followers: []*pb.FollowerStatus{{NodeId: "node-3", CatchingUp: true}}}}
+		}, []string{
+			"warning: 1 shard has fewer in-sync replicas|node-3, whose lag grows; if another broker fails, puts stop",
+			"note: the lag grows by 1.5 KiB/s|reduce the write load",
+		}, health.ShardCounts{Total: 6, UnderReplicated: 1}},
 		{"wrong clocks", func(v *health.View) {
 			v.Nodes["node-1"].Status.ClockAheadMs = 4999
 			v.Nodes["node-2"].Status.ClockAheadMs = 10 * 24 * 3600 * 1000

@@ -52,6 +52,15 @@ func (x *examiner) obstacle(shard *pb.Shard, leader *pb.ReplicaStatus) string {
 			return fmt.Sprintf("if this lasts, read the log of broker %s, and check its link to the leader, broker %s", f.NodeId, metadata.LeaderNode(shard))
 		}
 	}
+	for _, r := range shard.Replicas {
+		switch {
+		case slices.Contains(shard.InSync, r.Id):
+		case x.growingLags[r.NodeId] != nil:
+			return "fix or replace broker " + r.NodeId + ", whose lag grows; if another broker fails, puts stop until the missing records are copied"
+		case x.slow[r.NodeId] != nil:
+			return "see the finding about broker " + r.NodeId
+		}
+	}
 	return ""
 }
 

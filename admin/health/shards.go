@@ -365,6 +365,9 @@ func (x *examiner) progress() {
 	for _, node := range sortedKeys(behind) {
 		c := behind[node]
 		x.h.CatchUp = append(x.h.CatchUp, *c)
+		if x.growingLags[node] != nil {
+			continue // see fallingBehind
+		}
 		x.find(Note, "", "broker %s is catching up: %s, %s of %s left", node, text.Plural(c.Replicas, "replica"), text.Bytes(c.Remaining), text.Bytes(c.Total))
 	}
 	if m := Rebalance(x.v); !m.Done {

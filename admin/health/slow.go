@@ -1,38 +1,64 @@
 package health
 
 import (
-	"maps"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// slowBrokers reports each broker that is far slower than its peers. Its own finding is the more precise one.
-func (x *examiner) slowBrokers() {
-	slow, own := make(map[string]*pb.SlowBroker), make(map[string]*pb.SlowBroker)
-	leaderOf := make(map[string]string)
-	for _, node := range sortedKeys(x.v.Nodes) {
-		for _, s := range x.v.Nodes[node].Status.GetSlowBrokers() {
-			if s.NodeId == node {
-				own[node] = s
-			} else {
-				slow[s.NodeId], leaderOf[s.NodeId] = s, node
+// slowVerdicts returns the brokers that the cluster avoids, by name.
+func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
+	slow := make(map[string]*pb.SlowBroker)
+	for _, node := range sortedKeys(v.Nodes) {
+		for _, s := range slowVerdictsOf(v.Nodes[node].Status) {
+			if slow[s.NodeId] == nil || s.Signal != pb.SlowSignal_SLOW_SIGNAL_REPLICATION { // the others locate the fault
+				slow[s.NodeId] = s
 			}
 		}
 	}
-	maps.Copy(slow, own)
+	return slow
+}
+
+// slowVerdictsOf returns the verdicts that a broker follows. A broker of 1.2.0 follows its own findings.
+func slowVerdictsOf(status *pb.NodeStatusResponse) (verdicts []*pb.SlowBroker) {
+	if status.GetSlowVerdicts() != nil {
+		return status.SlowVerdicts.Brokers
+	}
+	for _, s := range status.GetSlowBrokers() {
+		s = proto.CloneOf(s)
+		if s.NodeId == status.NodeId {
+			s.Signal = pb.SlowSignal_SLOW_SIGNAL_LINK
+		} else {
+			s.Signal, s.Leader = pb.SlowSignal_SLOW_SIGNAL_REPLICATION, status.NodeId
+		}
+		verdicts = append(verdicts, s)
+	}
+	return verdicts
+}
+
+// slowBrokers reports each broker that is far slower than its peers.
+func (x *examiner) slowBrokers() {
 	const rejoins = "; puts avoid it where they can, and it rejoins once it keeps up"
-	shown := func(ns int64) time.Duration { return time.Duration(ns).Round(100 * time.Microsecond) }
-	for _, node := range sortedKeys(slow) {
-		s := slow[node]
+	shown := func(ns int64) time.Duration {
+		const unit = 100 * time.Microsecond
+		return max(unit, time.Duration(ns).Round(unit))
+	}
+	for _, node := range sortedKeys(x.slow) {
+		s := x.slow[node]
 		took, peersTook, peers := shown(s.TookNs), shown(s.PeersTookNs), strings.Join(s.Peers, " and ")
-		if own[node] != nil {
+		switch s.Signal {
+		case pb.SlowSignal_SLOW_SIGNAL_DISK:
+			x.find(Warning, "check its disk with 'iostat -x 1'"+rejoins,
+				"broker %s is slow: its fsync calls take %v, and those of %s take %v", node, took, peers, peersTook)
+		case pb.SlowSignal_SLOW_SIGNAL_LINK:
 			x.find(Warning, "check its network link for packet loss and reduced bandwidth"+rejoins,
 				"broker %s is slow: its probes of %s take %v, and those between these two take %v", node, peers, took, peersTook)
-		} else {
+		default:
 			x.find(Warning, "check its disk, and the network path between the two brokers"+rejoins,
-				"broker %s is slow: it takes %v to acknowledge records from %s, and %s takes %v", node, took, leaderOf[node], peers, peersTook)
+				"broker %s is slow: it takes %v to acknowledge records from %s, and %s takes %v", node, took, s.Leader, peers, peersTook)
 		}
 	}
 }

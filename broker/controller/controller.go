@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"shardstream/broker/gray"
 	"shardstream/broker/link"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
@@ -53,6 +54,8 @@ type Config struct {
 	OnDemand    ondemand.Rules
 	// Holds reports whether this node's disk has replicas of a stream.
 	Holds func(stream uint64) bool
+	// Slow decides which brokers are slow. Nil means that only their own reports count.
+	Slow *gray.Judge
 	// Lag returns this node's scheduling lag. Nil means that the node has no lag.
 	Lag    func() time.Duration
 	Logger *slog.Logger
@@ -109,6 +112,7 @@ type controller struct {
 	nextScale   time.Time
 	refreshedAt time.Time // when the metadata's time was refreshed last
 	notedAt     time.Time // when the last NoteFrames was proposed
+	resignAt    time.Time // when this node gives up the Raft leadership, if it is slow until then
 }
 
 // schedule decides when the next plan of one kind is due: when the state has changed, or at a time
@@ -166,13 +170,14 @@ type planOutcome struct {
 
 func newController(ctl *link.Control, servers raftServers, cfg Config, previousLeader string) *controller {
 	cfg.ReplaceAfter = cmp.Or(cfg.ReplaceAfter, defaultReplaceAfter)
+	cfg.Slow = cmp.Or(cfg.Slow, new(gray.Judge))
 	now := time.Now()
 	return &controller{
 		control: ctl, servers: servers, cfg: cfg, term: ctl.Meta.Status().Term, previousLeader: previousLeader,
 		done: make(chan struct{}), wakes: make(chan struct{}, 1), probes: make(chan struct{}, probesAtOnce),
 		detector: newDetector(ctl.Node, now), clocks: clockTable{}, sessions: make(map[string]uint64), loads: make(map[string]*pb.BrokerLoad),
 		balancedAt: now, notedAt: now, voters: newVoterKeeper(), votersLock: make(chan struct{}, 1), scaler: newScaler(cfg.OnDemand),
-		disks: newDiskTable(now),
+		disks: newDiskTable(now), resignAt: now.Add(resignDelay),
 	}
 }
 
@@ -200,6 +205,7 @@ func (c *controller) run(ctx context.Context) {
 		c.lookAtLoads(now, state)
 		c.plan(ctx, now, state)
 		c.keepVoters(ctx, now, state)
+		c.resignIfSlow(ctx, now, state)
 		c.noteFrames(ctx, now, state)
 		c.scale(ctx, now, state)
 		timer.Reset(c.untilNextLook(now, state))

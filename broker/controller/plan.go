@@ -455,10 +455,14 @@ func change(shard *pb.Shard, replica uint64) *pb.ReplicaChange {
 // moveLeader moves the shard's leadership if the leader's broker is unfit, and reports whether it
 // did. The new leader need not be eligible: any fit broker is better.
 func (p *planner) moveLeader(shard *pb.Shard) bool {
-	if !p.unfit(metadata.LeaderNode(shard)) {
+	leader := metadata.LeaderNode(shard)
+	if !p.unfit(leader) {
 		return false
 	}
 	to := p.successor(shard, p.unfit)
+	if to == 0 && p.mustNotLead(leader) {
+		to = p.successor(shard, p.mustNotLead) // even a slow broker is better
+	}
 	if to == 0 {
 		return false
 	}
@@ -466,11 +470,13 @@ func (p *planner) moveLeader(shard *pb.Shard) bool {
 	return true
 }
 
-// unfit reports whether a broker should lead no shards: its disk hangs or is full, its link is slow, it is
-// being drained or in maintenance, or it can't stay up.
-func (p *planner) unfit(node string) bool {
+// unfit reports whether a broker should lead no shards.
+func (p *planner) unfit(node string) bool { return p.view.health[node].Slow || p.mustNotLead(node) }
+
+// mustNotLead reports whether a broker's disk hangs or is full, it is being drained or in maintenance, or it can't stay up.
+func (p *planner) mustNotLead(node string) bool {
 	h, b := p.view.health[node], p.brokers[node]
-	return h.Stalled || h.Full || h.Slow || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
+	return h.Stalled || h.Full || b.GetState() == pb.BrokerState_BROKER_STATE_DRAINING || b.GetMaintenance() || p.givenUp[node]
 }
 
 // raiseFactor raises the shard's replication factor when brokers have joined: to three, or to the

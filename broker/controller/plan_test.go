@@ -480,7 +480,7 @@ func TestEmptiedDiskIsReplacedAtOnce(t *testing.T) {
 }
 
 func TestLeadershipsLeaveAnUnfitNodeInOneCommand(t *testing.T) {
-	for name, h := range map[string]link.Health{"stalled": {Stalled: true}, "full": {Full: true}} {
+	for name, h := range map[string]link.Health{"stalled": {Stalled: true}, "full": {Full: true}, "slow": {Slow: true}} {
 		t.Run(name, func(t *testing.T) {
 			w, _ := settledStream(t, 2000, "a", "b", "c")
 			clear(w.view.eligible) // any healthy node may take over
@@ -497,6 +497,16 @@ func TestLeadershipsLeaveAnUnfitNodeInOneCommand(t *testing.T) {
 			w.view.health["a"], w.view.health["c"] = h, h
 			w.checkNoCommands("moved between unfit nodes")
 		})
+	}
+}
+
+func TestSlowBrokerLeadsIfNoOtherCan(t *testing.T) {
+	w, _ := settledStream(t, 6, "a", "b", "c")
+	w.fence("c")
+	w.view.health["a"], w.view.health["b"] = link.Health{Stalled: true}, link.Health{Slow: true}
+	w.settle()
+	if got := w.leaders(); got["b"] != 6 {
+		t.Fatal(got)
 	}
 }
 

@@ -25,6 +25,7 @@ type raftServers interface {
 	DemoteServer(ctx context.Context, id string) error
 	RemoveServer(ctx context.Context, id string) error
 	TransferLeadership(ctx context.Context) error
+	TransferLeadershipTo(ctx context.Context, to raftfsm.Server) error
 }
 
 // promiser binds this node to a founding list.

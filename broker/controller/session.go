@@ -54,7 +54,9 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 		return nil, stream.Errorf(stream.Stale, op, "another process has registered as node %s: two processes must not use the same node id", s.node)
 	}
 	now, monotonic := time.Now(), c.control.Clock.Since().Milliseconds()
-	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: b.LinkSlow, Stopping: b.Stopping}
+	c.cfg.Slow.Report(s.node, b.SlowEvidence)
+	isSlow := c.cfg.Slow.IsSlow(stream.NodeID(s.node)) || b.LinkSlow // 1.2.0 sends no evidence
+	health := link.Health{Stalled: b.DiskStalled, Full: b.DiskFull, Crowded: b.DiskCrowded, Slow: isSlow, Stopping: b.Stopping}
 	c.mu.Lock()
 	c.updateBrokersLocked(now, state) // the broker may have registered since the last tick
 	changed := c.detector.healthOf(s.node) != health
@@ -74,7 +76,7 @@ func (c *controller) answerBeat(s *brokerSession, b *pb.Beat) (*pb.BeatAnswer, e
 	if changed || fenced {
 		c.wake()
 	}
-	answer := &pb.BeatAnswer{Number: b.Number, RaftIndex: state.Index(), Fenced: fenced}
+	answer := &pb.BeatAnswer{Number: b.Number, RaftIndex: state.Index(), Fenced: fenced, SlowVerdicts: c.cfg.Slow.Verdicts()}
 	if ok {
 		answer.ClusterMs = monotonic + offset
 	}

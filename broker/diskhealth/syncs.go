@@ -58,19 +58,24 @@ func (s *SyncTimes) ObserveJournal(took time.Duration) {
 
 // Median returns the median of the journal's recent syncs, or 0 if there are too few. A pause of the
 // process lengthens one sync, so a mean would blame the disk for the pause.
-func (s *SyncTimes) Median() time.Duration {
+func (s *SyncTimes) Median() time.Duration { return s.median(syncMemory, FewestSyncs) }
+
+// MedianWithin returns the median of the journal's recent syncs that ended within a window, or 0 if there are none.
+func (s *SyncTimes) MedianWithin(window time.Duration) time.Duration { return s.median(window, 1) }
+
+func (s *SyncTimes) median(window time.Duration, fewest int) time.Duration {
 	s.mu.Lock()
 	recent := s.recent
 	s.mu.Unlock()
 	var times []time.Duration
 	for _, r := range recent {
-		if time.Since(r.ended) < syncMemory {
+		if time.Since(r.ended) < window {
 			times = append(times, r.took)
 		}
 	}
-	if len(times) < FewestSyncs {
+	if len(times) < fewest {
 		return 0
 	}
 	slices.Sort(times)
-	return times[len(times)/2]
+	return max(times[len(times)/2], time.Nanosecond) // 0 means unknown
 }

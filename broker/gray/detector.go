@@ -1,11 +1,10 @@
 // Package gray detects gray failures: brokers that run, but are far slower than their peers. DESIGN.md has the rules.
 //
-// A wrong finding costs a replica's place in the in-sync set or a move of leaderships, and never a record.
+// A wrong verdict costs a replica's place in the in-sync set or a move of leaderships, and never a record.
 package gray
 
 import (
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -37,20 +36,21 @@ type Network interface {
 
 // Config connects a Detector with its broker.
 type Config struct {
-	Node    stream.NodeID
-	Network Network
-	Sent    func() float64        // bytes per second that this node sends
-	Lag     func() time.Duration  // this process's scheduling delay
-	Resign  func(context.Context) // gives the raft leadership away, if this node has it
-	Logger  *slog.Logger
+	Node     stream.NodeID
+	Network  Network
+	Sent     func() float64       // bytes per second that this node sends
+	Lag      func() time.Duration // this process's scheduling delay
+	Disk     Disk
+	Verdicts func() *pb.SlowVerdicts
 }
 
-// A Detector finds the slow followers of this node's leaders, and whether this node's own link is slow. It finds nothing
-// unless Run runs. Its methods may be called concurrently.
+// A Detector collects this node's evidence for the Judge: its slow followers, whether its own link is slow, and the latency of
+// its disk. It finds nothing unless Run runs. Its methods may be called concurrently.
 type Detector struct {
 	cfg      Config
 	accusals chan [2]stream.NodeID // capacity 1; the peers with which to compare this node's link
-	findings atomic.Int64
+	disk     atomic.Pointer[pb.DiskLatency]
+	written  int64                                            // Disk.Written at the last measurement; owned by Run
 	slow     atomic.Pointer[map[stream.NodeID]*pb.SlowBroker] // never nil; the map never changes
 
 	mu        sync.Mutex // guards followers, and serializes the changes of slow
@@ -74,14 +74,24 @@ func (d *Detector) Follower(node stream.NodeID) *Follower {
 	return d.followers[node]
 }
 
-// IsSlow reports whether a node, which may be this one, is far slower than its peers. It takes no lock.
-func (d *Detector) IsSlow(node stream.NodeID) bool { return (*d.slow.Load())[node] != nil }
+// hasFinding reports whether this node finds a follower, or its own link, slow.
+func (d *Detector) hasFinding(node stream.NodeID) bool { return (*d.slow.Load())[node] != nil }
 
-// Slow returns the present findings.
-func (d *Detector) Slow() []*pb.SlowBroker { return slices.Collect(maps.Values(*d.slow.Load())) }
+// Findings returns the current findings about followers and this node's link.
+func (d *Detector) Findings() []*pb.SlowBroker { return slices.Collect(maps.Values(*d.slow.Load())) }
 
-// Findings returns how often the detector has found a broker slow.
-func (d *Detector) Findings() int64 { return d.findings.Load() }
+// Evidence returns what this node's heartbeats report. It takes no lock.
+func (d *Detector) Evidence() *pb.SlowEvidence {
+	evidence := &pb.SlowEvidence{Disk: d.disk.Load()}
+	for _, finding := range *d.slow.Load() {
+		if finding.Signal == pb.SlowSignal_SLOW_SIGNAL_LINK {
+			evidence.Link = finding
+		} else {
+			evidence.Followers = append(evidence.Followers, finding)
+		}
+	}
+	return evidence
+}
 
 // Accuse asks for a comparison of this node's link with the path between two peers.
 func (d *Detector) Accuse(peers [2]stream.NodeID) {
@@ -91,7 +101,7 @@ func (d *Detector) Accuse(peers [2]stream.NodeID) {
 	}
 }
 
-// Run examines the waits once a second, until ctx ends.
+// Run examines the disk and the waits once a second, until ctx ends.
 func (d *Detector) Run(ctx context.Context, cfg Config) {
 	d.cfg = cfg
 	suspects := make(chan suspect) // a trial in progress makes the next one wait
@@ -99,13 +109,18 @@ func (d *Detector) Run(ctx context.Context, cfg Config) {
 	defer trials.Wait()
 	trials.Go(func() { d.tryFollowers(ctx, suspects) })
 	trials.Go(func() { d.tryOwnLink(ctx) })
-	for wait.For(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second))) == nil {
+	for wait.For(ctx, untilNextSecond()) == nil {
+		d.measureDisk()
 		all := d.endSecond()
 		d.reviewFollowers(all, suspects)
 		if peers, ok := slowToTwo(all); ok {
 			d.Accuse(peers)
 		}
 	}
+}
+
+func untilNextSecond() time.Duration {
+	return time.Until(time.Now().Truncate(time.Second).Add(time.Second))
 }
 
 func (d *Detector) endSecond() map[stream.NodeID]waits {
@@ -123,14 +138,6 @@ func (d *Detector) set(node stream.NodeID, finding *pb.SlowBroker) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	slow := maps.Clone(*d.slow.Load())
-	switch {
-	case finding == nil:
-		d.cfg.Logger.Info("a broker is no longer slower than its peers", "broker", node)
-	case slow[node] == nil:
-		d.findings.Add(1)
-		d.cfg.Logger.Warn("a broker is far slower than its peers, so puts avoid it", "broker", node,
-			"took", time.Duration(finding.TookNs), "peers", finding.Peers, "peers_took", time.Duration(finding.PeersTookNs))
-	}
 	slow[node] = finding
 	if finding == nil {
 		delete(slow, node)

@@ -18,16 +18,15 @@ const ms = time.Millisecond
 
 // scene describes the leader a, which sends 1 MB/s, and its followers b and c.
 type scene struct {
-	ackB, ackC      time.Duration
-	distance        time.Duration // to both
-	ownEcho         time.Duration // an echo between b and c takes 1 ms
-	saturated       bool          // no path carries more than a sends
-	every           time.Duration // the time between two puts
-	lane            replica.Lane
-	takeTurns       bool // b and c swap their times with each put
-	admitsSlowLink  bool // a suspect's own probes confirm the suspicion
-	slow            stream.NodeID
-	resignsFromRaft bool
+	ackB, ackC     time.Duration
+	distance       time.Duration // to both
+	ownEcho        time.Duration // an echo between b and c takes 1 ms
+	saturated      bool          // no path carries more than a sends
+	every          time.Duration // the time between two puts
+	lane           replica.Lane
+	takeTurns      bool // b and c swap their times with each put
+	admitsSlowLink bool // a suspect's own probes confirm the suspicion
+	slow           stream.NodeID
 }
 
 type fakeNetwork struct{ atomic.Pointer[scene] }
@@ -69,10 +68,10 @@ func (n *fakeNetwork) play(d *Detector, s scene, length time.Duration) {
 func TestOnlyAnOutlierIsSlow(t *testing.T) {
 	for name, s := range map[string]scene{
 		"a slow follower":                 {ackB: 160 * ms, ackC: 2 * ms, slow: "b"},
-		"a slow leader":                   {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, slow: "a", resignsFromRaft: true},
-		"a leader whose probes time out":  {ackB: 160 * ms, ackC: 160 * ms, ownEcho: time.Minute, slow: "a", resignsFromRaft: true},
+		"a slow leader":                   {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, slow: "a"},
+		"a leader whose probes time out":  {ackB: 160 * ms, ackC: 160 * ms, ownEcho: time.Minute, slow: "a"},
 		"a follower loses packets":        {ackB: 200 * ms, ackC: 2 * ms, every: time.Second, admitsSlowLink: true, slow: "b"},
-		"a leader loses packets":          {ackB: 200 * ms, ackC: 2 * ms, every: time.Second, takeTurns: true, ownEcho: 20 * ms, slow: "a", resignsFromRaft: true},
+		"a leader loses packets":          {ackB: 200 * ms, ackC: 2 * ms, every: time.Second, takeTurns: true, ownEcho: 20 * ms, slow: "a"},
 		"a follower further away":         {ackB: 160 * ms, ackC: 2 * ms, distance: 70 * ms},
 		"a leader further away":           {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, distance: 25 * ms},
 		"all links are saturated":         {ackB: 160 * ms, ackC: 160 * ms, ownEcho: 90 * ms, saturated: true},
@@ -84,25 +83,29 @@ func TestOnlyAnOutlierIsSlow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, network := New(), new(fakeNetwork)
-				var resigned atomic.Bool
+				d, judge, network := New(), new(Judge), new(fakeNetwork)
 				go d.Run(t.Context(), Config{
 					Node: "a", Network: network, Sent: func() float64 { return 1e6 }, Lag: func() time.Duration { return 0 },
-					Resign: func(context.Context) { resigned.Store(true) }, Logger: slog.New(slog.DiscardHandler),
+					Disk:     Disk{SyncTime: func(time.Duration) time.Duration { return ms }, Written: func() int64 { return 0 }, Probe: func() {}},
+					Verdicts: judge.Verdicts,
+				})
+				// The judge gets no verdicts and no other evidence, as under a Raft leader of an older release.
+				go judge.Run(t.Context(), JudgeConfig{
+					Node: "a", Evidence: d.Evidence, Brokers: func() []*pb.Broker { return liveBrokers(3) }, Logger: slog.New(slog.DiscardHandler),
 				})
 				network.play(d, s, time.Second)
-				if d.Findings() > 0 {
-					t.Errorf("after 1 s: %v", d.Slow())
+				if len(d.Findings()) > 0 {
+					t.Errorf("after 1 s: %v", d.Findings())
 				}
 				for _, length := range []time.Duration{5 * time.Second, 15 * time.Minute} {
 					network.play(d, s, length)
-					if want := int64(len(s.slow)); d.Findings() != want || want > 0 && !d.IsSlow(s.slow) {
-						t.Fatalf("%d findings, and now %v", d.Findings(), d.Slow())
+					if want := int64(len(s.slow)); judge.Decided() != want || want > 0 && !judge.IsSlow(s.slow) {
+						t.Fatalf("%d verdicts, and now %v", judge.Decided(), d.Findings())
 					}
 				}
 				network.play(d, scene{ackB: ms, ackC: ms, ownEcho: ms}, 15*time.Second)
-				if len(d.Slow()) > 0 || resigned.Load() != s.resignsFromRaft {
-					t.Errorf("after the recovery: %v; resigned: %t", d.Slow(), resigned.Load())
+				if len(d.Findings()) > 0 {
+					t.Errorf("after the recovery: %v", d.Findings())
 				}
 			})
 		})

@@ -23,9 +23,9 @@ type suspect struct {
 func (d *Detector) reviewFollowers(all map[stream.NodeID]waits, suspects chan<- suspect) {
 	for node, w := range all {
 		peer := all[w.evidence.Peer]
-		switch isSlow := d.IsSlow(node); {
+		switch isSlow := d.hasFinding(node); {
 		case isSlow && w.anyLane.total() > recovered:
-			d.set(node, findingOf(node, w.evidence))
+			d.set(node, d.findingOf(node, w.evidence))
 		case isSlow, w.outlying.recurs() && netpath.IsFarSlower(w.outlying.total(), peer.long.total(), 0):
 			select {
 			case suspects <- suspect{node, w}:
@@ -48,14 +48,14 @@ func (d *Detector) tryFollowers(ctx context.Context, suspects <-chan suspect) {
 
 // try begins or ends the finding about a follower.
 func (d *Detector) try(ctx context.Context, s suspect) {
-	if d.IsSlow(s.node) {
+	if d.hasFinding(s.node) {
 		if !d.cfg.Network.Suspect(ctx, s.node, [2]stream.NodeID{}) { // a lossy link can be lucky for some seconds
 			d.set(s.node, nil)
 		}
 		return
 	}
 	if d.cfg.Network.Suspect(ctx, s.node, [2]stream.NodeID{d.cfg.Node, s.evidence.Peer}) {
-		d.set(s.node, findingOf(s.node, s.evidence))
+		d.set(s.node, d.findingOf(s.node, s.evidence))
 		return
 	}
 	if !s.outlying.persists() {
@@ -68,9 +68,12 @@ func (d *Detector) try(ctx context.Context, s suspect) {
 		_ = wait.For(ctx, retrial)
 		return
 	}
-	d.set(s.node, findingOf(s.node, s.evidence))
+	d.set(s.node, d.findingOf(s.node, s.evidence))
 }
 
-func findingOf(node stream.NodeID, w replica.Wait) *pb.SlowBroker {
-	return &pb.SlowBroker{NodeId: string(node), Peers: []string{string(w.Peer)}, TookNs: int64(w.Took), PeersTookNs: int64(w.PeerTook)}
+func (d *Detector) findingOf(node stream.NodeID, w replica.Wait) *pb.SlowBroker {
+	return &pb.SlowBroker{
+		NodeId: string(node), Signal: pb.SlowSignal_SLOW_SIGNAL_REPLICATION, Leader: string(d.cfg.Node),
+		Peers: []string{string(w.Peer)}, TookNs: int64(w.Took), PeersTookNs: int64(w.PeerTook),
+	}
 }

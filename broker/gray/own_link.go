@@ -67,7 +67,6 @@ func (d *Detector) standAside(ctx context.Context, peers [2]stream.NodeID, sent 
 		default:
 			good, failed = 0, 0
 			d.set(d.cfg.Node, finding)
-			d.cfg.Resign(ctx) // only now, because a new raft leader would have delayed the move of the shard leaders
 		}
 	}
 }
@@ -99,6 +98,7 @@ func (d *Detector) compare(ctx context.Context, peers [2]stream.NodeID, sent tra
 	}
 	least := min(took[0], took[1])
 	return &pb.SlowBroker{
-		NodeId: string(d.cfg.Node), Peers: []string{string(peers[0]), string(peers[1])}, TookNs: int64(least), PeersTookNs: between.MeanNs,
+		NodeId: string(d.cfg.Node), Signal: pb.SlowSignal_SLOW_SIGNAL_LINK,
+		Peers: []string{string(peers[0]), string(peers[1])}, TookNs: int64(least), PeersTookNs: between.MeanNs,
 	}, nil
 }

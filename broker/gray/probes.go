@@ -75,5 +75,5 @@ func (s *Service) Suspect(_ context.Context, r *pb.SuspectRequest) (*pb.SuspectR
 	if r.FirstPeer != "" {
 		s.Detector.Accuse([2]stream.NodeID{stream.NodeID(r.FirstPeer), stream.NodeID(r.SecondPeer)})
 	}
-	return &pb.SuspectResponse{Slow: s.Detector.IsSlow(stream.NodeID(s.Brokers.Control.Node))}, nil
+	return &pb.SuspectResponse{Slow: s.Detector.hasFinding(stream.NodeID(s.Brokers.Control.Node))}, nil
 }

@@ -48,7 +48,7 @@ type Health struct {
 	Stalled  bool // the disk hangs
 	Full     bool // the disk is almost full
 	Crowded  bool // the disk has too little room for replicas that nobody has asked for
-	Slow     bool // the network link is far slower than those of other brokers
+	Slow     bool // the node is far slower than its peers
 	Stopping bool // an operator has asked the node to stop
 }
 
@@ -64,6 +64,10 @@ type SessionConfig struct {
 	Frame func() uint64
 	// Load returns how busy this node has been. The field may be nil.
 	Load func() *pb.BrokerLoad
+	// SlowEvidence returns what this node knows about slow brokers, and SlowVerdicts gets the verdicts of
+	// another node that leads raft. The fields may be nil.
+	SlowEvidence func() *pb.SlowEvidence
+	SlowVerdicts func(*pb.SlowVerdicts)
 	// LeaderSuspect is called while nothing listens at the raft leader's address, or the leader
 	// answers no beats.
 	LeaderSuspect func()
@@ -216,6 +220,9 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 			if b, ok := sent.get(answer.Number); ok {
 				s.take(answer, b.at, b.since)
 			}
+			if s.cfg.SlowVerdicts != nil {
+				s.cfg.SlowVerdicts(answer.SlowVerdicts)
+			}
 			wait.Wake(heard)
 		}
 	}()
@@ -278,6 +285,9 @@ func (s *Session) beat(number uint64) *pb.Beat {
 	}
 	if s.cfg.Load != nil {
 		beat.Load = s.cfg.Load()
+	}
+	if s.cfg.SlowEvidence != nil {
+		beat.SlowEvidence = s.cfg.SlowEvidence()
 	}
 	return beat
 }

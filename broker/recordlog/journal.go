@@ -58,6 +58,8 @@ type journal struct {
 	freed   chan struct{} // a standby file or disk space has appeared
 	prepare chan struct{} // wakes prepareStandbys
 
+	probeDue atomic.Bool // the writer must write its next frame even if it is empty
+
 	// After Open, only the writer changes these fields.
 	uuid   [16]byte
 	file   vfs.File
@@ -236,7 +238,7 @@ func (j *journal) run() {
 		if j.pending() {
 			j.addHints()
 		}
-		b, closed := j.take(false)
+		b, closed := j.take(j.probeDue.Swap(false))
 		if closed {
 			j.writeLastCover()
 			return
@@ -304,6 +306,15 @@ func (l *Log) Stalled() time.Duration {
 		return 0
 	}
 	return time.Since(l.journal.writeBegan)
+}
+
+// ProbeDisk makes an idle journal write an empty frame, so that Config.OnSync gets a measurement. It does not wait. On a full
+// disk it does nothing, because deletions need the journal's remaining space (I30).
+func (l *Log) ProbeDisk() {
+	if !l.DiskFull() {
+		l.journal.probeDue.Store(true)
+		signal(l.journal.wake)
+	}
 }
 
 // errStarved means that the journal's writer is waiting for disk space.

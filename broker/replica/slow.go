@@ -7,7 +7,7 @@ import (
 	"shardstream/stream"
 )
 
-// This file has a leader's part in the handling of slow followers. The node decides which are slow, for all its shards.
+// This file has a leader's part in the handling of slow followers. The cluster decides which nodes are slow.
 
 // A Wait is the time that a follower has taken to acknowledge a batch, or has taken so far.
 type Wait struct {

@@ -29,6 +29,7 @@ type env struct {
 	control       *link.Control
 	peers         *peers
 	gray          *gray.Detector
+	slow          gray.Judge
 	logger        *slog.Logger
 	ticks, hedges *rounds
 	wakeChanges   chan struct{} // capacity 1; has a value if there is something to propose
@@ -80,7 +81,10 @@ func (e *env) Waited(node stream.NodeID, w replica.Wait) {
 	}
 }
 
-func (e *env) IsSlow(node stream.NodeID) bool { return e.gray.IsSlow(node) }
+func (e *env) IsSlow(node stream.NodeID) bool { return e.slow.IsSlow(node) }
+
+// Slow returns the judge whose verdicts this node's leaders follow. The caller runs it.
+func (h *Host) Slow() *gray.Judge { return &h.env.slow }
 
 // Gray returns the detector that gets the waits of this node's leaders. The caller runs it.
 func (h *Host) Gray() *gray.Detector { return h.env.gray }

@@ -50,6 +50,7 @@ type Host struct {
 	answered     func() time.Duration // see Config.Answered
 	wakeDamage   chan struct{}        // capacity 1; has a value if there is new damage
 	notifier     notifier
+	lagTrend     lagTrend
 	// wakeLeftovers has capacity 1, and a value if leftovers has copies.
 	wakeLeftovers chan struct{}
 	// acknowledgeTwo is Config.AcknowledgeTwo.
@@ -184,7 +185,7 @@ func (h *Host) Run(ctx context.Context) {
 	running.Go(func() { h.notifier.run(ctx, h.meta) })
 	for _, work := range []func(context.Context){
 		h.env.ticks.run, h.env.hedges.run, h.env.propose, h.run, h.restoreRequests, h.expire, h.deleteForgotten, h.dropLeftovers,
-		h.loads.run, h.disk.run, h.applyTrims, h.archiveShards,
+		h.loads.run, h.disk.run, h.applyTrims, h.archiveShards, h.watchLags,
 	} {
 		running.Go(func() { work(ctx) })
 	}

@@ -106,7 +106,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slow, and puts wait for it: 10 % of its syncs take longer than {{ $value | humanizeDuration }}."
+          summary: "The disk of {{ $labels.instance }} is slow: 10 % of its syncs take longer than {{ $value | humanizeDuration }}."
           runbook_url: docs/alerts.md#shardstreamdiskslow
 
       - alert: ShardstreamBrokerSlow

@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/test/chaos/network"
+	"shardstream/test/chaos/powerfs"
 	harness "shardstream/test/harness/cluster"
 	"shardstream/test/harness/history"
 	"shardstream/test/harness/proctest"
@@ -32,7 +33,8 @@ type threeZones struct {
 	*harness.Links
 	t        *testing.T
 	gateways []*process
-	stored   atomic.Int64 // bytes of offer
+	stored   atomic.Int64               // bytes of offer
+	disks    map[*broker]*powerfs.Mount // see mountDisks
 }
 
 // startThreeZones calls prepare, which may be nil, before the nodes start.
@@ -140,6 +142,7 @@ func TestLinksOfOneBrokerAreBad(t *testing.T) {
 				before, z.rates(10, 2*time.Second), z.rates(2, 10*time.Second))
 			if !c.lossy { // TCP alone may cope with the loss
 				z.awaitFinding(t, "broker "+victim.Name+" is slow", "rejoins")
+				z.awaitFinding(t, "fewer in-sync replicas", "broker "+victim.Name+", whose lag grows")
 			}
 			proctest.Eventually(t, func() error {
 				if now := z.rates(1, 3*time.Second); now[0] < before[0]*9/10 {
@@ -159,7 +162,7 @@ func TestLinksRaiseNoFalseAlarm(t *testing.T) {
 	skipUnlessLong(t, "links")
 	for name, strain := range map[string]func(*threeZones){
 		"saturated CPUs": func(z *threeZones) {
-			for range 4 * runtime.NumCPU() {
+			for range proctest.Count(z.t, "SHARDSTREAM_BUSY_PROCESSES", 4*runtime.NumCPU()) {
 				proctest.Start(z.t, "busy", filepath.Join(z.t.TempDir(), "log"), exec.Command("sh", "-c", "while :; do :; done"))
 			}
 		},
@@ -180,14 +183,27 @@ func TestLinksRaiseNoFalseAlarm(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			z := startThreeZones(t, false, nil)
 			strain(z)
-			z.offer()
-			t.Logf("percent of the load in each minute: %v", z.rates(proctest.Count(t, "SHARDSTREAM_MINUTES", 10), time.Minute))
-			for _, b := range z.Brokers {
-				if n, err := b.Metric(t.Context(), "shardstream_slow_broker_findings_total"); n != 0 || err != nil {
-					t.Errorf("%s has found a slow broker %v times: %v", b.Name, n, err)
-				}
-			}
+			z.expectNoSlowBroker()
 		})
+	}
+}
+
+// expectNoSlowBroker offers the load for ten minutes, and checks that no broker has counted as slow.
+func (z *threeZones) expectNoSlowBroker() {
+	t := z.t
+	metric := func(b *broker, name string) float64 {
+		value, err := b.Metric(t.Context(), name)
+		must(t, err)
+		return value
+	}
+	epochs := metric(z.Brokers[0], "shardstream_epochs")
+	z.offer()
+	t.Logf("percent of the load in each minute: %v", z.rates(proctest.Count(t, "SHARDSTREAM_MINUTES", 10), time.Minute))
+	t.Logf("changes of shard leaders, for any reason: %v", metric(z.Brokers[0], "shardstream_epochs")-epochs)
+	for _, b := range z.Brokers {
+		if n := metric(b, "shardstream_slow_broker_findings_total"); n != 0 {
+			t.Errorf("%s has found a slow broker %v times", b.Name, n)
+		}
 	}
 }
 

@@ -23,9 +23,9 @@ test-long.disasters:
 	  -run 'TestBuckets|TestDisasters|TestDeletedStream' ./internal/bucket ./test/cluster
 
 # Needs root. SHARDSTREAM_MINUTES shortens the three runs without a fault.
-## Measure the recovery from slow, lossy and cut links, and check for false alarms (40 minutes).
+## Measure the recovery from bad links and slow disks, and check for false alarms (an hour).
 test-long.links:
-	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 60m -run 'TestLinks.*$(RUN)' ./test/cluster
+	SHARDSTREAM_LONG=1 $(GO) test -v -count=1 -timeout 90m -run 'TestLinks.*$(RUN)' ./test/cluster
 
 ## Replay 48 and 480 archived shards with each kind of reader. It needs 12 GB of disk.
 test-long.replays:

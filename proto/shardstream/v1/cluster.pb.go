@@ -581,7 +581,9 @@ type NodeStatusResponse struct {
 	UnlistedCopies []*KeepCopy      `protobuf:"bytes,36,rep,name=unlisted_copies,json=unlistedCopies,proto3" json:"unlisted_copies,omitempty"`  // last copies that the metadata can't list below feature level 12
 	ForgottenNote  string           `protobuf:"bytes,51,opt,name=forgotten_note,json=forgottenNote,proto3" json:"forgotten_note,omitempty"`     // path of the file that lists the shards which older metadata has lost; empty without one
 	Alarms         []*Alarm         `protobuf:"bytes,50,rep,name=alarms,proto3" json:"alarms,omitempty"`                                        // recent ones, at most one for each suspect
-	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`
+	SlowBrokers    []*SlowBroker    `protobuf:"bytes,43,rep,name=slow_brokers,json=slowBrokers,proto3" json:"slow_brokers,omitempty"`           // the node's own findings about followers and its link
+	SlowVerdicts   *SlowVerdicts    `protobuf:"bytes,80,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"`        // absent if the node's release is older, or it does not avoid slow brokers
+	GrowingLags    []*GrowingLag    `protobuf:"bytes,81,rep,name=growing_lags,json=growingLags,proto3" json:"growing_lags,omitempty"`
 	Gateways       []*GatewayReport `protobuf:"bytes,44,rep,name=gateways,proto3" json:"gateways,omitempty"`                                   // those that have called in the last seconds
 	OlderGateways  []string         `protobuf:"bytes,45,rep,name=older_gateways,json=olderGateways,proto3" json:"older_gateways,omitempty"`    // addresses of those that watch this node, and can't serve a promoted shard
 	GatewayWatches []*GatewayWatch  `protobuf:"bytes,46,rep,name=gateway_watches,json=gatewayWatches,proto3" json:"gateway_watches,omitempty"` // of the gateways whose release is older than the node's
@@ -830,6 +832,20 @@ func (x *NodeStatusResponse) GetAlarms() []*Alarm {
 func (x *NodeStatusResponse) GetSlowBrokers() []*SlowBroker {
 	if x != nil {
 		return x.SlowBrokers
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetSlowVerdicts() *SlowVerdicts {
+	if x != nil {
+		return x.SlowVerdicts
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetGrowingLags() []*GrowingLag {
+	if x != nil {
+		return x.GrowingLags
 	}
 	return nil
 }
@@ -2388,7 +2404,7 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\aon_disk\x18\x03 \x01(\bR\x06onDisk\x12#\n" +
 	"\ronly_troubled\x18\x04 \x01(\bR\fonlyTroubled\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\bR\x03lag\x12*\n" +
-	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xef\f\n" +
+	"\x11rebalance_dry_run\x18\x06 \x01(\bR\x0frebalanceDryRun\"\xf1\r\n" +
 	"\x12NodeStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2424,7 +2440,9 @@ const file_shardstream_v1_cluster_proto_rawDesc = "" +
 	"\x0funlisted_copies\x18$ \x03(\v2\x18.shardstream.v1.KeepCopyR\x0eunlistedCopies\x12%\n" +
 	"\x0eforgotten_note\x183 \x01(\tR\rforgottenNote\x12-\n" +
 	"\x06alarms\x182 \x03(\v2\x15.shardstream.v1.AlarmR\x06alarms\x12=\n" +
-	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x129\n" +
+	"\fslow_brokers\x18+ \x03(\v2\x1a.shardstream.v1.SlowBrokerR\vslowBrokers\x12A\n" +
+	"\rslow_verdicts\x18P \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\x12=\n" +
+	"\fgrowing_lags\x18Q \x03(\v2\x1a.shardstream.v1.GrowingLagR\vgrowingLags\x129\n" +
 	"\bgateways\x18, \x03(\v2\x1d.shardstream.v1.GatewayReportR\bgateways\x12%\n" +
 	"\x0eolder_gateways\x18- \x03(\tR\rolderGateways\x12E\n" +
 	"\x0fgateway_watches\x18. \x03(\v2\x1c.shardstream.v1.GatewayWatchR\x0egatewayWatches\x12)\n" +
@@ -2633,11 +2651,13 @@ var file_shardstream_v1_cluster_proto_goTypes = []any{
 	(*MetadataCheck)(nil),        // 34: shardstream.v1.MetadataCheck
 	(*KeepCopy)(nil),             // 35: shardstream.v1.KeepCopy
 	(*SlowBroker)(nil),           // 36: shardstream.v1.SlowBroker
-	(*GatewayReport)(nil),        // 37: shardstream.v1.GatewayReport
-	(*DiskStatus)(nil),           // 38: shardstream.v1.DiskStatus
-	(*PlacementStatus)(nil),      // 39: shardstream.v1.PlacementStatus
-	(*ReplicaRef)(nil),           // 40: shardstream.v1.ReplicaRef
-	(*EpochStart)(nil),           // 41: shardstream.v1.EpochStart
+	(*SlowVerdicts)(nil),         // 37: shardstream.v1.SlowVerdicts
+	(*GrowingLag)(nil),           // 38: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),        // 39: shardstream.v1.GatewayReport
+	(*DiskStatus)(nil),           // 40: shardstream.v1.DiskStatus
+	(*PlacementStatus)(nil),      // 41: shardstream.v1.PlacementStatus
+	(*ReplicaRef)(nil),           // 42: shardstream.v1.ReplicaRef
+	(*EpochStart)(nil),           // 43: shardstream.v1.EpochStart
 }
 var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	28, // 0: shardstream.v1.ProposeRequest.command:type_name -> shardstream.v1.Command
@@ -2656,44 +2676,46 @@ var file_shardstream_v1_cluster_proto_depIdxs = []int32{
 	35, // 13: shardstream.v1.NodeStatusResponse.unlisted_copies:type_name -> shardstream.v1.KeepCopy
 	25, // 14: shardstream.v1.NodeStatusResponse.alarms:type_name -> shardstream.v1.Alarm
 	36, // 15: shardstream.v1.NodeStatusResponse.slow_brokers:type_name -> shardstream.v1.SlowBroker
-	37, // 16: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
-	9,  // 17: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
-	38, // 18: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
-	39, // 19: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
-	10, // 20: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
-	13, // 21: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
-	13, // 22: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
-	13, // 23: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
-	14, // 24: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
-	16, // 25: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
-	40, // 26: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
-	0,  // 27: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
-	19, // 28: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
-	41, // 29: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
-	22, // 30: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
-	40, // 31: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
-	22, // 32: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
-	22, // 33: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
-	40, // 34: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
-	1,  // 35: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
-	3,  // 36: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
-	5,  // 37: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
-	7,  // 38: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
-	20, // 39: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
-	23, // 40: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
-	26, // 41: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
-	2,  // 42: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
-	4,  // 43: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
-	6,  // 44: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
-	8,  // 45: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
-	21, // 46: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
-	24, // 47: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
-	27, // 48: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
-	42, // [42:49] is the sub-list for method output_type
-	35, // [35:42] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	37, // 16: shardstream.v1.NodeStatusResponse.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
+	38, // 17: shardstream.v1.NodeStatusResponse.growing_lags:type_name -> shardstream.v1.GrowingLag
+	39, // 18: shardstream.v1.NodeStatusResponse.gateways:type_name -> shardstream.v1.GatewayReport
+	9,  // 19: shardstream.v1.NodeStatusResponse.gateway_watches:type_name -> shardstream.v1.GatewayWatch
+	40, // 20: shardstream.v1.NodeStatusResponse.disk:type_name -> shardstream.v1.DiskStatus
+	41, // 21: shardstream.v1.NodeStatusResponse.placement:type_name -> shardstream.v1.PlacementStatus
+	10, // 22: shardstream.v1.NodeStatusResponse.leaders_status:type_name -> shardstream.v1.LeadersStatus
+	13, // 23: shardstream.v1.LagTotals.consumers:type_name -> shardstream.v1.ConsumerLag
+	13, // 24: shardstream.v1.LagTotals.channels:type_name -> shardstream.v1.ConsumerLag
+	13, // 25: shardstream.v1.LagTotals.at_risk:type_name -> shardstream.v1.ConsumerLag
+	14, // 26: shardstream.v1.ConsumerLag.troubles:type_name -> shardstream.v1.ConsumerTrouble
+	16, // 27: shardstream.v1.RaftStatus.servers:type_name -> shardstream.v1.RaftServer
+	42, // 28: shardstream.v1.ReplicaStatus.replica:type_name -> shardstream.v1.ReplicaRef
+	0,  // 29: shardstream.v1.ReplicaStatus.role:type_name -> shardstream.v1.ReplicaRole
+	19, // 30: shardstream.v1.ReplicaStatus.followers:type_name -> shardstream.v1.FollowerStatus
+	43, // 31: shardstream.v1.ReplicaStatus.epochs:type_name -> shardstream.v1.EpochStart
+	22, // 32: shardstream.v1.ListDamageResponse.damage:type_name -> shardstream.v1.Damage
+	42, // 33: shardstream.v1.Damage.replica:type_name -> shardstream.v1.ReplicaRef
+	22, // 34: shardstream.v1.AcceptDamageRequest.damage:type_name -> shardstream.v1.Damage
+	22, // 35: shardstream.v1.AcceptDamageResponse.accepted:type_name -> shardstream.v1.Damage
+	42, // 36: shardstream.v1.ReadCopyRequest.copy:type_name -> shardstream.v1.ReplicaRef
+	1,  // 37: shardstream.v1.Cluster.Propose:input_type -> shardstream.v1.ProposeRequest
+	3,  // 38: shardstream.v1.Cluster.WatchMetadata:input_type -> shardstream.v1.WatchMetadataRequest
+	5,  // 39: shardstream.v1.Cluster.ReadIndex:input_type -> shardstream.v1.ReadIndexRequest
+	7,  // 40: shardstream.v1.Cluster.NodeStatus:input_type -> shardstream.v1.NodeStatusRequest
+	20, // 41: shardstream.v1.Cluster.ListDamage:input_type -> shardstream.v1.ListDamageRequest
+	23, // 42: shardstream.v1.Cluster.AcceptDamage:input_type -> shardstream.v1.AcceptDamageRequest
+	26, // 43: shardstream.v1.Salvage.ReadCopy:input_type -> shardstream.v1.ReadCopyRequest
+	2,  // 44: shardstream.v1.Cluster.Propose:output_type -> shardstream.v1.ProposeResponse
+	4,  // 45: shardstream.v1.Cluster.WatchMetadata:output_type -> shardstream.v1.MetadataEvent
+	6,  // 46: shardstream.v1.Cluster.ReadIndex:output_type -> shardstream.v1.ReadIndexResponse
+	8,  // 47: shardstream.v1.Cluster.NodeStatus:output_type -> shardstream.v1.NodeStatusResponse
+	21, // 48: shardstream.v1.Cluster.ListDamage:output_type -> shardstream.v1.ListDamageResponse
+	24, // 49: shardstream.v1.Cluster.AcceptDamage:output_type -> shardstream.v1.AcceptDamageResponse
+	27, // 50: shardstream.v1.Salvage.ReadCopy:output_type -> shardstream.v1.ReadCopyResponse
+	44, // [44:51] is the sub-list for method output_type
+	37, // [37:44] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_cluster_proto_init() }

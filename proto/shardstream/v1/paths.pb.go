@@ -23,6 +23,58 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type SlowSignal int32
+
+const (
+	SlowSignal_SLOW_SIGNAL_UNSPECIFIED SlowSignal = 0 // from 1.2.0: LINK if a broker reports itself, and otherwise REPLICATION
+	SlowSignal_SLOW_SIGNAL_REPLICATION SlowSignal = 1 // a follower's acknowledgement
+	SlowSignal_SLOW_SIGNAL_LINK        SlowSignal = 2 // an echo
+	SlowSignal_SLOW_SIGNAL_DISK        SlowSignal = 3 // a sync of the journal
+)
+
+// Enum value maps for SlowSignal.
+var (
+	SlowSignal_name = map[int32]string{
+		0: "SLOW_SIGNAL_UNSPECIFIED",
+		1: "SLOW_SIGNAL_REPLICATION",
+		2: "SLOW_SIGNAL_LINK",
+		3: "SLOW_SIGNAL_DISK",
+	}
+	SlowSignal_value = map[string]int32{
+		"SLOW_SIGNAL_UNSPECIFIED": 0,
+		"SLOW_SIGNAL_REPLICATION": 1,
+		"SLOW_SIGNAL_LINK":        2,
+		"SLOW_SIGNAL_DISK":        3,
+	}
+)
+
+func (x SlowSignal) Enum() *SlowSignal {
+	p := new(SlowSignal)
+	*p = x
+	return p
+}
+
+func (x SlowSignal) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SlowSignal) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardstream_v1_paths_proto_enumTypes[0].Descriptor()
+}
+
+func (SlowSignal) Type() protoreflect.EnumType {
+	return &file_shardstream_v1_paths_proto_enumTypes[0]
+}
+
+func (x SlowSignal) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SlowSignal.Descriptor instead.
+func (SlowSignal) EnumDescriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{0}
+}
+
 type Payload struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -275,13 +327,15 @@ func (x *SuspectResponse) GetSlow() bool {
 	return false
 }
 
-// SlowBroker is a broker's finding that another broker, or it itself, is far slower than its peers.
+// SlowBroker is a finding or a verdict that a broker is far slower than its peers.
 type SlowBroker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Peers         []string               `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"`                  // one other follower; or for the reporting broker itself, two brokers
-	TookNs        int64                  `protobuf:"varint,3,opt,name=took_ns,json=tookNs,proto3" json:"took_ns,omitempty"` // an acknowledgement; or for the reporting broker itself, an echo
+	Peers         []string               `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"` // one or two brokers with which it was compared
+	TookNs        int64                  `protobuf:"varint,3,opt,name=took_ns,json=tookNs,proto3" json:"took_ns,omitempty"`
 	PeersTookNs   int64                  `protobuf:"varint,4,opt,name=peers_took_ns,json=peersTookNs,proto3" json:"peers_took_ns,omitempty"`
+	Signal        SlowSignal             `protobuf:"varint,5,opt,name=signal,proto3,enum=shardstream.v1.SlowSignal" json:"signal,omitempty"` // what the times measure
+	Leader        string                 `protobuf:"bytes,6,opt,name=leader,proto3" json:"leader,omitempty"`                                 // the broker that has waited for the acknowledgements
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +398,255 @@ func (x *SlowBroker) GetPeersTookNs() int64 {
 	return 0
 }
 
+func (x *SlowBroker) GetSignal() SlowSignal {
+	if x != nil {
+		return x.Signal
+	}
+	return SlowSignal_SLOW_SIGNAL_UNSPECIFIED
+}
+
+func (x *SlowBroker) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+// SlowEvidence is what one broker contributes to the verdicts.
+type SlowEvidence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Followers     []*SlowBroker          `protobuf:"bytes,1,rep,name=followers,proto3" json:"followers,omitempty"`
+	Link          *SlowBroker            `protobuf:"bytes,2,opt,name=link,proto3" json:"link,omitempty"` // absent unless the broker finds its own link slow
+	Disk          *DiskLatency           `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlowEvidence) Reset() {
+	*x = SlowEvidence{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlowEvidence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlowEvidence) ProtoMessage() {}
+
+func (x *SlowEvidence) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlowEvidence.ProtoReflect.Descriptor instead.
+func (*SlowEvidence) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SlowEvidence) GetFollowers() []*SlowBroker {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
+func (x *SlowEvidence) GetLink() *SlowBroker {
+	if x != nil {
+		return x.Link
+	}
+	return nil
+}
+
+func (x *SlowEvidence) GetDisk() *DiskLatency {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+type DiskLatency struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	SyncNs         int64                  `protobuf:"varint,1,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"`                           // median of the journal's syncs in the last seconds; 0 without any
+	LagNs          int64                  `protobuf:"varint,2,opt,name=lag_ns,json=lagNs,proto3" json:"lag_ns,omitempty"`                              // scheduling delay, which can inflate sync_ns
+	BytesPerSecond int64                  `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of records that the broker writes
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DiskLatency) Reset() {
+	*x = DiskLatency{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskLatency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskLatency) ProtoMessage() {}
+
+func (x *DiskLatency) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskLatency.ProtoReflect.Descriptor instead.
+func (*DiskLatency) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *DiskLatency) GetSyncNs() int64 {
+	if x != nil {
+		return x.SyncNs
+	}
+	return 0
+}
+
+func (x *DiskLatency) GetLagNs() int64 {
+	if x != nil {
+		return x.LagNs
+	}
+	return 0
+}
+
+func (x *DiskLatency) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+// SlowVerdicts lists the brokers that the cluster avoids.
+type SlowVerdicts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Brokers       []*SlowBroker          `protobuf:"bytes,1,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	ProbeDisks    bool                   `protobuf:"varint,2,opt,name=probe_disks,json=probeDisks,proto3" json:"probe_disks,omitempty"` // idle brokers must sync too, so that the disks can be compared
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlowVerdicts) Reset() {
+	*x = SlowVerdicts{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlowVerdicts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlowVerdicts) ProtoMessage() {}
+
+func (x *SlowVerdicts) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlowVerdicts.ProtoReflect.Descriptor instead.
+func (*SlowVerdicts) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SlowVerdicts) GetBrokers() []*SlowBroker {
+	if x != nil {
+		return x.Brokers
+	}
+	return nil
+}
+
+func (x *SlowVerdicts) GetProbeDisks() bool {
+	if x != nil {
+		return x.ProbeDisks
+	}
+	return false
+}
+
+// GrowingLag describes a broker whose out-of-sync replicas fall further behind the reporting broker's shard leaders.
+type GrowingLag struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	NodeId         string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Bytes          int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`                                           // an estimate of what the replicas lack
+	BytesPerSecond int64                  `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // growth of bytes
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GrowingLag) Reset() {
+	*x = GrowingLag{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrowingLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrowingLag) ProtoMessage() {}
+
+func (x *GrowingLag) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrowingLag.ProtoReflect.Descriptor instead.
+func (*GrowingLag) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GrowingLag) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *GrowingLag) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *GrowingLag) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 type GatewayReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // random, for each process
@@ -358,7 +661,7 @@ type GatewayReport struct {
 
 func (x *GatewayReport) Reset() {
 	*x = GatewayReport{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[6]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +673,7 @@ func (x *GatewayReport) String() string {
 func (*GatewayReport) ProtoMessage() {}
 
 func (x *GatewayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[6]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +686,7 @@ func (x *GatewayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReport.ProtoReflect.Descriptor instead.
 func (*GatewayReport) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{6}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GatewayReport) GetId() string {
@@ -444,7 +747,7 @@ type Rejections struct {
 
 func (x *Rejections) Reset() {
 	*x = Rejections{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +759,7 @@ func (x *Rejections) String() string {
 func (*Rejections) ProtoMessage() {}
 
 func (x *Rejections) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[7]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +772,7 @@ func (x *Rejections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejections.ProtoReflect.Descriptor instead.
 func (*Rejections) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{7}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Rejections) GetOperation() string {
@@ -526,7 +829,7 @@ type Detour struct {
 
 func (x *Detour) Reset() {
 	*x = Detour{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +841,7 @@ func (x *Detour) String() string {
 func (*Detour) ProtoMessage() {}
 
 func (x *Detour) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[8]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +854,7 @@ func (x *Detour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detour.ProtoReflect.Descriptor instead.
 func (*Detour) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{8}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Detour) GetNodeId() string {
@@ -583,7 +886,7 @@ type GatewayReportAnswer struct {
 
 func (x *GatewayReportAnswer) Reset() {
 	*x = GatewayReportAnswer{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +898,7 @@ func (x *GatewayReportAnswer) String() string {
 func (*GatewayReportAnswer) ProtoMessage() {}
 
 func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[9]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +911,7 @@ func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReportAnswer.ProtoReflect.Descriptor instead.
 func (*GatewayReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{9}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{13}
 }
 
 var File_shardstream_v1_paths_proto protoreflect.FileDescriptor
@@ -632,13 +935,32 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\vsecond_peer\x18\x02 \x01(\tR\n" +
 	"secondPeer\"%\n" +
 	"\x0fSuspectResponse\x12\x12\n" +
-	"\x04slow\x18\x01 \x01(\bR\x04slow\"x\n" +
+	"\x04slow\x18\x01 \x01(\bR\x04slow\"\xc4\x01\n" +
 	"\n" +
 	"SlowBroker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05peers\x18\x02 \x03(\tR\x05peers\x12\x17\n" +
 	"\atook_ns\x18\x03 \x01(\x03R\x06tookNs\x12\"\n" +
-	"\rpeers_took_ns\x18\x04 \x01(\x03R\vpeersTookNs\"\xd3\x01\n" +
+	"\rpeers_took_ns\x18\x04 \x01(\x03R\vpeersTookNs\x122\n" +
+	"\x06signal\x18\x05 \x01(\x0e2\x1a.shardstream.v1.SlowSignalR\x06signal\x12\x16\n" +
+	"\x06leader\x18\x06 \x01(\tR\x06leader\"\xa9\x01\n" +
+	"\fSlowEvidence\x128\n" +
+	"\tfollowers\x18\x01 \x03(\v2\x1a.shardstream.v1.SlowBrokerR\tfollowers\x12.\n" +
+	"\x04link\x18\x02 \x01(\v2\x1a.shardstream.v1.SlowBrokerR\x04link\x12/\n" +
+	"\x04disk\x18\x03 \x01(\v2\x1b.shardstream.v1.DiskLatencyR\x04disk\"g\n" +
+	"\vDiskLatency\x12\x17\n" +
+	"\async_ns\x18\x01 \x01(\x03R\x06syncNs\x12\x15\n" +
+	"\x06lag_ns\x18\x02 \x01(\x03R\x05lagNs\x12(\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"e\n" +
+	"\fSlowVerdicts\x124\n" +
+	"\abrokers\x18\x01 \x03(\v2\x1a.shardstream.v1.SlowBrokerR\abrokers\x12\x1f\n" +
+	"\vprobe_disks\x18\x02 \x01(\bR\n" +
+	"probeDisks\"e\n" +
+	"\n" +
+	"GrowingLag\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12(\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xd3\x01\n" +
 	"\rGatewayReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -660,7 +982,13 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x10\n" +
 	"\x03via\x18\x02 \x01(\tR\x03via\x12\x12\n" +
 	"\x04slow\x18\x03 \x01(\bR\x04slow\"\x15\n" +
-	"\x13GatewayReportAnswer2\xd4\x01\n" +
+	"\x13GatewayReportAnswer*r\n" +
+	"\n" +
+	"SlowSignal\x12\x1b\n" +
+	"\x17SLOW_SIGNAL_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17SLOW_SIGNAL_REPLICATION\x10\x01\x12\x14\n" +
+	"\x10SLOW_SIGNAL_LINK\x10\x02\x12\x14\n" +
+	"\x10SLOW_SIGNAL_DISK\x10\x032\xd4\x01\n" +
 	"\x06Probes\x128\n" +
 	"\x04Echo\x12\x17.shardstream.v1.Payload\x1a\x17.shardstream.v1.Payload\x12D\n" +
 	"\aMeasure\x12\x1e.shardstream.v1.MeasureRequest\x1a\x19.shardstream.v1.PathTimes\x12J\n" +
@@ -683,37 +1011,48 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_paths_proto_rawDescData
 }
 
-var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_shardstream_v1_paths_proto_goTypes = []any{
-	(*Payload)(nil),             // 0: shardstream.v1.Payload
-	(*MeasureRequest)(nil),      // 1: shardstream.v1.MeasureRequest
-	(*PathTimes)(nil),           // 2: shardstream.v1.PathTimes
-	(*SuspectRequest)(nil),      // 3: shardstream.v1.SuspectRequest
-	(*SuspectResponse)(nil),     // 4: shardstream.v1.SuspectResponse
-	(*SlowBroker)(nil),          // 5: shardstream.v1.SlowBroker
-	(*GatewayReport)(nil),       // 6: shardstream.v1.GatewayReport
-	(*Rejections)(nil),          // 7: shardstream.v1.Rejections
-	(*Detour)(nil),              // 8: shardstream.v1.Detour
-	(*GatewayReportAnswer)(nil), // 9: shardstream.v1.GatewayReportAnswer
+	(SlowSignal)(0),             // 0: shardstream.v1.SlowSignal
+	(*Payload)(nil),             // 1: shardstream.v1.Payload
+	(*MeasureRequest)(nil),      // 2: shardstream.v1.MeasureRequest
+	(*PathTimes)(nil),           // 3: shardstream.v1.PathTimes
+	(*SuspectRequest)(nil),      // 4: shardstream.v1.SuspectRequest
+	(*SuspectResponse)(nil),     // 5: shardstream.v1.SuspectResponse
+	(*SlowBroker)(nil),          // 6: shardstream.v1.SlowBroker
+	(*SlowEvidence)(nil),        // 7: shardstream.v1.SlowEvidence
+	(*DiskLatency)(nil),         // 8: shardstream.v1.DiskLatency
+	(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
+	(*GrowingLag)(nil),          // 10: shardstream.v1.GrowingLag
+	(*GatewayReport)(nil),       // 11: shardstream.v1.GatewayReport
+	(*Rejections)(nil),          // 12: shardstream.v1.Rejections
+	(*Detour)(nil),              // 13: shardstream.v1.Detour
+	(*GatewayReportAnswer)(nil), // 14: shardstream.v1.GatewayReportAnswer
 }
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
-	8, // 0: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
-	7, // 1: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
-	0, // 2: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
-	1, // 3: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
-	3, // 4: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
-	6, // 5: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
-	0, // 6: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
-	0, // 7: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
-	2, // 8: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
-	4, // 9: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
-	9, // 10: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
-	0, // 11: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
-	7, // [7:12] is the sub-list for method output_type
-	2, // [2:7] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	0,  // 0: shardstream.v1.SlowBroker.signal:type_name -> shardstream.v1.SlowSignal
+	6,  // 1: shardstream.v1.SlowEvidence.followers:type_name -> shardstream.v1.SlowBroker
+	6,  // 2: shardstream.v1.SlowEvidence.link:type_name -> shardstream.v1.SlowBroker
+	8,  // 3: shardstream.v1.SlowEvidence.disk:type_name -> shardstream.v1.DiskLatency
+	6,  // 4: shardstream.v1.SlowVerdicts.brokers:type_name -> shardstream.v1.SlowBroker
+	13, // 5: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
+	12, // 6: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
+	1,  // 7: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
+	2,  // 8: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
+	4,  // 9: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
+	11, // 10: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
+	1,  // 11: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
+	1,  // 12: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
+	3,  // 13: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
+	5,  // 14: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
+	14, // 15: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
+	1,  // 16: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
+	12, // [12:17] is the sub-list for method output_type
+	7,  // [7:12] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_paths_proto_init() }
@@ -726,13 +1065,14 @@ func file_shardstream_v1_paths_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_paths_proto_rawDesc), len(file_shardstream_v1_paths_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   10,
+			NumEnums:      1,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_shardstream_v1_paths_proto_goTypes,
 		DependencyIndexes: file_shardstream_v1_paths_proto_depIdxs,
+		EnumInfos:         file_shardstream_v1_paths_proto_enumTypes,
 		MessageInfos:      file_shardstream_v1_paths_proto_msgTypes,
 	}.Build()
 	File_shardstream_v1_paths_proto = out.File

@@ -1741,7 +1741,8 @@ type Beat struct {
 	Load          *BrokerLoad            `protobuf:"bytes,11,opt,name=load,proto3" json:"load,omitempty"`                                      // absent if the sender's release is older
 	DiskCrowded   bool                   `protobuf:"varint,12,opt,name=disk_crowded,json=diskCrowded,proto3" json:"disk_crowded,omitempty"`    // too little room for moves that no operator has asked for
 	ReportsDisk   bool                   `protobuf:"varint,13,opt,name=reports_disk,json=reportsDisk,proto3" json:"reports_disk,omitempty"`    // the sender's release calls ReportDisk
-	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`             // the sender's network link is far slower than those of its peers
+	LinkSlow      bool                   `protobuf:"varint,14,opt,name=link_slow,json=linkSlow,proto3" json:"link_slow,omitempty"`             // the sender considers itself slow; in 1.2.0, only because of its link
+	SlowEvidence  *SlowEvidence          `protobuf:"bytes,15,opt,name=slow_evidence,json=slowEvidence,proto3" json:"slow_evidence,omitempty"`  // absent if the sender's release is older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1874,6 +1875,13 @@ func (x *Beat) GetLinkSlow() bool {
 	return false
 }
 
+func (x *Beat) GetSlowEvidence() *SlowEvidence {
+	if x != nil {
+		return x.SlowEvidence
+	}
+	return nil
+}
+
 // BrokerLoad is how busy a broker has been. The broker keeps this history, so that a new raft leader has it at once.
 type BrokerLoad struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1990,9 +1998,10 @@ func (x *LoadSample) GetSentBytes() float64 {
 type BeatAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	ClusterMs     int64                  `protobuf:"varint,2,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"` // the cluster's time
-	RaftIndex     uint64                 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"` // the last committed index
-	Fenced        bool                   `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"`                        // the sender is fenced
+	ClusterMs     int64                  `protobuf:"varint,2,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`         // the cluster's time
+	RaftIndex     uint64                 `protobuf:"varint,3,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"`         // the last committed index
+	Fenced        bool                   `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"`                                // the sender is fenced
+	SlowVerdicts  *SlowVerdicts          `protobuf:"bytes,5,opt,name=slow_verdicts,json=slowVerdicts,proto3" json:"slow_verdicts,omitempty"` // absent if the raft leader's release is older, or it does not avoid slow brokers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,6 +2062,13 @@ func (x *BeatAnswer) GetFenced() bool {
 		return x.Fenced
 	}
 	return false
+}
+
+func (x *BeatAnswer) GetSlowVerdicts() *SlowVerdicts {
+	if x != nil {
+		return x.SlowVerdicts
+	}
+	return nil
 }
 
 // MetadataCheck is the result of a broker's last comparison of its metadata with that of the voters.
@@ -2421,7 +2437,7 @@ var File_shardstream_v1_replication_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
+	" shardstream/v1/replication.proto\x12\x0eshardstream.v1\x1a\x1cshardstream/v1/command.proto\x1a\x19shardstream/v1/disk.proto\x1a\x1dshardstream/v1/metadata.proto\x1a\x1ashardstream/v1/paths.proto\x1a\x1ashardstream/v1/queue.proto\"\xc2\x02\n" +
 	"\tPushFrame\x12/\n" +
 	"\x05hello\x18\x01 \x01(\v2\x19.shardstream.v1.PushHelloR\x05hello\x12*\n" +
 	"\x05hands\x18\x02 \x03(\v2\x14.shardstream.v1.HandR\x05hands\x12'\n" +
@@ -2565,7 +2581,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x121\n" +
 	"\acommand\x18\x03 \x01(\v2\x17.shardstream.v1.CommandR\acommand\"G\n" +
 	"\x0eSubmitResponse\x125\n" +
-	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\xbe\x03\n" +
+	"\x06result\x18\x01 \x01(\v2\x1d.shardstream.v1.CommandResultR\x06result\"\x81\x04\n" +
 	"\x04Beat\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2582,7 +2598,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\x04load\x18\v \x01(\v2\x1a.shardstream.v1.BrokerLoadR\x04load\x12!\n" +
 	"\fdisk_crowded\x18\f \x01(\bR\vdiskCrowded\x12!\n" +
 	"\freports_disk\x18\r \x01(\bR\vreportsDisk\x12\x1b\n" +
-	"\tlink_slow\x18\x0e \x01(\bR\blinkSlow\"[\n" +
+	"\tlink_slow\x18\x0e \x01(\bR\blinkSlow\x12A\n" +
+	"\rslow_evidence\x18\x0f \x01(\v2\x1c.shardstream.v1.SlowEvidenceR\fslowEvidence\"[\n" +
 	"\n" +
 	"BrokerLoad\x124\n" +
 	"\aseconds\x18\x01 \x03(\v2\x1a.shardstream.v1.LoadSampleR\aseconds\x12\x17\n" +
@@ -2594,7 +2611,7 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"free_cores\x18\x02 \x01(\x01R\tfreeCores\x12\x1d\n" +
 	"\n" +
-	"sent_bytes\x18\x03 \x01(\x01R\tsentBytes\"z\n" +
+	"sent_bytes\x18\x03 \x01(\x01R\tsentBytes\"\xbd\x01\n" +
 	"\n" +
 	"BeatAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
@@ -2602,7 +2619,8 @@ const file_shardstream_v1_replication_proto_rawDesc = "" +
 	"cluster_ms\x18\x02 \x01(\x03R\tclusterMs\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x03 \x01(\x04R\traftIndex\x12\x16\n" +
-	"\x06fenced\x18\x04 \x01(\bR\x06fenced\"d\n" +
+	"\x06fenced\x18\x04 \x01(\bR\x06fenced\x12A\n" +
+	"\rslow_verdicts\x18\x05 \x01(\v2\x1c.shardstream.v1.SlowVerdictsR\fslowVerdicts\"d\n" +
 	"\rMetadataCheck\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fdiffers_from\x18\x02 \x03(\tR\vdiffersFrom\x12\x1a\n" +
@@ -2695,10 +2713,12 @@ var file_shardstream_v1_replication_proto_goTypes = []any{
 	(ErrorKind)(0),           // 32: shardstream.v1.ErrorKind
 	(*Command)(nil),          // 33: shardstream.v1.Command
 	(*CommandResult)(nil),    // 34: shardstream.v1.CommandResult
-	(*MarksRequest)(nil),     // 35: shardstream.v1.MarksRequest
-	(*DiskReport)(nil),       // 36: shardstream.v1.DiskReport
-	(*MarksEvent)(nil),       // 37: shardstream.v1.MarksEvent
-	(*DiskReportAnswer)(nil), // 38: shardstream.v1.DiskReportAnswer
+	(*SlowEvidence)(nil),     // 35: shardstream.v1.SlowEvidence
+	(*SlowVerdicts)(nil),     // 36: shardstream.v1.SlowVerdicts
+	(*MarksRequest)(nil),     // 37: shardstream.v1.MarksRequest
+	(*DiskReport)(nil),       // 38: shardstream.v1.DiskReport
+	(*MarksEvent)(nil),       // 39: shardstream.v1.MarksEvent
+	(*DiskReportAnswer)(nil), // 40: shardstream.v1.DiskReportAnswer
 }
 var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	1,  // 0: shardstream.v1.PushFrame.hello:type_name -> shardstream.v1.PushHello
@@ -2718,33 +2738,35 @@ var file_shardstream_v1_replication_proto_depIdxs = []int32{
 	33, // 14: shardstream.v1.SubmitRequest.command:type_name -> shardstream.v1.Command
 	34, // 15: shardstream.v1.SubmitResponse.result:type_name -> shardstream.v1.CommandResult
 	23, // 16: shardstream.v1.Beat.load:type_name -> shardstream.v1.BrokerLoad
-	24, // 17: shardstream.v1.BrokerLoad.seconds:type_name -> shardstream.v1.LoadSample
-	30, // 18: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
-	35, // 19: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
-	0,  // 20: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
-	20, // 21: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
-	22, // 22: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
-	27, // 23: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
-	29, // 24: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
-	18, // 25: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
-	15, // 26: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
-	36, // 27: shardstream.v1.Controller.ReportDisk:input_type -> shardstream.v1.DiskReport
-	13, // 28: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
-	37, // 29: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
-	10, // 30: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
-	21, // 31: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
-	25, // 32: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
-	28, // 33: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
-	31, // 34: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
-	19, // 35: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
-	17, // 36: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
-	38, // 37: shardstream.v1.Controller.ReportDisk:output_type -> shardstream.v1.DiskReportAnswer
-	14, // 38: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
-	29, // [29:39] is the sub-list for method output_type
-	19, // [19:29] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	35, // 17: shardstream.v1.Beat.slow_evidence:type_name -> shardstream.v1.SlowEvidence
+	24, // 18: shardstream.v1.BrokerLoad.seconds:type_name -> shardstream.v1.LoadSample
+	36, // 19: shardstream.v1.BeatAnswer.slow_verdicts:type_name -> shardstream.v1.SlowVerdicts
+	30, // 20: shardstream.v1.PromiseRequest.founders:type_name -> shardstream.v1.Founder
+	37, // 21: shardstream.v1.Replication.Marks:input_type -> shardstream.v1.MarksRequest
+	0,  // 22: shardstream.v1.Replication.Push:input_type -> shardstream.v1.PushFrame
+	20, // 23: shardstream.v1.Controller.Submit:input_type -> shardstream.v1.SubmitRequest
+	22, // 24: shardstream.v1.Controller.Session:input_type -> shardstream.v1.Beat
+	27, // 25: shardstream.v1.Controller.Join:input_type -> shardstream.v1.JoinRequest
+	29, // 26: shardstream.v1.Controller.Promise:input_type -> shardstream.v1.PromiseRequest
+	18, // 27: shardstream.v1.Controller.Recall:input_type -> shardstream.v1.RecallRequest
+	15, // 28: shardstream.v1.Controller.ReportLoads:input_type -> shardstream.v1.LoadReport
+	38, // 29: shardstream.v1.Controller.ReportDisk:input_type -> shardstream.v1.DiskReport
+	13, // 30: shardstream.v1.Controller.Digest:input_type -> shardstream.v1.DigestRequest
+	39, // 31: shardstream.v1.Replication.Marks:output_type -> shardstream.v1.MarksEvent
+	10, // 32: shardstream.v1.Replication.Push:output_type -> shardstream.v1.AnswerFrame
+	21, // 33: shardstream.v1.Controller.Submit:output_type -> shardstream.v1.SubmitResponse
+	25, // 34: shardstream.v1.Controller.Session:output_type -> shardstream.v1.BeatAnswer
+	28, // 35: shardstream.v1.Controller.Join:output_type -> shardstream.v1.JoinResponse
+	31, // 36: shardstream.v1.Controller.Promise:output_type -> shardstream.v1.PromiseResponse
+	19, // 37: shardstream.v1.Controller.Recall:output_type -> shardstream.v1.RecallResponse
+	17, // 38: shardstream.v1.Controller.ReportLoads:output_type -> shardstream.v1.LoadReportAnswer
+	40, // 39: shardstream.v1.Controller.ReportDisk:output_type -> shardstream.v1.DiskReportAnswer
+	14, // 40: shardstream.v1.Controller.Digest:output_type -> shardstream.v1.DigestResponse
+	31, // [31:41] is the sub-list for method output_type
+	21, // [21:31] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_replication_proto_init() }
@@ -2755,6 +2777,7 @@ func file_shardstream_v1_replication_proto_init() {
 	file_shardstream_v1_command_proto_init()
 	file_shardstream_v1_disk_proto_init()
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_paths_proto_init()
 	file_shardstream_v1_queue_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,88 @@
+package gray
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"shardstream/internal/netpath"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+const (
+	// minSlowSync is the least latency of a slow disk. A spinning disk needs about 10 ms.
+	minSlowSync = 50 * time.Millisecond
+	// syncWindow is the time over which a broker takes the median of its syncs.
+	syncWindow = 3 * time.Second
+	// diskRounds is how many consecutive rounds must find a disk slow. They span more than syncWindow, so one slow sync is not enough.
+	diskRounds = 5
+	// lightWrites is a rate, in bytes per second, that is too low to make a healthy disk slow.
+	lightWrites = 4 << 20
+	// namedPeers is how many faster brokers a new finding needs, and names.
+	namedPeers = 2
+)
+
+// Disk is this node's disk. Its functions must not wait for the disk.
+type Disk struct {
+	SyncTime func(window time.Duration) time.Duration // the median of the syncs in the window; 0 without any
+	Written  func() int64                             // bytes of records since the start
+	Probe    func()                                   // causes a sync, even if there is nothing to write
+}
+
+// measureDisk updates the disk's part of the evidence. Run calls it once a second.
+func (d *Detector) measureDisk() {
+	written := d.cfg.Disk.Written()
+	d.disk.Store(&pb.DiskLatency{
+		SyncNs:         int64(d.cfg.Disk.SyncTime(syncWindow)),
+		LagNs:          int64(d.cfg.Lag()),
+		BytesPerSecond: (d.disk.Load().GetBytesPerSecond() + written - d.written) / 2, // a moving average
+	})
+	d.written = written
+	if d.cfg.Verdicts().GetProbeDisks() {
+		d.cfg.Disk.Probe()
+	}
+}
+
+// reviewDiskLocked counts one round, and returns a finding if a broker's disk has been an outlier for long enough.
+func (j *Judge) reviewDiskLocked(node string) *pb.SlowBroker {
+	b, faster := j.brokers[node], j.fasterDisksLocked(node)
+	isNew := b.verdict == nil // one peer can confirm a verdict, which therefore survives the failure of another
+	if len(faster) == 0 || isNew && len(faster) < namedPeers {
+		b.slowDiskRounds = 0
+		return nil
+	}
+	b.slowDiskRounds++
+	if isNew && b.slowDiskRounds < diskRounds {
+		return nil
+	}
+	syncNs := func(node string) int64 { return j.brokers[node].evidence.Disk.SyncNs }
+	slices.SortFunc(faster, func(x, y string) int { return cmp.Compare(syncNs(y), syncNs(x)) })
+	return &pb.SlowBroker{
+		NodeId: node, Signal: pb.SlowSignal_SLOW_SIGNAL_DISK, TookNs: syncNs(node),
+		Peers: slices.Sorted(slices.Values(faster[:min(len(faster), namedPeers)])), PeersTookNs: syncNs(faster[0]),
+	}
+}
+
+// fasterDisksLocked returns the brokers that sync far faster than a broker, if most of those with a comparable load do.
+func (j *Judge) fasterDisksLocked(node string) (faster []string) {
+	own := j.brokers[node].evidence.GetDisk()
+	took := time.Duration(own.GetSyncNs() - own.GetLagNs())
+	if took < minSlowSync {
+		return nil
+	}
+	compared := 0
+	for peer, b := range j.brokers {
+		disk := b.evidence.GetDisk()
+		if peer == node || disk.GetSyncNs() == 0 || own.BytesPerSecond > max(lightWrites, 2*disk.BytesPerSecond) {
+			continue
+		}
+		compared++
+		if netpath.IsFarSlower(took, time.Duration(disk.SyncNs), 0) {
+			faster = append(faster, peer)
+		}
+	}
+	if len(faster) <= compared/2 {
+		return nil
+	}
+	return faster
+}

@@ -70,19 +70,28 @@ func (j *Judge) fasterDisksLocked(node string) (faster []string) {
 	if took < minSlowSync {
 		return nil
 	}
-	compared := 0
-	for peer, b := range j.brokers {
-		disk := b.evidence.GetDisk()
-		if peer == node || disk.GetSyncNs() == 0 || own.BytesPerSecond > max(lightWrites, 2*disk.BytesPerSecond) {
-			continue
-		}
-		compared++
+	peers := j.peersWritingLocked(node, own.BytesPerSecond/2)
+	if len(peers) < namedPeers && own.BytesPerSecond <= lightWrites {
+		peers = j.peersWritingLocked(node, 0)
+	}
+	for peer, disk := range peers {
 		if netpath.IsFarSlower(took, time.Duration(disk.SyncNs), 0) {
 			faster = append(faster, peer)
 		}
 	}
-	if len(faster) <= compared/2 {
+	if len(faster) <= len(peers)/2 {
 		return nil
 	}
 	return faster
+}
+
+// peersWritingLocked returns the disks of the other brokers that have synced recently, and write at least at the given rate.
+func (j *Judge) peersWritingLocked(node string, bytesPerSecond int64) map[string]*pb.DiskLatency {
+	peers := make(map[string]*pb.DiskLatency)
+	for peer, b := range j.brokers {
+		if disk := b.evidence.GetDisk(); peer != node && disk.GetSyncNs() > 0 && disk.BytesPerSecond >= bytesPerSecond {
+			peers[peer] = disk
+		}
+	}
+	return peers
 }

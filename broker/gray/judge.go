@@ -189,12 +189,27 @@ func (j *Judge) confirmLocked(finding *pb.SlowBroker) {
 		return
 	}
 	if b.verdict == nil {
-		if j.countSlowLocked() >= len(j.brokers)/2 {
+		if j.countSlowLocked() >= len(j.brokers)/2 && !j.makeRoomLocked(finding) {
 			return
 		}
 		j.decided.Add(1)
 	}
 	j.setLocked(finding.NodeId, finding)
+}
+
+// makeRoomLocked ends another kind of verdict in favour of a finding about a link, and reports whether it did. A bad link
+// can stop a leader's puts altogether, and can make that leader blame a healthy follower first.
+func (j *Judge) makeRoomLocked(finding *pb.SlowBroker) bool {
+	if finding.Signal != pb.SlowSignal_SLOW_SIGNAL_LINK {
+		return false
+	}
+	for node, b := range j.brokers {
+		if b.verdict != nil && b.verdict.Signal != finding.Signal {
+			j.setLocked(node, nil)
+			return true
+		}
+	}
+	return false
 }
 
 func (j *Judge) countSlowLocked() (n int) {

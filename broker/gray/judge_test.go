@@ -75,6 +75,7 @@ func TestVerdicts(t *testing.T) {
 		"a spinning disk":                {reports{disk(20*ms, 1), fast, fast}, ""},
 		"a broker has more load":         {reports{busy, fast, fast}, ""},
 		"one group of brokers is busy":   {reports{busy, busy, busy, fast, fast, fast, fast}, ""},
+		"one group takes small puts":     {reports{slow, slow, slow, disk(ms, 0), disk(ms, 0), disk(ms, 0)}, ""},
 		"a broker lacks CPU time":        {reports{starved, fast, fast}, ""},
 		"the peers have not synced":      {reports{slow, disk(0, 0), disk(0, 0)}, ""},
 		"a peer runs an older release":   {reports{slow, fast, nil}, ""},
@@ -96,6 +97,18 @@ func TestVerdicts(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowLinkReplacesAnotherVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, mild := newJudge(liveBrokers(3)), disk(60*ms, 1)
+		badLink := &pb.SlowEvidence{Disk: fast.Disk, Link: &pb.SlowBroker{NodeId: "a", Signal: pb.SlowSignal_SLOW_SIGNAL_LINK}}
+		j.expect(t, "b", diskRounds, fast, mild, fast)
+		for range 60 {
+			j.expect(t, "a", 1, badLink, mild, fast)
+		}
+		j.expect(t, "b", 11, fast, mild, fast)
+	})
 }
 
 func TestCoolDownGrowsWithEachRelapse(t *testing.T) {

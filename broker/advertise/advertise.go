@@ -91,7 +91,7 @@ func (c chooser) defaultIP(ctx context.Context) (netip.Addr, error) {
 	return ip, nil
 }
 
-// pick returns the address that routes to the seeds, unless the registered or the first private address is known to
+// pick returns the address that routes to the seeds, unless the registered or the first private address may
 // work. Releases up to 1.2.0 always advertised the first private address, and gateways or firewalls may depend on it.
 func (c chooser) pick(ctx context.Context) (_ netip.Addr, reason string) {
 	const unchanged, routed = "the broker had it before", "it routes to the nodes in --join"
@@ -99,24 +99,28 @@ func (c chooser) pick(ctx context.Context) (_ netip.Addr, reason string) {
 	if private.IsValid() && private == registered {
 		return private, unchanged // the usual restart does not wait for DNS
 	}
+	if private.IsValid() && private == parseIP(dns.Host(c.GossipBind)) {
+		return private, "gossip listens only there"
+	}
 	routes := c.routeSeeds(ctx)
 	switch {
 	case slices.Contains(routes.sources, private):
 		return private, routed
 	case registered.IsGlobalUnicast() && c.machine.interfaceOf(registered) != "":
 		return registered, unchanged
-	case len(routes.sources) == 0 || c.isReachable(ctx, private, routes.remote):
+	case len(routes.sources) == 0 || !c.isUnreachable(ctx, private, routes):
 		return private, "it is the machine's first private address"
 	}
 	return routes.sources[0], routed
 }
 
-// isReachable reports whether seeds on other machines, if there are any, can send packets to a local address.
-func (c chooser) isReachable(ctx context.Context, ip netip.Addr, seeds []string) bool {
+// isUnreachable reports whether the seeds can't send packets to a local address. Seeds that respond to no address prove
+// nothing, because they may still be booting.
+func (c chooser) isUnreachable(ctx context.Context, ip netip.Addr, routes seedRoutes) bool {
 	if !ip.IsValid() || isLocalBridge(c.machine.interfaceOf(ip)) { // a bridge's NAT would let the probe succeed
-		return false
+		return true
 	}
-	return len(seeds) == 0 || c.machine.probe(ctx, ip, seeds)
+	return len(routes.remote) > 0 && c.machine.probe(ctx, routes.sources[0], routes.remote) && !c.machine.probe(ctx, ip, routes.remote)
 }
 
 // seedRoutes describes how this machine reaches the seeds, except those on loopback.

@@ -15,8 +15,8 @@ const lan, second, public, bridge = "10.0.0.1", "192.168.0.1", "203.0.113.1", "1
 
 // fakeMachine has four interfaces, each in a /24 network, and no default route.
 type fakeMachine struct {
-	private       string
-	probeSucceeds bool
+	private   string
+	reachable string // the address to which the seeds respond
 }
 
 var interfaces = map[string]string{lan: "eth0", second: "eth1", public: "eth2", bridge: "docker0", "127.0.0.1": "lo"}
@@ -34,7 +34,9 @@ func (fakeMachine) sourceFor(ip netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-func (m fakeMachine) probe(context.Context, netip.Addr, []string) bool { return m.probeSucceeds }
+func (m fakeMachine) probe(_ context.Context, from netip.Addr, _ []string) bool {
+	return from.String() == m.reachable
+}
 
 func lookupHost(_ context.Context, host string) ([]string, error) {
 	if ips := map[string][]string{"seeds": {"10.0.0.2"}, "dual": {"fd00::1", second}, "debian": {"127.0.1.1"}}[host]; ips != nil {
@@ -44,7 +46,7 @@ func lookupHost(_ context.Context, host string) ([]string, error) {
 }
 
 func TestChoose(t *testing.T) {
-	docker, twoNetworks, isolated := fakeMachine{bridge, true}, fakeMachine{second, true}, fakeMachine{second, false}
+	docker, twoNetworks, isolated := fakeMachine{bridge, bridge}, fakeMachine{second, second}, fakeMachine{second, lan}
 	seeds := []string{"seeds:7072"}
 	for _, c := range []struct {
 		name    string
@@ -62,6 +64,8 @@ func TestChoose(t *testing.T) {
 		{"disk moved to another machine", docker, Config{Registered: "10.0.0.9:1", Seeds: seeds}, lan},
 		{"seeds reach the private address", twoNetworks, Config{Seeds: seeds}, second},
 		{"seeds cannot reach the private address", isolated, Config{Seeds: seeds}, lan},
+		{"seeds are still booting", fakeMachine{private: second}, Config{Seeds: seeds}, second},
+		{"gossip listens only on the private address", isolated, Config{GossipBind: second + ":1", Seeds: seeds}, second},
 		{"upgrade while seeds are down", isolated, Config{Registered: second + ":1", Seeds: seeds}, second},
 		{"all seeds on this machine", isolated, Config{Seeds: []string{lan + ":1"}}, second},
 		{"no usable seed", isolated, Config{Seeds: []string{"127.0.0.1:1", "unknown:1", "10.9.9.9:1", "malformed"}}, second},

@@ -85,7 +85,12 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 	return nil, admin.OneLine(errs...)
 }
 
+// brokerNamesWait outlasts one dead name server. It is no longer than that, because many commands need only the metadata.
+const brokerNamesWait = 6 * time.Second
+
 func (v *View) resolveBrokers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, brokerNamesWait)
+	defer cancel()
 	var addresses []string
 	for _, b := range v.Meta.Brokers {
 		if b.State != pb.BrokerState_BROKER_STATE_GONE {

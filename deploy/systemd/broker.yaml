@@ -9,5 +9,5 @@ broker:
   certs: /etc/shardstream/broker
   # The zone or rack of this machine. The replicas of a shard are spread over zones.
   zone: a
-  # Set this only if other machines cannot reach this one at the address in its log:
+  # Set this only if other machines cannot reach this one at its private address:
   # advertise: 10.0.0.1

@@ -189,7 +189,8 @@ func (l *Log) readSegment(alloc func(int) []byte, key stream.ReplicaKey, s segme
 	}
 	defer l.cache.release(f)
 	sc := newScanner(f.file, key, s)
-	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20-indexEvery)+indexEvery, alloc // pools round up to a power of two
+	// A chunk has at most 1 MiB, because pools round up to a power of two.
+	sc.chunk, sc.alloc = min(max(maxBytes, 32<<10), 1<<20-indexEvery)+indexEvery, alloc
 	sc.reuse = true // until the first batch to return
 	f.seek(sc, s, atOrBefore(from))
 	size := 0

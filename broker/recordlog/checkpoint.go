@@ -95,7 +95,7 @@ func (l *Log) unpin(first uint64) error {
 	if err := l.share(pinned); err != nil {
 		return err
 	}
-	return inParallel(parallelSyncs, slices.DeleteFunc(pinned, free), func(r *Replica) error {
+	return l.flushEach(slices.DeleteFunc(pinned, free), func(r *Replica) error {
 		for {
 			if err := l.flushReplica(r); err != nil && !errors.Is(err, errCut) {
 				return err

@@ -90,11 +90,35 @@ func (l *Log) makeRoom() error {
 		excess -= smallBytes
 	}
 	slices.SortStableFunc(large, func(a, b load) int { return cmp.Compare(b.bytes, a.bytes) })
-	n := 0
-	for ; n < len(large) && excess > 0; n++ {
-		excess -= large[n].bytes
+	var largest []*Replica
+	for i := 0; i < len(large) && excess > 0; i++ {
+		largest = append(largest, large[i].r)
+		excess -= large[i].bytes
 	}
-	return inParallel(parallelSyncs, large[:n], func(x load) error { return l.spill(x.r) })
+	return l.flushEach(largest, l.spill)
+}
+
+// maxSerialFlush bounds the time that flushEach adds on a disk with high latency.
+const maxSerialFlush = time.Second
+
+// flushEach calls flush for each replica, and stops at the first error. Parallel writes fill the disk's queue, and then the
+// journal's syncs, and so all puts, wait behind them. So it works on one replica at a time, unless that is too slow.
+func (l *Log) flushEach(replicas []*Replica, flush func(*Replica) error) error {
+	began := time.Now()
+	for i, r := range replicas {
+		if l.isFlushBehind() || time.Since(began) >= maxSerialFlush {
+			return inParallel(parallelSyncs, replicas[i:], flush)
+		}
+		if err := flush(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isFlushBehind reports whether the memory or the journal has kept filling since flushing began, at half of its budget.
+func (l *Log) isFlushBehind() bool {
+	return l.unspilled.Load() > l.cfg.TailCache*5/8 || l.journal.liveBytes() >= l.cfg.JournalBudget*3/4
 }
 
 func (l *Log) queueSpill(r *Replica) {

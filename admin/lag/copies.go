@@ -21,6 +21,16 @@ type PreparedLeases struct {
 	Items        []*pb.Item
 	OtherStreams []string                         // those that the items name apart from the mirror's source, sorted
 	checkpoints  map[uint32]stream.SequenceNumber // the earliest one in each shard of the source
+	unread       []uint32                         // the shards whose checkpoint is the trim horizon
+}
+
+// Positions returns the table's checkpoints in the source's shards. That of an unread shard has only the shard's number.
+func (p PreparedLeases) Positions() []stream.SequenceNumber {
+	positions := slices.Collect(maps.Values(p.checkpoints))
+	for _, shard := range p.unread {
+		positions = append(positions, stream.SequenceNumber{Shard: shard})
+	}
+	return positions
 }
 
 // Trimmed returns the number of records after the table's checkpoints that trims have deleted from a mirror.
@@ -48,6 +58,7 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 	}
 	others := make(map[string]bool)
 	checkpoints := make(map[uint32]stream.SequenceNumber)
+	var unread []uint32
 	for _, item := range items {
 		encoded, _ := proto.Marshal(item) // parsed items always encode
 		from, leases := l.parse(t.Name, encoded)
@@ -60,12 +71,15 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 			if lease.hasSequence() && lease.sequence.Created < created(lease.shard) {
 				return PreparedLeases{}, fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
 			}
+			if lease.checkpoint == trimHorizon {
+				unread = append(unread, lease.shard)
+			}
 			if earliest, ok := checkpoints[lease.shard]; lease.hasSequence() && (!ok || lease.sequence.Compare(earliest) < 0) {
 				checkpoints[lease.shard] = lease.sequence
 			}
 		}
 	}
-	return PreparedLeases{items, slices.Sorted(maps.Keys(others)), checkpoints}, nil
+	return PreparedLeases{items, slices.Sorted(maps.Keys(others)), checkpoints, unread}, nil
 }
 
 // describesWorker reports whether an item is a worker's lock or its sign of life. Such an item has no checkpoint.

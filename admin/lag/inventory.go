@@ -12,7 +12,14 @@ import (
 // Positions returns, by shard, the offset of the first record that a mapping, a queue or a channel has not finished.
 // It omits the shards in which it can't read that position.
 func (c Cluster) Positions(ctx context.Context, s *metadata.Stream, d metadata.Delivery) map[uint32]uint64 {
+	positions, _ := c.Progress(ctx, s, d)
+	return positions
+}
+
+// Progress is like Positions, and also returns what the consumer has finished beyond them, or nil if that is unknown.
+func (c Cluster) Progress(ctx context.Context, s *metadata.Stream, d metadata.Delivery) (map[uint32]uint64, *OutOfOrder) {
 	var position func(*pb.Shard) uint64
+	beyond := &OutOfOrder{}
 	switch {
 	case d.Standby:
 		position = func(shard *pb.Shard) uint64 { return d.Starts[shard.Number] }
@@ -24,9 +31,10 @@ func (c Cluster) Positions(ctx context.Context, s *metadata.Stream, d metadata.D
 	default:
 		saved, err := c.Checkpoints().Load(ctx, d.ID)
 		if err != nil {
-			return nil
+			return nil, nil
 		}
 		mapping := metadata.MappingByID(s.Stream, d.ID)
+		beyond = mappingOutOfOrder(mapping, saved[d.ID])
 		position = func(shard *pb.Shard) uint64 {
 			return metadata.MappingPosition(mapping, saved[d.ID][shard.Number], shard)
 		}
@@ -35,14 +43,14 @@ func (c Cluster) Positions(ctx context.Context, s *metadata.Stream, d metadata.D
 	for _, shard := range listed(s) {
 		positions[shard.Number] = position(shard)
 	}
-	return positions
+	return positions, beyond
 }
 
-func (c Cluster) queuePositions(ctx context.Context, id string) map[uint32]uint64 {
+func (c Cluster) queuePositions(ctx context.Context, id string) (map[uint32]uint64, *OutOfOrder) {
 	ledger := c.Meta.StreamByName(metadata.LedgerName(id))
 	request := &pb.BacklogRequest{Ledger: ledger.Id, Positions: true}
 	response, _ := call(ctx, c, metadata.LeaderNode(ledger.Shard(0)), pb.DataClient.Backlog, request) // after an error, all are unknown
-	return response.GetPositions()
+	return response.GetPositions(), outOfOrderOf(response.GetOutOfOrder())
 }
 
 // LeaseTables has the sorted names of the lease tables of each stream, by the stream's name.

@@ -57,6 +57,8 @@ type Mirror struct {
 	LagIsUnknown bool `json:"lagIsUnknown,omitempty"`
 	// SourceIsMirror means that the source is a mirror itself. LagSeconds omits its lag.
 	SourceIsMirror bool `json:"sourceIsMirror,omitempty"`
+	// SourceIsStalled means that the source is a mirror that does not keep up with the original stream.
+	SourceIsStalled bool `json:"sourceIsStalled,omitempty"`
 	// CaughtUpMs is a time at which the source had no record or shard that the mirror lacks now, or 0.
 	CaughtUpMs   int64         `json:"caughtUpMs"`
 	Error        string        `json:"error,omitempty"` // why attempts fail now
@@ -65,6 +67,10 @@ type Mirror struct {
 	LastGaps     []MirrorGap   `json:"lastGaps,omitempty"`
 	Tables       []MirrorTable `json:"tables"`
 	Troubles     []Trouble     `json:"troubles,omitempty"`
+
+	// ComparedMs is when the last comparison with the source's consumers began, or 0. It is nil while the comparisons fail.
+	ComparedMs  *int64       `json:"comparedMs,omitempty"`
+	NonStandbys []NonStandby `json:"nonStandbys,omitempty"`
 
 	Standbys []MirrorStandby `json:"standbys,omitempty"`
 	Lacks    []MirrorLack    `json:"lacks,omitempty"`
@@ -85,6 +91,7 @@ type MirrorStandby struct {
 	AgeSeconds float64 `json:"ageSeconds"` // of that position
 	// Trimmed counts the records after that position that the mirror has trimmed.
 	Trimmed uint64 `json:"trimmed,omitempty"`
+	StandbyWork
 	// Error says why the standby does not follow, if that is known.
 	Error string `json:"error,omitempty"`
 }
@@ -129,6 +136,8 @@ type MirrorTable struct {
 	ComparedMs int64 `json:"comparedMs,omitempty"`
 	// Trimmed counts the records after its checkpoints that the mirror had trimmed at the last scan.
 	Trimmed uint64 `json:"trimmed,omitempty"`
+	// BeforeStart means that records that are older than the mirror's FromMs may follow a checkpoint.
+	BeforeStart bool `json:"beforeStart,omitempty"`
 	// Unmirrored lists the streams that the table's items name, and that have no mirror.
 	Unmirrored []string `json:"unmirrored,omitempty"`
 	Error      string   `json:"error,omitempty"`
@@ -162,6 +171,7 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 		CreatedMs: stored.CreatedMs, FromMs: stored.FromMs, PollMs: stored.PollMs, Tables: []MirrorTable{},
 		ShardRate: stored.ShardRate, CoversRole: stored.CoversRole, Resumable: metadata.MirrorCanResume(stored, v.Shards),
 		CaughtUpMs: saved.GetCompleteMs(), Gaps: saved.GetGaps(), LagIsUnknown: saved.GetThroughMs() == 0, SourceIsMirror: saved.GetSourceIsMirror(),
+		SourceIsStalled: saved.GetInventory().GetSourceIsStalled(),
 	}
 	if saved.MirrorStatus == nil {
 		saved.Age = time.Duration(max(0, nowMs-stored.CreatedMs)) * time.Millisecond
@@ -187,7 +197,7 @@ func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowM
 		}
 		table := MirrorTable{Name: name, AgeSeconds: since(cmp.Or(t.GetScannedMs(), stored.AddedMs[name])), ScannedMs: t.GetScannedMs(), Items: t.GetItems()}
 		table.ActiveMs, table.ComparedMs, table.Unmirrored = t.GetActiveMs(), t.GetComparedMs(), t.GetUnmirrored()
-		table.Trimmed = t.GetTrimmed()
+		table.Trimmed, table.BeforeStart = t.GetTrimmed(), t.GetBeforeStart()
 		if attended {
 			table.Error = t.GetError().GetText()
 		}
@@ -254,6 +264,8 @@ func (m *Mirror) findTroubles(attended bool) {
 			add(Behind, "see "+status, "has an unknown lag: a shard has not reported its position for %v", length(m.LagSeconds))
 		} else if m.LagSeconds > limit {
 			add(Behind, "watch whether the lag falls: "+status+" --wait", "is %v behind its source", length(m.LagSeconds))
+		} else if m.SourceIsStalled {
+			add(Behind, "see that mirror's problem: shardstream mirror list --endpoint SOURCE_URL", "has an unknown lag: its source is a stalled mirror")
 		} else if old >= 0 {
 			add(Behind, "see "+status, "has a copy of the table %s that is %v old", m.Tables[old].Name, length(m.Tables[old].AgeSeconds))
 		}

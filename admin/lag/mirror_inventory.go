@@ -40,11 +40,7 @@ const (
 func MirrorWithStandbys(s *metadata.Stream, deliveries []metadata.Delivery, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
 	m := MirrorOf(s, saved, err, nowMs)
 	inventory := saved.GetInventory()
-	for _, d := range deliveries {
-		if d.Standby {
-			m.Standbys = append(m.Standbys, m.standbyOf(d, inventory))
-		}
-	}
+	m.addConsumers(s, deliveries, inventory)
 	for _, lack := range inventory.GetLacks() {
 		m.Lacks = append(m.Lacks, MirrorLack{Kind: lack.Kind, Name: lack.Name, Fix: m.fixFor(lack)})
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	words "shardstream/internal/text"
+	"shardstream/metadata"
 )
 
 // IsFresh reports whether a lag or the age of a copied position is usual for a healthy mirror.
@@ -17,7 +18,15 @@ type Risk struct {
 	What   string     `json:"what"`
 	// Routine means that a healthy mirror has this risk too, because its copy is asynchronous.
 	Routine bool `json:"routine,omitempty"`
+	// Consumer is the kind and the name of the consumer whose position causes the risk, if there is one.
+	Consumer string `json:"consumer,omitempty"`
+	Records  uint64 `json:"records,omitempty"` // the number of records, if What has one
+
+	catchesUp bool // a planned promotion waits until this risk is gone
 }
+
+// AffectsPlannedPromotion reports whether the risk is unusual, and remains after the wait for the source.
+func (r Risk) AffectsPlannedPromotion() bool { return !r.Routine && !r.catchesUp }
 
 // RiskEffect is what a Risk does to records.
 type RiskEffect string
@@ -36,16 +45,13 @@ func (m *Mirror) Risks() []Risk {
 	}
 	risks := m.recordRisks()
 	for _, t := range m.Tables {
-		risks = append(risks, m.tableRisks(t)...)
+		risks = append(risks, ofConsumer("application "+t.Name, m.tableRisks(t))...)
 	}
 	for _, s := range m.Standbys {
-		risks = append(risks, m.standbyRisk(s))
-		if s.Trimmed > 0 {
-			risks = append(risks, trimmedRisk(s.Trimmed, s.Title()))
-		}
-		if s.Paused {
-			risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it"})
-		}
+		risks = append(risks, ofConsumer(s.Title(), m.standbyRisks(s))...)
+	}
+	for _, n := range m.NonStandbys {
+		risks = append(risks, n.risk())
 	}
 	for _, lack := range m.Lacks {
 		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})
@@ -58,12 +64,14 @@ func (m *Mirror) Risks() []Risk {
 
 func (m *Mirror) recordRisks() (risks []Risk) {
 	if m.LagIsUnknown {
-		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because a shard has not begun its copy"})
+		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because a shard has not begun its copy", catchesUp: true})
 	} else {
 		isUsual := m.IsFresh(m.LagSeconds) && m.State == MirrorCopying
-		risks = append(risks, Risk{Effect: RiskLoses, What: "the source's records of the last " + durationText(m.LagSeconds), Routine: isUsual})
+		risks = append(risks, Risk{Effect: RiskLoses, What: "the source's records of the last " + durationText(m.LagSeconds), Routine: isUsual, catchesUp: true})
 	}
-	if m.SourceIsMirror {
+	if m.SourceIsStalled {
+		risks = append(risks, Risk{Effect: RiskLoses, What: "an unknown number of records, because the source is a stalled mirror"})
+	} else if m.SourceIsMirror {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the lag of the source, which is a mirror itself"})
 	}
 	if m.Gaps > 0 {
@@ -78,10 +86,13 @@ func (m *Mirror) tableRisks(t MirrorTable) []Risk {
 		return nil
 	case t.ScannedMs == 0:
 		return []Risk{{Effect: RiskLoses, What: "all checkpoints of table " + t.Name +
-			", which was never copied, so its application begins at its default position and may skip records"}}
+			", which was never copied, so its application begins at its default position and may skip records", catchesUp: true}}
 	}
 	what := fmt.Sprintf("the work of application %s in the last %s", t.Name, durationText(t.AgeSeconds))
-	risks := []Risk{{Effect: RiskRepeats, What: what, Routine: m.IsFresh(t.AgeSeconds)}}
+	risks := []Risk{{Effect: RiskRepeats, What: what, Routine: m.IsFresh(t.AgeSeconds), catchesUp: true}}
+	if t.BeforeStart {
+		risks = append(risks, m.beforeStartRisk("application "+t.Name))
+	}
 	if t.Trimmed > 0 {
 		risks = append(risks, trimmedRisk(t.Trimmed, "application "+t.Name))
 	}
@@ -93,16 +104,87 @@ func (m *Mirror) tableRisks(t MirrorTable) []Risk {
 }
 
 func trimmedRisk(records uint64, consumer string) Risk {
-	return Risk{Effect: RiskLoses, What: fmt.Sprintf("about %s that %s has not finished at the source, and that a trim or "+
+	return Risk{Effect: RiskLoses, Records: records, What: fmt.Sprintf("about %s that %s has not finished at the source, and that a trim or "+
 		"the size limit has deleted from the mirror", words.Plural(records, "record"), consumer)}
 }
 
-func (m *Mirror) standbyRisk(s MirrorStandby) Risk {
-	if s.FollowedMs == 0 {
-		return Risk{Effect: RiskRepeats, What: fmt.Sprintf("all records from the start of %s %s, which has no position from the source", s.Kind, s.Name)}
+func (m *Mirror) beforeStartRisk(consumer string) Risk {
+	return Risk{Effect: RiskLoses, What: fmt.Sprintf("any records before the mirror's start at %s that %s has not finished at the source",
+		words.Time(m.FromMs), consumer)}
+}
+
+func ofConsumer(consumer string, risks []Risk) []Risk {
+	for i := range risks {
+		risks[i].Consumer = consumer
 	}
-	what := fmt.Sprintf("the work of %s %s in the last %s", s.Kind, s.Name, durationText(s.AgeSeconds))
-	return Risk{Effect: RiskRepeats, What: what, Routine: m.IsFresh(s.AgeSeconds)}
+	return risks
+}
+
+func (m *Mirror) standbyRisks(s MirrorStandby) []Risk {
+	risks := append([]Risk{m.positionRisk(s)}, m.repeatRisks(s)...)
+	if s.BeforeStart {
+		risks = append(risks, m.beforeStartRisk(s.Title()))
+	}
+	if s.Trimmed > 0 {
+		risks = append(risks, trimmedRisk(s.Trimmed, s.Title()))
+	}
+	if s.Paused {
+		risks = append(risks, Risk{Effect: RiskStalls, What: "the work of " + s.Title() + ", which stays paused until you resume it", Routine: s.CounterpartPaused})
+	}
+	return risks
+}
+
+// positionRisk returns the work that a counterpart has done since the standby got its position.
+func (m *Mirror) positionRisk(s MirrorStandby) Risk {
+	r := Risk{Effect: RiskRepeats, catchesUp: s.Counterpart == CounterpartFound && s.Error == ""}
+	if s.FollowedMs == 0 {
+		r.What = "all records from the start of " + s.Title() + ", which has no position from the source"
+	} else {
+		r.What = "the work of " + s.Title() + " in the last " + durationText(s.AgeSeconds)
+		r.Routine = m.IsFresh(s.AgeSeconds) && s.Counterpart != CounterpartMissing
+	}
+	if !r.Routine && s.Error != "" {
+		r.What += ": " + s.Error
+	}
+	return r
+}
+
+// repeatRisks returns the work that a counterpart had already done when the standby got its position.
+func (m *Mirror) repeatRisks(s MirrorStandby) (risks []Risk) {
+	add := func(records uint64, routine bool, where string) {
+		what := fmt.Sprintf("up to %s that %s has finished %s", words.Plural(records, "record"), s.Title(), where)
+		risks = append(risks, Risk{Effect: RiskRepeats, What: what, Records: records, Routine: routine})
+	}
+	isQueue := s.Kind == metadata.KindQueue
+	switch o := s.OutOfOrder; {
+	case o == nil && isQueue && s.FollowedMs != 0 && s.Error == "":
+		what := "how many acknowledged records " + s.Title() + " repeats: both sites need release 1.3.0 to count them"
+		risks = append(risks, Risk{Effect: RiskUnknown, What: what, Routine: !m.CoversRole})
+	case o == nil || o.Records == 0:
+	case o.Failed && isQueue:
+		add(o.Records, false, "after a dead letter or an undeliverable record: restore or acknowledge the dead letters at the source")
+	case o.Failed:
+		add(o.Records, false, "after a failing batch: fix the function or skip the batch at the source")
+	default:
+		seconds := float64(o.AgeMs)/1000 + s.AgeSeconds
+		add(o.Records, m.IsFresh(seconds), "in the last "+durationText(seconds)+", after a record that is still unacknowledged")
+	}
+	if s.AheadOfParents > 0 {
+		add(s.AheadOfParents, false, "in child shards, until it finishes their parents at the source")
+	}
+	if s.WindowSeconds > 0 {
+		what := fmt.Sprintf("the open tumbling window of %s, which lasts %s", s.Title(), durationText(float64(s.WindowSeconds)))
+		risks = append(risks, Risk{Effect: RiskRepeats, What: what, Routine: true})
+	}
+	return risks
+}
+
+func (n NonStandby) risk() Risk {
+	title := strings.TrimSpace(n.Kind + " " + n.Name)
+	if n.Kind != metadata.KindQueue && !n.Paused { // the promotion changes nothing for it
+		return Risk{Effect: RiskRepeats, Consumer: title, What: "all work of " + title + ", which is not a standby, and already runs at both sites", Routine: true}
+	}
+	return Risk{Effect: RiskUnknown, Consumer: title, What: "what " + title + " skips or repeats, because it is not a standby: create it again with --standby"}
 }
 
 // PromotionWarnings returns the risks of a promotion with this status that are not routine.

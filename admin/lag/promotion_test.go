@@ -3,11 +3,13 @@ package lag
 import (
 	"strings"
 	"testing"
+
+	pb "shardstream/proto/shardstream/v1"
 )
 
 func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 	for want, change := range map[string]func(*Mirror){
-		"":                           func(*Mirror) {},
+		"":                           func(m *Mirror) { m.Standbys[0].Paused, m.Standbys[0].CounterpartPaused = true, true },
 		"unknown: the mirror's lag":  func(m *Mirror) { m.Problem = "no lease store" },
 		"an unknown number":          func(m *Mirror) { m.LagIsUnknown = true },
 		"records of the last 5m0s":   func(m *Mirror) { m.LagSeconds = 300 },
@@ -18,20 +20,41 @@ func TestPromotionWarnsOfAllButTheUsualLag(t *testing.T) {
 		"billing in the last 10m0s":  func(m *Mirror) { m.Tables[0].AgeSeconds = 600 },
 		"have no mirror: clicks":     func(m *Mirror) { m.Tables[0].Unmirrored = []string{"clicks"} },
 		"no position from":           func(m *Mirror) { m.Standbys[0].FollowedMs = 0 },
-		"queue jobs in the last 10m": func(m *Mirror) { m.Standbys[0].AgeSeconds = 600 },
+		"queue jobs in the last 10m": func(m *Mirror) { m.Standbys[0].AgeSeconds, m.Standbys[0].OutOfOrder.Records = 600, 0 },
 		"stays paused":               func(m *Mirror) { m.Standbys[0].Paused = true },
 		"source's policy":            func(m *Mirror) { m.Lacks = []MirrorLack{{Kind: "policy"}} },
 		"denied":                     func(m *Mirror) { m.LacksUnknown, m.CoversRole = "denied", true },
+		"a stalled mirror":           func(m *Mirror) { m.SourceIsMirror, m.SourceIsStalled = true, true },
+		"after a dead letter":        func(m *Mirror) { m.Standbys[0].OutOfOrder.Failed = true },
+		"finished in the last 45s":   func(m *Mirror) { m.Standbys[0].OutOfOrder.AgeMs = 40_000 },
+		"how many acknowledged":      func(m *Mirror) { m.Standbys[0].OutOfOrder, m.CoversRole = nil, true },
+		"in child shards":            func(m *Mirror) { m.Standbys[0].AheadOfParents = 3 },
+		"jobs has not finished":      func(m *Mirror) { m.Standbys[0].BeforeStart = true },
+		"billing has not finished":   func(m *Mirror) { m.Tables[0].BeforeStart = true },
+		"jobs in the last 5s":        func(m *Mirror) { m.Standbys[0].Counterpart = CounterpartMissing },
+		"not a standby":              func(m *Mirror) { m.NonStandbys[0].Paused = true },
 	} {
 		m := &Mirror{
 			State: MirrorCopying, PollMs: 1000, LagSeconds: 1,
 			Tables:   []MirrorTable{{Name: "billing", ScannedMs: 9, AgeSeconds: 5}, {Name: "moved", Released: true}},
 			Standbys: []MirrorStandby{{Kind: "queue", Name: "jobs", FollowedMs: 9, AgeSeconds: 5}},
 		}
+		m.Standbys[0].OutOfOrder = &OutOfOrder{Records: 7, AgeMs: 2000}
+		m.NonStandbys = []NonStandby{{Kind: "mapping", Name: "charge"}}
 		change(m)
 		got := m.PromotionWarnings()
 		if len(got) != min(1, len(want)) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestFailingMappingIsOutOfOrderOnlyWithSeveralLanes(t *testing.T) {
+	saved := map[uint32]*pb.MappingCheckpoint{0: {}, 1: {Error: &pb.ChannelError{Failures: 3}}}
+	for lanes, want := range map[uint32]OutOfOrder{1: {}, 4: {Records: 400, Failed: true}} {
+		m := &pb.Mapping{Settings: &pb.MappingSettings{Lanes: lanes, BatchSize: 100}}
+		if got := mappingOutOfOrder(m, saved); *got != want {
+			t.Errorf("%d lanes: got %+v, want %+v", lanes, got, want)
 		}
 	}
 }

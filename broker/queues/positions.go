@@ -16,5 +16,5 @@ func (s *Service) positions(ledgerID uint64) *pb.BacklogResponse {
 	if err != nil {
 		return &pb.BacklogResponse{Error: pb.ErrorKind(stream.KindOf(err)), Detail: err.Error()}
 	}
-	return &pb.BacklogResponse{Positions: snapshot.Positions()}
+	return &pb.BacklogResponse{Positions: snapshot.Positions(), OutOfOrder: snapshot.OutOfOrder(s.control.Clock.ArrivalMs())}
 }

@@ -42,6 +42,10 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		HasPolicy:       v.Policy != "" && w.seesAll(lag.LackPolicy),
 		Hidden:          slices.DeleteFunc(lag.LackKinds(), w.seesAll),
 	}
+	if v.Mirror != nil {
+		shown, _ := describe(c, v)
+		inventory.Stalled = shown[0].IsStalled()
+	}
 	if w.seesAll(lag.LackFanOut) {
 		for _, consumer := range v.Consumers {
 			inventory.FanOutConsumers = append(inventory.FanOutConsumers, consumer.Name)
@@ -80,13 +84,15 @@ func recoveryAgeMs(v *metadata.Stream, nowMs int64) *int64 {
 // withPositions reads the position of each consumer in each shard.
 func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, deliveries []metadata.Delivery) []source.Delivery {
 	offsets := make([]map[uint32]uint64, len(deliveries))
+	beyond := make([]*lag.OutOfOrder, len(deliveries))
 	ctx := c.Context()
-	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) { offsets[i] = cluster.Positions(ctx, t.Stream, d) })
+	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) { offsets[i], beyond[i] = cluster.Progress(ctx, t.Stream, d) })
 
 	shards := slices.DeleteFunc(slices.Clone(t.Stream.Shards), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
 	all := make([]source.Delivery, len(deliveries))
 	for i, d := range deliveries {
 		all[i] = source.Delivery{Kind: d.Kind, Name: d.Name, Standby: d.Standby, Positions: make([]source.ShardPosition, len(shards))}
+		all[i].OutOfOrder, all[i].Paused = beyond[i], d.Paused
 	}
 	parallel.Each(shards, inventoryCalls, func(j int, sh *pb.Shard) {
 		fork, target := c.Fork(), t

@@ -1,6 +1,9 @@
 package dispatch
 
-import "shardstream/metadata"
+import (
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
+)
 
 // Positions returns, by shard, the offset below which all records are finished. A dead letter is unfinished.
 // It omits a shard without a leader, because the runs may not reflect a recovery of that shard yet.
@@ -25,4 +28,30 @@ func (s Snapshot) Positions() map[uint32]uint64 {
 		}
 	}
 	return positions
+}
+
+// OutOfOrder counts the records that were acknowledged beyond the positions. A finished record has no time, but it was
+// delivered no earlier than the unfinished records before it.
+func (s Snapshot) OutOfOrder(unixMs int64) *pb.OutOfOrder {
+	o := &pb.OutOfOrder{}
+	for _, h := range s.shards {
+		var ageMs int64
+		var isBeyond, failed bool
+		h.runs.Ascend(func(r *run) bool {
+			switch {
+			case r.phase == open:
+				isBeyond, ageMs = true, max(ageMs, unixMs-r.first)
+			case r.phase != finished: // a fresh record before a finished one was given back
+				isBeyond, failed = true, true
+			case isBeyond:
+				if records := metadata.RecordsIn(h.meta, r.from, min(r.to, h.mark.GetHighWatermark())); records > 0 {
+					o.Records += records
+					o.AgeMs = max(o.AgeMs, ageMs)
+					o.Failed = o.Failed || failed
+				}
+			}
+			return true
+		})
+	}
+	return o
 }

@@ -31,6 +31,11 @@ func (r mirrorRow) printStandbys(line func(name, value string)) {
 		}
 		line("standby", strings.TrimSuffix(s.Title()+": "+state+": "+s.Error, ": "))
 	}
+	for _, risk := range r.Risks() {
+		if risk.Consumer != "" && risk.AffectsPlannedPromotion() {
+			line("risk", risk.String())
+		}
+	}
 }
 
 func (r mirrorRow) printLacks(line func(name, value string)) {

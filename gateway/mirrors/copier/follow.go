@@ -79,6 +79,7 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 	if err := c.moveStandbys(ctx, moved, beganMs); err != nil {
 		return err
 	}
+	next.Work = c.compareWork(ctx, v, standbys, located)
 	for _, id := range complete {
 		// A standby stops at the end of the copy, so its position is no newer than the copy.
 		next.FollowedMs[id] = min(beganMs, copiedMs)

@@ -42,6 +42,8 @@ type InventoryConfig struct {
 	Streams func(ctx context.Context, role string) ([]string, error)
 	// OffsetAfter returns the offset of a shard's first record after a sequence number, or the shard's end.
 	OffsetAfter func(ctx context.Context, id stream.ShardID, number string) (uint64, error)
+	// RecordAfter reads the source's first record after a sequence number, or with counter 0 the shard's oldest record.
+	RecordAfter func(ctx context.Context, m *pb.Mirror, n stream.SequenceNumber) (source.Page, error)
 }
 
 // comparer is the state of the goroutine that compares a mirror with its source's inventory.
@@ -56,6 +58,7 @@ type comparer struct {
 	publicAt time.Time
 
 	closedOffsets map[numberInShard]uint64 // those that the last round has found in closed shards
+	start         startCheck
 }
 
 func (m *mirror) keepComparing(ctx context.Context) {
@@ -93,6 +96,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 	next := &pb.MirrorInventory{
 		AtMs: previous.GetAtMs(), Lacks: previous.GetLacks(), Unknown: previous.GetUnknown(),
 		FollowedMs: previous.GetFollowedMs(), WithoutCounterpart: previous.GetWithoutCounterpart(),
+		Work: previous.GetWork(), NonStandbys: previous.GetNonStandbys(),
 	}
 	beganMs := c.cfg.NowMs()
 	inventory, err := c.fetch(ctx, v, len(next.FollowedMs) > 0)
@@ -110,6 +114,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 		return
 	}
 	if hasInventory {
+		next.NonStandbys, next.SourceIsStalled = findNonStandbys(view.Deliveries(v), inventory), inventory.Stalled
 		next.AtMs = beganMs
 		next.Lacks, next.Unknown = findLacks(view, v, inventory)
 	}

@@ -32,6 +32,7 @@ type table struct {
 
 	cancel  func()
 	running sync.WaitGroup
+	start   startCheck
 
 	// The last scan, also if it was not written.
 	seed       maphash.Seed
@@ -163,6 +164,9 @@ func (t *table) copyOnce(ctx context.Context, beganMs int64, status *pb.MirrorTa
 	status.Items, status.Unmirrored = uint32(len(prepared.Items)), unmirrored
 	if v := t.cfg.Metadata.Load().Stream(t.id); v != nil {
 		status.Trimmed = prepared.Trimmed(v)
+		ctx, cancel := context.WithTimeout(ctx, startCheckTimeout)
+		defer cancel()
+		status.BeforeStart = t.omitsRecords(v) && t.start.anyBefore(ctx, t.mirror, prepared.Positions())
 	}
 	return nil
 }

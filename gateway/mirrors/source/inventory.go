@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
 )
@@ -23,6 +24,8 @@ type Inventory struct {
 	MaxBytes  int64  `json:"maxBytes,omitempty"` // the stream's size limit
 	// RecoveryAgeMs is the time since the last recovery or restore of a shard, which may use sequence numbers again.
 	RecoveryAgeMs *int64 `json:"recoveryAgeMs,omitempty"`
+	// Stalled means that the stream is a mirror that does not keep up with the original stream.
+	Stalled bool `json:"stalled,omitempty"`
 
 	Deliveries      []Delivery `json:"deliveries"`
 	FanOutConsumers []string   `json:"fanOutConsumers"`
@@ -44,6 +47,9 @@ type Delivery struct {
 	Standby bool   `json:"standby,omitempty"`
 	// Positions has an entry for each shard that has not expired.
 	Positions []ShardPosition `json:"positions"`
+	// OutOfOrder is nil if it is unknown, or if the source runs 1.2.0.
+	OutOfOrder *lag.OutOfOrder `json:"outOfOrder,omitempty"`
+	Paused     bool            `json:"paused,omitempty"`
 }
 
 // ShardPosition is the position of a consumer in one shard.

@@ -178,13 +178,16 @@ func (s *Stream) Shards(ctx context.Context) (shards []Shard, _ error) {
 // Position is the record with a number, or else the first one from a time on, or else the oldest one.
 type Position struct {
 	Number string
+	After  bool // the record after Number instead
 	FromMs int64
 }
 
 // Iterator calls GetShardIterator.
 func (s *Stream) Iterator(ctx context.Context, shard uint32, p Position) (string, error) {
 	in := map[string]any{"ShardId": stream.ShardName(shard), "ShardIteratorType": "TRIM_HORIZON"}
-	if p.Number != "" {
+	if p.After {
+		in["ShardIteratorType"], in["StartingSequenceNumber"] = "AFTER_SEQUENCE_NUMBER", p.Number
+	} else if p.Number != "" {
 		in["ShardIteratorType"], in["StartingSequenceNumber"] = "AT_SEQUENCE_NUMBER", p.Number
 	} else if p.FromMs != 0 {
 		in["ShardIteratorType"], in["Timestamp"] = "AT_TIMESTAMP", float64(p.FromMs)/1000

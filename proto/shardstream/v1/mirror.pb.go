@@ -487,11 +487,12 @@ type MirrorTable struct {
 	ScannedMs     int64                  `protobuf:"varint,1,opt,name=scanned_ms,json=scannedMs,proto3" json:"scanned_ms,omitempty"` // when the last scan began that is copied completely; 0: none is
 	Items         uint32                 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
 	Error         *MirrorError           `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	ActiveMs      int64                  `protobuf:"varint,4,opt,name=active_ms,json=activeMs,proto3" json:"active_ms,omitempty"`       // when a scan last showed that a worker at the source had renewed a lease; 0: none did
-	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`                    // the streams that the table's items name, and that have no mirror here
-	ComparedMs    int64                  `protobuf:"varint,6,opt,name=compared_ms,json=comparedMs,proto3" json:"compared_ms,omitempty"` // when the scan began with which that of scanned_ms was compared; 0: there was none
-	AddedMs       int64                  `protobuf:"varint,7,opt,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty"`          // as in Mirror; with another value, this status describes an earlier copy of the table
-	Trimmed       uint64                 `protobuf:"varint,8,opt,name=trimmed,proto3" json:"trimmed,omitempty"`                         // the records after its checkpoints that the mirror had trimmed at the last scan
+	ActiveMs      int64                  `protobuf:"varint,4,opt,name=active_ms,json=activeMs,proto3" json:"active_ms,omitempty"`           // when a scan last showed that a worker at the source had renewed a lease; 0: none did
+	Unmirrored    []string               `protobuf:"bytes,5,rep,name=unmirrored,proto3" json:"unmirrored,omitempty"`                        // the streams that the table's items name, and that have no mirror here
+	ComparedMs    int64                  `protobuf:"varint,6,opt,name=compared_ms,json=comparedMs,proto3" json:"compared_ms,omitempty"`     // when the scan began with which that of scanned_ms was compared; 0: there was none
+	AddedMs       int64                  `protobuf:"varint,7,opt,name=added_ms,json=addedMs,proto3" json:"added_ms,omitempty"`              // as in Mirror; with another value, this status describes an earlier copy of the table
+	Trimmed       uint64                 `protobuf:"varint,8,opt,name=trimmed,proto3" json:"trimmed,omitempty"`                             // the records after its checkpoints that the mirror had trimmed at the last scan
+	BeforeStart   bool                   `protobuf:"varint,20,opt,name=before_start,json=beforeStart,proto3" json:"before_start,omitempty"` // records that are older than the mirror's from_ms may follow a checkpoint
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,15 +583,25 @@ func (x *MirrorTable) GetTrimmed() uint64 {
 	return 0
 }
 
+func (x *MirrorTable) GetBeforeStart() bool {
+	if x != nil {
+		return x.BeforeStart
+	}
+	return false
+}
+
 // MirrorInventory compares the consumers and the policy of a mirror with those of its source.
 type MirrorInventory struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	AtMs               int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
-	Error              *MirrorError           `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
-	Lacks              []*MirrorLack          `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
-	Unknown            []string               `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
-	FollowedMs         map[string]int64       `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
-	WithoutCounterpart []string               `protobuf:"bytes,6,rep,name=without_counterpart,json=withoutCounterpart,proto3" json:"without_counterpart,omitempty"`                                                    // the ids of the standby consumers whose counterpart the source lacks
+	state              protoimpl.MessageState  `protogen:"open.v1"`
+	AtMs               int64                   `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // of the last comparison; 0: there was none
+	Error              *MirrorError            `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`            // absent unless the last attempt has failed
+	Lacks              []*MirrorLack           `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`
+	Unknown            []string                `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
+	FollowedMs         map[string]int64        `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
+	WithoutCounterpart []string                `protobuf:"bytes,6,rep,name=without_counterpart,json=withoutCounterpart,proto3" json:"without_counterpart,omitempty"`                                                    // the ids of the standby consumers whose counterpart the source lacks
+	Work               map[string]*StandbyWork `protobuf:"bytes,10,rep,name=work,proto3" json:"work,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                               // by the id of a standby consumer that has a counterpart
+	NonStandbys        []string                `protobuf:"bytes,11,rep,name=non_standbys,json=nonStandbys,proto3" json:"non_standbys,omitempty"`                                                                        // the ids of the consumers that the source has too, but that are not standbys
+	SourceIsStalled    bool                    `protobuf:"varint,12,opt,name=source_is_stalled,json=sourceIsStalled,proto3" json:"source_is_stalled,omitempty"`                                                         // the source is a mirror that does not keep up with the original stream
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -665,6 +676,27 @@ func (x *MirrorInventory) GetWithoutCounterpart() []string {
 		return x.WithoutCounterpart
 	}
 	return nil
+}
+
+func (x *MirrorInventory) GetWork() map[string]*StandbyWork {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetNonStandbys() []string {
+	if x != nil {
+		return x.NonStandbys
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetSourceIsStalled() bool {
+	if x != nil {
+		return x.SourceIsStalled
+	}
+	return false
 }
 
 // MirrorLack is something that a mirror's source has, and the mirror does not.
@@ -789,6 +821,136 @@ func (x *MirrorCoverage) GetStreams() []string {
 	return nil
 }
 
+// StandbyWork is the difference between the remaining work of a standby consumer and that of its counterpart.
+type StandbyWork struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	OutOfOrder        *OutOfOrder            `protobuf:"bytes,1,opt,name=out_of_order,json=outOfOrder,proto3" json:"out_of_order,omitempty"`              // of the counterpart; absent if the source does not report it
+	AheadOfParents    uint64                 `protobuf:"varint,2,opt,name=ahead_of_parents,json=aheadOfParents,proto3" json:"ahead_of_parents,omitempty"` // the records that the counterpart has finished in shards whose parents it has not finished
+	BeforeStart       bool                   `protobuf:"varint,3,opt,name=before_start,json=beforeStart,proto3" json:"before_start,omitempty"`            // the counterpart may have unfinished records that are older than the mirror's from_ms
+	CounterpartPaused bool                   `protobuf:"varint,4,opt,name=counterpart_paused,json=counterpartPaused,proto3" json:"counterpart_paused,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *StandbyWork) Reset() {
+	*x = StandbyWork{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyWork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyWork) ProtoMessage() {}
+
+func (x *StandbyWork) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyWork.ProtoReflect.Descriptor instead.
+func (*StandbyWork) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StandbyWork) GetOutOfOrder() *OutOfOrder {
+	if x != nil {
+		return x.OutOfOrder
+	}
+	return nil
+}
+
+func (x *StandbyWork) GetAheadOfParents() uint64 {
+	if x != nil {
+		return x.AheadOfParents
+	}
+	return 0
+}
+
+func (x *StandbyWork) GetBeforeStart() bool {
+	if x != nil {
+		return x.BeforeStart
+	}
+	return false
+}
+
+func (x *StandbyWork) GetCounterpartPaused() bool {
+	if x != nil {
+		return x.CounterpartPaused
+	}
+	return false
+}
+
+// OutOfOrder describes the records that a consumer has finished beyond its positions.
+type OutOfOrder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	AgeMs         int64                  `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // none of them was finished longer ago, unless failed is set
+	Failed        bool                   `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`            // some follow a record whose delivery has failed, such as a dead letter
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutOfOrder) Reset() {
+	*x = OutOfOrder{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutOfOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutOfOrder) ProtoMessage() {}
+
+func (x *OutOfOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutOfOrder.ProtoReflect.Descriptor instead.
+func (*OutOfOrder) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *OutOfOrder) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *OutOfOrder) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *OutOfOrder) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
@@ -850,7 +1012,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x13\n" +
-	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\x88\x02\n" +
+	"\x05at_ms\x18\x05 \x01(\x03R\x04atMs\"\xab\x02\n" +
 	"\vMirrorTable\x12\x1d\n" +
 	"\n" +
 	"scanned_ms\x18\x01 \x01(\x03R\tscannedMs\x12\x14\n" +
@@ -863,7 +1025,8 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\vcompared_ms\x18\x06 \x01(\x03R\n" +
 	"comparedMs\x12\x19\n" +
 	"\badded_ms\x18\a \x01(\x03R\aaddedMs\x12\x18\n" +
-	"\atrimmed\x18\b \x01(\x04R\atrimmed\"\xe7\x02\n" +
+	"\atrimmed\x18\b \x01(\x04R\atrimmed\x12!\n" +
+	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xcb\x04\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
@@ -871,10 +1034,17 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x03(\tR\aunknown\x12P\n" +
 	"\vfollowed_ms\x18\x05 \x03(\v2/.shardstream.v1.MirrorInventory.FollowedMsEntryR\n" +
 	"followedMs\x12/\n" +
-	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x1a=\n" +
+	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x12=\n" +
+	"\x04work\x18\n" +
+	" \x03(\v2).shardstream.v1.MirrorInventory.WorkEntryR\x04work\x12!\n" +
+	"\fnon_standbys\x18\v \x03(\tR\vnonStandbys\x12*\n" +
+	"\x11source_is_stalled\x18\f \x01(\bR\x0fsourceIsStalled\x1a=\n" +
 	"\x0fFollowedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aT\n" +
+	"\tWorkEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x121\n" +
+	"\x05value\x18\x02 \x01(\v2\x1b.shardstream.v1.StandbyWorkR\x05value:\x028\x01\"4\n" +
 	"\n" +
 	"MirrorLack\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -883,7 +1053,18 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x18\n" +
-	"\astreams\x18\x04 \x03(\tR\astreamsB\xaa\x01\n" +
+	"\astreams\x18\x04 \x03(\tR\astreams\"\xc7\x01\n" +
+	"\vStandbyWork\x12<\n" +
+	"\fout_of_order\x18\x01 \x01(\v2\x1a.shardstream.v1.OutOfOrderR\n" +
+	"outOfOrder\x12(\n" +
+	"\x10ahead_of_parents\x18\x02 \x01(\x04R\x0eaheadOfParents\x12!\n" +
+	"\fbefore_start\x18\x03 \x01(\bR\vbeforeStart\x12-\n" +
+	"\x12counterpart_paused\x18\x04 \x01(\bR\x11counterpartPaused\"U\n" +
+	"\n" +
+	"OutOfOrder\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failedB\xaa\x01\n" +
 	"\x12com.shardstream.v1B\vMirrorProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -898,7 +1079,7 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*Mirror)(nil),          // 0: shardstream.v1.Mirror
 	(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
@@ -908,28 +1089,34 @@ var file_shardstream_v1_mirror_proto_goTypes = []any{
 	(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
 	(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
 	(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
-	nil,                     // 8: shardstream.v1.Mirror.AddedMsEntry
-	nil,                     // 9: shardstream.v1.MirrorStatus.TablesEntry
-	nil,                     // 10: shardstream.v1.MirrorInventory.FollowedMsEntry
+	(*StandbyWork)(nil),     // 8: shardstream.v1.StandbyWork
+	(*OutOfOrder)(nil),      // 9: shardstream.v1.OutOfOrder
+	nil,                     // 10: shardstream.v1.Mirror.AddedMsEntry
+	nil,                     // 11: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                     // 12: shardstream.v1.MirrorInventory.FollowedMsEntry
+	nil,                     // 13: shardstream.v1.MirrorInventory.WorkEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
-	8,  // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
+	10, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
 	2,  // 1: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
 	3,  // 2: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
-	9,  // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
+	11, // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
 	5,  // 4: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
 	7,  // 5: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
 	2,  // 6: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
 	2,  // 7: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
 	6,  // 8: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
-	10, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
-	2,  // 10: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
-	4,  // 11: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	12, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
+	13, // 10: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
+	2,  // 11: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	9,  // 12: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
+	4,  // 13: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	8,  // 14: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -943,7 +1130,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -726,6 +726,7 @@ type BacklogResponse struct {
 	More []*BacklogResponse `protobuf:"bytes,4,rep,name=more,proto3" json:"more,omitempty"`
 	// By shard: the offset below which the queue has finished all records. A dead letter is unfinished.
 	Positions     map[uint32]uint64 `protobuf:"bytes,5,rep,name=positions,proto3" json:"positions,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	OutOfOrder    *OutOfOrder       `protobuf:"bytes,6,opt,name=out_of_order,json=outOfOrder,proto3" json:"out_of_order,omitempty"` // comes with positions; absent if the queue leader runs 1.2.0 or older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -791,6 +792,13 @@ func (x *BacklogResponse) GetMore() []*BacklogResponse {
 func (x *BacklogResponse) GetPositions() map[uint32]uint64 {
 	if x != nil {
 		return x.Positions
+	}
+	return nil
+}
+
+func (x *BacklogResponse) GetOutOfOrder() *OutOfOrder {
+	if x != nil {
+		return x.OutOfOrder
 	}
 	return nil
 }
@@ -1550,7 +1558,7 @@ var File_shardstream_v1_queue_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1ashardstream/v1/queue.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\"\xc3\x01\n" +
+	"\x1ashardstream/v1/queue.proto\x12\x0eshardstream.v1\x1a\x1dshardstream/v1/metadata.proto\x1a\x1bshardstream/v1/mirror.proto\"\xc3\x01\n" +
 	"\x0eReceiveRequest\x12\x16\n" +
 	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -1609,13 +1617,15 @@ const file_shardstream_v1_queue_proto_rawDesc = "" +
 	"\x0eBacklogRequest\x12\x16\n" +
 	"\x06ledger\x18\x01 \x01(\x04R\x06ledger\x12\x12\n" +
 	"\x04more\x18\x02 \x03(\x04R\x04more\x12\x1c\n" +
-	"\tpositions\x18\x03 \x01(\bR\tpositions\"\xce\x02\n" +
+	"\tpositions\x18\x03 \x01(\bR\tpositions\"\x8c\x03\n" +
 	"\x0fBacklogResponse\x12/\n" +
 	"\x05error\x18\x01 \x01(\x0e2\x19.shardstream.v1.ErrorKindR\x05error\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x121\n" +
 	"\abacklog\x18\x03 \x01(\v2\x17.shardstream.v1.BacklogR\abacklog\x123\n" +
 	"\x04more\x18\x04 \x03(\v2\x1f.shardstream.v1.BacklogResponseR\x04more\x12L\n" +
-	"\tpositions\x18\x05 \x03(\v2..shardstream.v1.BacklogResponse.PositionsEntryR\tpositions\x1a<\n" +
+	"\tpositions\x18\x05 \x03(\v2..shardstream.v1.BacklogResponse.PositionsEntryR\tpositions\x12<\n" +
+	"\fout_of_order\x18\x06 \x01(\v2\x1a.shardstream.v1.OutOfOrderR\n" +
+	"outOfOrder\x1a<\n" +
 	"\x0ePositionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcd\x02\n" +
@@ -1733,6 +1743,7 @@ var file_shardstream_v1_queue_proto_goTypes = []any{
 	(*LedgerRun)(nil),           // 21: shardstream.v1.LedgerRun
 	nil,                         // 22: shardstream.v1.BacklogResponse.PositionsEntry
 	(ErrorKind)(0),              // 23: shardstream.v1.ErrorKind
+	(*OutOfOrder)(nil),          // 24: shardstream.v1.OutOfOrder
 }
 var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: shardstream.v1.ReceiveRequest.attempt:type_name -> shardstream.v1.Attempt
@@ -1748,20 +1759,21 @@ var file_shardstream_v1_queue_proto_depIdxs = []int32{
 	12, // 10: shardstream.v1.BacklogResponse.backlog:type_name -> shardstream.v1.Backlog
 	11, // 11: shardstream.v1.BacklogResponse.more:type_name -> shardstream.v1.BacklogResponse
 	22, // 12: shardstream.v1.BacklogResponse.positions:type_name -> shardstream.v1.BacklogResponse.PositionsEntry
-	16, // 13: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
-	15, // 14: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
-	13, // 15: shardstream.v1.Backlog.losses:type_name -> shardstream.v1.QueueLosses
-	14, // 16: shardstream.v1.Backlog.activity:type_name -> shardstream.v1.QueueActivity
-	16, // 17: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
-	19, // 18: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
-	21, // 19: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
-	13, // 20: shardstream.v1.LedgerEntry.losses:type_name -> shardstream.v1.QueueLosses
-	3,  // 21: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	24, // 13: shardstream.v1.BacklogResponse.out_of_order:type_name -> shardstream.v1.OutOfOrder
+	16, // 14: shardstream.v1.Backlog.total:type_name -> shardstream.v1.BacklogFigures
+	15, // 15: shardstream.v1.Backlog.shards:type_name -> shardstream.v1.ShardBacklog
+	13, // 16: shardstream.v1.Backlog.losses:type_name -> shardstream.v1.QueueLosses
+	14, // 17: shardstream.v1.Backlog.activity:type_name -> shardstream.v1.QueueActivity
+	16, // 18: shardstream.v1.ShardBacklog.figures:type_name -> shardstream.v1.BacklogFigures
+	19, // 19: shardstream.v1.MarksEvent.marks:type_name -> shardstream.v1.Mark
+	21, // 20: shardstream.v1.LedgerEntry.runs:type_name -> shardstream.v1.LedgerRun
+	13, // 21: shardstream.v1.LedgerEntry.losses:type_name -> shardstream.v1.QueueLosses
+	3,  // 22: shardstream.v1.LedgerRun.attempt:type_name -> shardstream.v1.Attempt
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_queue_proto_init() }
@@ -1770,6 +1782,7 @@ func file_shardstream_v1_queue_proto_init() {
 		return
 	}
 	file_shardstream_v1_metadata_proto_init()
+	file_shardstream_v1_mirror_proto_init()
 	file_shardstream_v1_queue_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

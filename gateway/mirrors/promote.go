@@ -35,6 +35,8 @@ type Wait struct {
 	IfIdle bool `json:"ifIdle"`
 	// KeepShards makes a promotion keep the open shards. Without it, a reshard replaces them, as callers of release 1.1.0 expect.
 	KeepShards bool `json:"keepShards"`
+
+	checkOnly bool // see Ready
 }
 
 // step begins again if the cluster's time was turned back.
@@ -92,6 +94,10 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 			return step, failure
 		}
 	}
+	if in.checkOnly {
+		step.Done = true
+		return step, nil
+	}
 
 	c.WaitAgain(c.Client) // a lease store that is down must not use up the time
 	r, failure := propose(c, promotion(t, in.KeepShards), subjectOf(t))
@@ -122,6 +128,12 @@ func Promote(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
 		}
 	}
 	return step, nil
+}
+
+// Ready waits and fails like a planned promotion, but changes nothing. It has its own route, because an older gateway
+// would ignore a new field of the request, and promote.
+func Ready(c *operation.Call, name string, in Wait) (*Step, *kinesis.Error) {
+	return Promote(c, name, Wait{SinceMs: in.SinceMs, checkOnly: true})
 }
 
 // KeepsShards reports whether a promotion can keep a mirror's shards open.

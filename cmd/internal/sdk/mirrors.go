@@ -172,14 +172,15 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *lag.Mirror, err erro
 	return status, err
 }
 
-// Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source.
-func (m Mirror) Promote(ctx context.Context, force, newShards bool) (Promotion, error) {
-	return m.steps(ctx, "/promote", map[string]any{"force": force, "keepShards": !newShards})
+// Promote makes the mirror an ordinary stream. With force, the gateway does not ask the source. sinceMs is 0, or
+// continues the wait of CheckReady.
+func (m Mirror) Promote(ctx context.Context, sinceMs int64, force, newShards bool) (Promotion, error) {
+	return m.steps(ctx, "/promote", sinceMs, map[string]any{"force": force, "keepShards": !newShards})
 }
 
 // steps repeats a request until its answer is done. The gateway keeps nothing, so each request returns its sinceMs.
-func (m Mirror) steps(ctx context.Context, action string, in map[string]any) (result Promotion, err error) {
-	in["sinceMs"] = 0
+func (m Mirror) steps(ctx context.Context, action string, sinceMs int64, in map[string]any) (result Promotion, err error) {
+	in["sinceMs"] = sinceMs
 	err = m.repeat(ctx, func() (bool, error) {
 		step := struct {
 			Promotion

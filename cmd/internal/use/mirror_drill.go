@@ -2,15 +2,24 @@ package use
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
+	"shardstream/internal/wait"
 )
+
+// comparisonTimeout allows for two of a mirror's comparisons with its source.
+const comparisonTimeout = 25 * time.Second
 
 // drillRow is one risk of a failover. Stream is empty if the risk concerns no single mirror.
 type drillRow struct {
@@ -24,28 +33,11 @@ func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	var rows []drillRow
-	if !list.KeepsShards && !c.NewShards {
-		rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: "the shard ids: it " + closesShards}})
+	late, err := c.awaitComparisons(e, client, list.Mirrors)
+	if err != nil {
+		return err
 	}
-	if list.KeepsShards && !c.NewShards {
-		switch older, err := sdk.CountOlderGateways(e.Ctx, client); {
-		case err != nil:
-			return err
-		case older > 0:
-			rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: olderGatewaysText(older)}})
-		}
-	}
-	for _, m := range list.Mirrors {
-		for _, r := range m.Risks() {
-			rows = append(rows, drillRow{m.Stream, r})
-		}
-		if c.All {
-			for _, r := range coverageRisks(m) {
-				rows = append(rows, drillRow{Risk: r})
-			}
-		}
-	}
+	rows := append(c.risks(e, client, list), late...)
 	unusual := 0
 	for _, r := range rows {
 		if !r.Routine {
@@ -68,6 +60,68 @@ func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
 		return fmt.Errorf("a failover has %s beyond the usual lag; 'shardstream mirror status NAME' has the fixes", text.Plural(unusual, "risk"))
 	}
 	return err
+}
+
+// awaitComparisons updates the mirrors until they show all changes that were made before the command, at either site.
+// It returns a row for each mirror that takes too long.
+func (c *mirrorPromoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirrors []*lag.Mirror) (rows []drillRow, _ error) {
+	index, sinceMs := make(map[string]int), make(map[string]int64)
+	for i, m := range mirrors {
+		index[m.Stream], sinceMs[m.Stream] = i, m.NowMs
+	}
+	isOld := func(m *lag.Mirror) bool { return m.AwaitsComparison(sinceMs[m.Stream]) }
+	stop := text.Progress(e.Stderr, func(time.Duration) string { return "comparing the mirrors with their sources" })
+	defer stop()
+	deadline := time.Now().Add(min(c.Timeout, comparisonTimeout))
+	for slices.ContainsFunc(mirrors, isOld) && time.Now().Before(deadline) {
+		if wait.For(e.Ctx, time.Second) != nil {
+			return nil, errors.New("the comparison with the sources was interrupted")
+		}
+		latest, err := sdk.ListMirrors(e.Ctx, client)
+		if err != nil {
+			return nil, fmt.Errorf("the comparison with the sources has not finished: %v", err)
+		}
+		for _, m := range latest {
+			if i, isSelected := index[m.Stream]; isSelected {
+				mirrors[i] = m
+			}
+		}
+	}
+	for _, m := range mirrors {
+		if isOld(m) {
+			what := "the latest changes of consumers, because the comparison with the source has not finished in time"
+			onlyCopyIsLate := *m.ComparedMs >= sinceMs[m.Stream] // as with a long poll interval; other rows judge its age
+			routine := onlyCopyIsLate || !m.CoversRole || c.Timeout < comparisonTimeout
+			rows = append(rows, drillRow{m.Stream, lag.Risk{Effect: lag.RiskUnknown, What: what, Routine: routine}})
+		}
+	}
+	return rows, nil
+}
+
+// risks returns the risks of a forced promotion of the listed mirrors.
+func (c *mirrorPromoteCmd) risks(e *cli.Env, client *kinesis.Client, list sdk.MirrorList) (rows []drillRow) {
+	if !list.KeepsShards && !c.NewShards {
+		rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: "the shard ids: it " + closesShards}})
+	}
+	if list.KeepsShards && !c.NewShards {
+		switch older, err := sdk.CountOlderGateways(e.Ctx, client); {
+		case err != nil:
+			rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskUnknown, What: "whether all gateways can serve a promoted shard: " + err.Error()}})
+		case older > 0:
+			rows = append(rows, drillRow{Risk: lag.Risk{Effect: lag.RiskLoses, What: olderGatewaysText(older)}})
+		}
+	}
+	for _, m := range list.Mirrors {
+		for _, r := range m.Risks() {
+			rows = append(rows, drillRow{m.Stream, r})
+		}
+		if c.All {
+			for _, r := range coverageRisks(m) {
+				rows = append(rows, drillRow{Risk: r})
+			}
+		}
+	}
+	return rows
 }
 
 func olderGatewaysText(count int) string {

@@ -13,11 +13,7 @@ import (
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
-	"shardstream/internal/text"
 )
-
-// promoteWidth bounds the parallel promotions. Each one mostly waits for a quiet source.
-const promoteWidth = 128
 
 type mirrorPromoteCmd struct {
 	mirrorOrAllFlags
@@ -35,7 +31,10 @@ seconds. Then it releases all lease tables, starts the standby consumers, opens 
 last copied sequence number. If the source still receives records or does not respond, the mirror stays as it is.
 A promotion can't be undone. To see the numbers again, repeat the command with the stream's name.
 
---dry-run is the failover drill. It exits with 1 if a failover would cost more than the usual lag of a healthy mirror.
+--all prints its warnings before it asks, and promotes nothing until every mirror is ready, unless you add --force.
+
+--dry-run is the failover drill. It waits up to 25 seconds for a new comparison of each consumer with the source. It exits
+with 1 if a failover would cost more than the usual lag of a healthy mirror, or if it can't tell.
 
 Examples:
   shardstream mirror promote orders
@@ -64,12 +63,14 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 	}
 	result := promotionRow{Stream: m.Name}
 	if err := c.await(e, m, "has not confirmed the promotion", func(ctx context.Context, m sdk.Mirror) (err error) {
-		result.Promotion, err = m.Promote(ctx, c.Force, c.NewShards)
+		result.Promotion, err = m.Promote(ctx, 0, c.Force, c.NewShards)
 		return err
 	}); err != nil {
 		return err
 	}
-	c.warn(e, result)
+	for _, warning := range c.warningsOf(result) {
+		fmt.Fprintf(e.Stderr, "warning: %s: %s\n", m.Name, cell(warning))
+	}
 	return c.Print(e, result, result.print)
 }
 
@@ -77,13 +78,11 @@ func (c *mirrorPromoteCmd) Run(e *cli.Env) error {
 const closesShards = "closes the open shards, because the cluster has not finished its upgrade to this release. " +
 	"Programs must list the shards again, and a consumer that starts new shards at LATEST skips records"
 
-func (c *mirrorPromoteCmd) warn(e *cli.Env, r promotionRow) {
-	for _, warning := range r.Warnings {
-		fmt.Fprintf(e.Stderr, "warning: %s: %s\n", r.Stream, cell(warning))
-	}
+func (c *mirrorPromoteCmd) warningsOf(r promotionRow) []string {
 	if !r.KeptShards && !c.NewShards && r.Released != nil && (r.Before == nil || r.Before.State != lag.MirrorBroken) {
-		fmt.Fprintf(e.Stderr, "warning: %s: the promotion %s\n", r.Stream, closesShards)
+		return append(slices.Clone(r.Warnings), "the promotion "+closesShards)
 	}
+	return r.Warnings
 }
 
 // selected returns the mirrors that the command names. It fails if there is none, because the endpoint may be the wrong site's.
@@ -106,58 +105,13 @@ func (c *mirrorPromoteCmd) selected(e *cli.Env) (*kinesis.Client, sdk.MirrorList
 		return !c.All && m.Stream != one.Name || c.Role != "" && m.Role != c.Role && !strings.HasSuffix(m.Role, ":role/"+c.Role)
 	})
 	if len(list.Mirrors) == 0 {
-		return nil, list, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'", c.Endpoint)
+		return nil, list, fmt.Errorf("%s has no such mirror that your access key may describe; see 'shardstream mirror list'. "+
+			"If a stream is promoted already, 'shardstream mirror promote NAME' shows the result again", c.Endpoint)
 	}
 	if c.All && sdk.IsRestricted(e.Ctx, one.Client) {
 		fmt.Fprintln(e.Stderr, "warning: your access key may not see all mirrors")
 	}
 	return one.Client, list, nil
-}
-
-func (c *mirrorPromoteCmd) promoteAll(e *cli.Env) error {
-	client, list, err := c.selected(e)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, m := range list.Mirrors {
-		names = append(names, m.Stream)
-	}
-	loss := fmt.Sprintf("This permanently ends the copy of %s at %s", text.Plural(len(names), "mirror"), c.Endpoint)
-	if c.Force {
-		loss += ". The records that they lack stay at their sources; --dry-run lists them"
-	}
-	if err := c.ask(e, loss, "yes"); err != nil {
-		return err
-	}
-
-	rows := make([]promotionRow, len(names))
-	failures := c.eachMirror(e, client, names, promoteWidth, "promoted", func(ctx context.Context, i int, m sdk.Mirror) error {
-		promotion, err := m.Promote(ctx, c.Force, c.NewShards)
-		if err == nil {
-			rows[i] = promotionRow{m.Name, promotion}
-		}
-		return err
-	})
-	rows = slices.DeleteFunc(rows, func(r promotionRow) bool { return r.Stream == "" })
-	for _, r := range rows {
-		c.warn(e, r)
-	}
-	for _, m := range list.Mirrors {
-		for _, r := range coverageRisks(m) {
-			fmt.Fprintf(e.Stderr, "warning: %s\n", cell(r.String()))
-		}
-	}
-	err = c.Print(e, map[string]any{"promoted": rows, "failed": failures}, func(w io.Writer) {
-		fmt.Fprintf(w, "%d of %d streams are promoted, and take puts\n", len(rows), len(names))
-		fmt.Fprint(w, "\nSTREAM\tLAG\tSHARD\tLAST COPIED SEQUENCE NUMBER\n")
-		for _, r := range rows {
-			for _, s := range r.Shards {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Stream, r.lagText(), cell(s.Shard), cell(s.LastSequenceNumber))
-			}
-		}
-	})
-	return cmp.Or(err, reportFailures(e, failures, len(names), "promoted"))
 }
 
 // confirm asks the user, unless the stream is not a mirror. Then a promotion only repeats its result, or fails.

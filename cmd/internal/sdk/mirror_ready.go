@@ -1,0 +1,34 @@
+package sdk
+
+import (
+	"context"
+	"net/http"
+)
+
+// Readiness says whether a planned promotion could begin.
+type Readiness struct {
+	Done     bool
+	SinceMs  int64 // when the wait began
+	WaitsFor string
+}
+
+// CheckReady changes nothing. It fails if the gateway would refuse a planned promotion whose wait began at sinceMs, or
+// begins now if that is 0. With wait, it returns only when the mirror is ready. A gateway of 1.2.0 can't tell, which
+// counts as ready.
+func (m Mirror) CheckReady(ctx context.Context, sinceMs int64, wait bool) (Readiness, error) {
+	r := Readiness{SinceMs: sinceMs}
+	err := m.repeat(ctx, func() (bool, error) {
+		in := map[string]any{"sinceMs": r.SinceMs}
+		if err := callConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route("/ready"), in, &r); err != nil {
+			return false, err
+		}
+		if !r.Done {
+			m.WaitsFor("it waits for " + r.WaitsFor)
+		}
+		return r.Done || !wait, nil
+	})
+	if CallCode(err) == errOlderGateway.Code {
+		return r, nil
+	}
+	return r, err
+}

@@ -129,6 +129,8 @@ func runsDown(pkg, imported string) bool {
 		return true
 	case to == "raftfsm":
 		return from == "broker"
+	case imported == "deploy": // it only embeds files
+		return from == "cmd"
 	default:
 		return layerOf(from) >= 0 && layerOf(from) < layerOf(to)
 	}

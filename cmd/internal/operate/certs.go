@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/deployment"
 	"shardstream/internal/mtls"
 	"shardstream/internal/mtls/authority"
 )
@@ -107,7 +108,15 @@ func (r certsReport) show(table io.Writer) {
 	}
 }
 
-const copyAgain = "\nCopy each folder to its machine again. Brokers and gateways use new files within a second, without a restart.\n"
+// copyAdvice returns how changed certificates reach their machines.
+func (c *CertsCmd) copyAdvice() string {
+	step := "Copy each folder to its machine again"
+	parent := filepath.Join(c.Dir, "..")
+	if _, err := os.Stat(filepath.Join(parent, deployment.PlanFile)); err == nil {
+		step = fmt.Sprintf("Update the bundles with\n  shardstream cluster init --dir %s\nand install them again", shellQuote(parent))
+	}
+	return "\n" + step + ". Brokers and gateways use new files within a second, without a restart.\n"
+}
 
 type certsInitCmd struct{}
 
@@ -168,7 +177,7 @@ func (r *certsRenewCmd) Run(e *cli.Env, c *CertsCmd) error {
 			r.Names[i] = base
 		}
 	}
-	return c.change(e, r.Names, copyAgain, func(a *authority.Authority) error {
+	return c.change(e, r.Names, c.copyAdvice(), func(a *authority.Authority) error {
 		holders, err := a.Holders()
 		if err != nil {
 			return err
@@ -218,7 +227,7 @@ func (r *certsRotateCmd) Run(e *cli.Env, c *CertsCmd) error {
 		return fmt.Sprintf("This permanently deletes the previous CA and gossip key from %s. "+
 			"Nodes with the new files reject any machine that lacks the files of the step 'use'", c.Dir)
 	}
-	return c.change(e, nil, copyAgain, func(a *authority.Authority) error {
+	return c.change(e, nil, c.copyAdvice(), func(a *authority.Authority) error {
 		if r.Step == authority.Retire && a.LastStep() == authority.Use {
 			if err := r.ConfirmIfInteractive(e, loss); err != nil {
 				return err

@@ -27,6 +27,9 @@ type ClusterCmd struct {
 
 	Maintenance maintenanceCmd `cmd:"" help:"Take one broker out of service for a restart or a repair, and put it back."`
 	Upgrade     upgradeCmd     `cmd:"" help:"Show or finish an upgrade that brokers hold with --hold-upgrade."`
+
+	Init    clusterInitCmd    `cmd:"" help:"Generate the certificates and configuration of a cluster, as one bundle per machine."`
+	Install clusterInstallCmd `cmd:"" help:"Install a bundle on this machine, and start its broker and gateway."`
 }
 
 type clusterMembersCmd struct {

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// TestCluster sets up the cluster of docs/cluster.md, and gives it the troubles of real machines.
+// TestCluster follows docs/cluster.md#configure-machines-manually, and gives it the troubles of real machines.
 func TestCluster(t *testing.T) {
 	s := newSite(t, currentDeb)
 	s.start(t, startCommands(t), "7070")
 	m := s.machines[1]
 	s.step(t, "the manual's checks", func(t *testing.T) {
 		t.Log(s.operator.run(t, "unset SHARDSTREAM_CERTS SHARDSTREAM_BROKER\n"+
-			listing(t, "docs/cluster.md", "cluster status --certs")+listing(t, "docs/cluster.md", "bench put")))
+			listing(t, "docs/cluster.md", "cluster status --certs")))
 		s.machines[0].await(t, "journalctl -u shardstream-gateway | grep CreateStream") // the audit log
 	})
 	s.step(t, "sandbox", func(t *testing.T) {

@@ -15,19 +15,20 @@ import (
 type machine struct {
 	shell
 	name, address string
+	address6      string
 	root, cgroup  string // directories, as the test sees them
 	nspawn        *proctest.Process
 }
 
-// newMachine boots node-N with the address 10.0.0.N. The script dir/node-N.enter runs a command in it.
+// newMachine boots node-N with the addresses 10.0.0.N and fd00::N. The script dir/node-N.enter runs a command in it.
 func newMachine(t *testing.T, dir string, n int) *machine {
-	m := &machine{name: fmt.Sprint("node-", n), address: fmt.Sprint("10.0.0.", n)}
+	m := &machine{name: fmt.Sprint("node-", n), address: fmt.Sprint("10.0.0.", n), address6: fmt.Sprint("fd00::", n)}
 	m.root = filepath.Join(dir, m.name)
 	shell{}.run(t, `mkdir "$1"; cd "$1"; tar -x --numeric-owner -f "$2"
 		echo $3 >etc/hostname; : >etc/machine-id; : >etc/resolv.conf; rm -f var/lib/dbus/machine-id
-		printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\nLinkLocalAddressing=no\n' $4 >etc/systemd/network/10-host0.network
+		printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\nAddress=%s/64\nLinkLocalAddressing=no\n' $4 $5 >etc/systemd/network/10-host0.network
 		systemctl --root . enable systemd-networkd
-		systemctl --root . mask console-getty.service timers.target`, m.root, debian, m.name, m.address)
+		systemctl --root . mask console-getty.service timers.target`, m.root, debian, m.name, m.address, m.address6)
 
 	var err error
 	m.cgroup, err = os.MkdirTemp("/sys/fs/cgroup", "shardstream-"+m.name+"-")

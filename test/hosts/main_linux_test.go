@@ -44,7 +44,8 @@ var prepare = sync.OnceValue(func() error {
 		}
 	}
 	_, err := shell{}.try(`mount -t tmpfs tmpfs /run; mount -t sysfs sysfs /sys; mount -t cgroup2 cgroup2 /sys/fs/cgroup
-		ip link set lo up; ip link add $1 address 02:00:00:00:00:01 up type bridge; ip address add 10.0.0.100/24 dev $1`, bridge)
+		ip link set lo up; ip link add $1 address 02:00:00:00:00:01 up type bridge; ip address add 10.0.0.100/24 dev $1
+		ip address add fd00::100/64 dev $1 nodad`, bridge)
 	return err
 })
 

@@ -35,8 +35,8 @@ const ssh = `#!/bin/sh
 [ "$1" = -t ] && shift
 machine=$1 && shift 2 && exec "./$machine.enter" "$@"`
 
-// newSite takes steps 1 and 2 of docs/cluster.md. The shipped settings already have the machines' addresses.
-func newSite(t *testing.T, deb string) *site {
+// newBareSite returns three machines on which only the package is installed.
+func newBareSite(t *testing.T, deb string) *site {
 	if debian == "" {
 		t.Skip("needs root and a Debian system to boot: run make test-outside ONLY=hosts")
 	}
@@ -46,13 +46,28 @@ func newSite(t *testing.T, deb string) *site {
 	s.operator = shell{"env", "-C", s.dir, "HOME=" + s.dir, "PATH=" + path, "AWS_EC2_METADATA_DISABLED=true"}
 	s.operator.run(t, `dpkg-deb --extract "$1" .; ln -s usr/share/shardstream deploy
 		echo "$2" >usr/bin/ssh; chmod +x usr/bin/ssh`, deb, ssh)
-	s.operator.run(t, listing(t, "docs/cluster.md", "deploy/setup.sh"))
 	for n := 1; n <= 3; n++ {
-		m := newMachine(t, s.dir, n)
-		m.upload(t, deb, "shardstream.deb")
-		m.run(t, `apt install ./shardstream.deb; sed -i "s/zone: a/zone: rack-$1/" /etc/shardstream/broker.yaml`, m.name)
-		m.expect(t, broker, "ActiveState", "inactive")
-		s.machines = append(s.machines, m)
+		s.machines = append(s.machines, s.newMachine(t, deb, n))
+	}
+	return s
+}
+
+// newMachine boots machine number n, and installs the package.
+func (s *site) newMachine(t *testing.T, deb string, n int) *machine {
+	m := newMachine(t, s.dir, n)
+	m.upload(t, deb, "shardstream.deb")
+	m.run(t, "apt install ./shardstream.deb")
+	m.expect(t, broker, "ActiveState", "inactive")
+	s.operator.run(t, "ln -s $1.enter $2.enter; ln -s $1.enter $3.enter", m.name, m.address, m.address6)
+	return m
+}
+
+// newSite configures the machines manually, as docs/cluster.md shows. The shipped settings already have their addresses.
+func newSite(t *testing.T, deb string) *site {
+	s := newBareSite(t, deb)
+	s.operator.run(t, listing(t, "docs/cluster.md", "deploy/setup.sh"))
+	for _, m := range s.machines {
+		m.run(t, `sed -i "s/zone: a/zone: rack-$1/" /etc/shardstream/broker.yaml`, m.name)
 	}
 	s.uploadSecrets(t)
 	return s
@@ -66,7 +81,7 @@ func (s *site) uploadSecrets(t *testing.T) {
 	}
 }
 
-// startCommands returns step 3 of docs/cluster.md.
+// startCommands returns the commands that start a manually configured machine.
 func startCommands(t *testing.T) string {
 	return listing(t, "docs/cluster.md", "systemctl enable --now")
 }
@@ -78,16 +93,19 @@ func (s *site) start(t *testing.T, commands, port string) {
 	}
 	s.operator = append(s.operator, "SHARDSTREAM_CERTS=certs/operator", "SHARDSTREAM_BROKER=10.0.0.1:"+port+",10.0.0.2:"+port)
 	s.awaitHealthy(t)
+	s.connect(t, "certs/ca.crt", s.operator.run(t, ". certs/admin.env; echo $AWS_SECRET_ACCESS_KEY"))
+	proctest.CreateStream(t, s.client, stream, 6)
+}
 
+// connect creates the client, with the secret of the access key admin.
+func (s *site) connect(t *testing.T, caFile, secret string) {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(s.operator.run(t, "cat certs/ca.crt")))
-	secret := s.operator.run(t, ". certs/admin.env; echo $AWS_SECRET_ACCESS_KEY")
+	roots.AppendCertsFromPEM([]byte(s.operator.run(t, "cat $1", caFile)))
 	https := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	t.Cleanup(https.CloseIdleConnections)
 	s.client = proctest.Client("https://10.0.0.1:4567", https, func(o *kinesis.Options) {
 		o.Credentials = credentials.NewStaticCredentialsProvider("admin", secret, "")
 	})
-	proctest.CreateStream(t, s.client, stream, 6)
 }
 
 // awaitHealthy waits until all gateways serve, and all brokers are live and in sync.

@@ -168,7 +168,7 @@ func updateChannel(ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
 func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.CommandResult {
 	round, old := c.GetRound(), ch.GetRound()
 	switch {
-	case !Delivers(ch) || ch.GetStandby():
+	case !ChannelRuns(s, ch):
 		return channelState(ch)
 	case c.GetNumber() != ch.GetRounds()+1:
 		return wrongRound(ch, c.GetNumber())

@@ -33,6 +33,7 @@ func ClientDiff(old, new *State) []*pb.MetadataEvent { return differ{forClients:
 func WatchDiff(req *pb.WatchMetadataRequest, old, new *State) []*pb.MetadataEvent {
 	return differ{
 		forClients: !req.GetWithDeleted(), fillGaps: !req.GetWithGaps(), noMirrors: !req.GetWithMirrors(), noStandbys: !req.GetWithStandbys(),
+		noStops: req.GetFeatureLevel() < FeatureSiteFence,
 	}.diff(old, new)
 }
 
@@ -69,6 +70,7 @@ type differ struct {
 	fillGaps   bool // the receiver indexes shards by number, so it needs a stand-in for each forgotten shard
 	noMirrors  bool // the receiver does not know mirrored shards
 	noStandbys bool // the receiver does not know standby consumers
+	noStops    bool // the receiver does not know that a fence can stop consumers
 	events     []*pb.MetadataEvent
 	size       int // estimated bytes in the last event
 }
@@ -135,6 +137,9 @@ func (d *differ) entry(old, new *entry) {
 			s = copyStream(s)
 			s.Status, s.Deletion = pb.StreamStatus_STREAM_STATUS_DELETING, nil
 		}
+		if d.forClients && d.noStops {
+			s = withIdleConsumers(s)
+		}
 		if d.forClients && d.noStandbys {
 			s = withoutStandbys(s)
 		}
@@ -193,6 +198,9 @@ func streamSize(s *pb.Stream) int {
 	size += 32*len(s.GetDemandPeaks()) + 10*len(s.GetLedgers())
 	if del := s.GetDeletion(); del != nil {
 		size += 48 + len(del.GetName()) + replacementSize(del.GetReplacement())
+	}
+	if ConsumersStopped(s) || s.GetFencedWithAll() {
+		size += 16
 	}
 	if q := s.GetQueue(); q != nil {
 		size += 64 + standbySize(q) + len(q.GetName()) + 32*len(q.GetStarts())

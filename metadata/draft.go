@@ -172,6 +172,7 @@ func copyStream(s *pb.Stream) *pb.Stream {
 		Protected: s.GetProtected(), Deletion: s.GetDeletion(), Channels: s.GetChannels(), ForgottenMs: s.GetForgottenMs(),
 		Mappings: s.GetMappings(), Compression: s.GetCompression(), Mirror: s.GetMirror(),
 		TrimmedBeforeMs: s.GetTrimmedBeforeMs(), MaxBytes: s.GetMaxBytes(), FencedMs: s.GetFencedMs(), LastTrim: s.GetLastTrim(),
+		ConsumersStoppedMs: s.GetConsumersStoppedMs(), FencedWithAll: s.GetFencedWithAll(),
 	}
 }
 

@@ -12,31 +12,16 @@ import (
 
 // After a failover, an operator fences the first site's stream, and replaces it with a mirror of the second site.
 
-func (d *draft) fenceStream(c *pb.FenceStream) *pb.CommandResult {
-	s, refusal := d.liveStream(c.GetName())
-	switch {
-	case refusal != nil:
-		return refusal
-	case c.GetFenced() && s.GetMirror() != nil:
-		return refuse(stream.Invalid, "stream %s is a mirror, so it takes no puts anyway", s.GetName())
-	case c.GetFenced() && s.GetFencedMs() == 0:
-		d.editStream(s.GetId()).FencedMs = d.now
-	case !c.GetFenced() && s.GetFencedMs() != 0:
-		d.editStream(s.GetId()).FencedMs = 0
-	}
-	return &pb.CommandResult{StreamId: s.GetId()}
-}
-
 // ReplaceObstacle returns why no mirror may replace a stream, or "".
-func ReplaceObstacle(s *pb.Stream) string {
+func ReplaceObstacle(s *pb.Stream, keepsProtection bool) string {
 	name := s.GetName()
 	switch {
 	case s.GetMirror() != nil:
 		return "stream " + name + " is a mirror already"
 	case s.GetFencedMs() == 0:
 		return "stream " + name + " still takes puts: first run 'shardstream stream fence " + name + "'"
-	case s.GetProtected():
-		return "stream " + name + " is protected: run 'shardstream stream unprotect " + name + "', and protect the mirror afterwards"
+	case s.GetProtected() && !keepsProtection:
+		return "stream " + name + " is protected: add --save-diverged, or run 'shardstream stream unprotect " + name + "'"
 	case ClientStatus(s) != pb.StreamStatus_STREAM_STATUS_ACTIVE:
 		return "stream " + name + " is not ACTIVE"
 	}
@@ -49,7 +34,7 @@ func (d *draft) checkReplacement(c *pb.CreateStream) *pb.CommandResult {
 	if old.GetId() != c.GetNewMirror().GetReplaces() || IsLedger(old) {
 		return refuse(stream.NotFound, "the stream %q to replace is gone", c.GetName())
 	}
-	if obstacle := ReplaceObstacle(old); obstacle != "" {
+	if obstacle := ReplaceObstacle(old, c.GetNewMirror().GetKeepsProtection()); obstacle != "" {
 		return refuse(stream.Invalid, "%s", obstacle)
 	}
 	if fencedMs := c.GetNewMirror().GetFencedMs(); fencedMs != 0 && fencedMs != old.GetFencedMs() {
@@ -63,7 +48,7 @@ func (d *draft) checkReplacement(c *pb.CreateStream) *pb.CommandResult {
 func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 	old := d.Stream(n.GetReplaces())
 	mirror.Tags, mirror.Policy, mirror.ShardMetrics = old.GetTags(), old.GetPolicy(), old.GetShardMetrics()
-	mirror.Compression, mirror.MaxBytes = old.GetCompression(), old.GetMaxBytes()
+	mirror.Compression, mirror.MaxBytes, mirror.Protected = old.GetCompression(), old.GetMaxBytes(), old.GetProtected()
 	if old.GetMaxBytes() > 0 && d.AllHave(FeatureMirrorTrims) {
 		mirror.Mirror.SizeLimited = true
 	}
@@ -124,10 +109,14 @@ func MayBeReplaced(s *pb.Stream) bool {
 }
 
 // noteCaughtUp gives a replaced stream the keep time of any deleted stream, and returns the changed stream.
+// A protected stream stays until its records have expired, because no access key may destroy them.
 func (d *draft) noteCaughtUp(id uint64, keepMs int64) *pb.Stream {
 	s := d.editStream(id)
 	s.Deletion = proto.CloneOf(s.GetDeletion())
-	s.Deletion.KeepMs, s.Deletion.Replacement.AwaitedMirror = keepMs, ""
+	s.Deletion.Replacement.AwaitedMirror = ""
+	if !s.GetProtected() {
+		s.Deletion.KeepMs = keepMs
+	}
 	return s
 }
 
@@ -145,7 +134,7 @@ func (d *draft) deleteReplacement(s *pb.Stream, c *pb.UndeleteStream) *pb.Comman
 		return refuse(stream.Invalid, "stream %s is being created or deleted: try again in a moment", name)
 	case s.GetMirror() == nil && s.GetFencedMs() == 0:
 		return refuse(stream.Invalid, "stream %s was promoted, and takes puts: first run 'shardstream stream fence %[1]s'", name)
-	case s.GetProtected():
+	case s.GetProtected() && !d.Stream(c.GetStreamId()).GetProtected(): // otherwise s has only inherited the protection
 		return refuse(stream.Invalid, "stream %s is protected: first run 'shardstream stream unprotect %[1]s'", name)
 	}
 	d.deleteReplaced(s.GetId(), c.GetKeepMs(), &pb.Replacement{})

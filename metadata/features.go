@@ -66,6 +66,8 @@ const (
 	FeatureMirrorTrims = 14
 	// FeatureUndoReplace is the feature level from which a replaced stream remembers its mirror and its consumers' positions.
 	FeatureUndoReplace = FeatureMirrorTrims
+	// FeatureSiteFence is the feature level that adds fences of all streams, and fences that stop consumers.
+	FeatureSiteFence = FeatureMirrorTrims
 )
 
 // FeatureLevel is the feature level of this release.
@@ -157,6 +159,10 @@ func levelOfFields(c *pb.Command) uint32 {
 		return FeatureMirrorTrims
 	case len(create.GetNewMirror().GetPositions()) > 0, c.GetUndeleteStream().GetUndoReplace(), c.GetPurgeStream().GetCaughtUpMirror() != "":
 		return FeatureUndoReplace
+	case create.GetNewMirror().GetKeepsProtection():
+		return FeatureUndoReplace
+	case c.GetFenceStream().GetAll(), c.GetFenceStream().GetStopConsumers():
+		return FeatureSiteFence
 	case hasFailoverFields(c):
 		return FeatureFailover
 	case len(c.GetSetGrouping().GetGrouping().GetWeights()) > 0:

@@ -51,7 +51,7 @@ func IsDeletingMapping(m *pb.Mapping) bool {
 
 // MappingRuns reports whether a gateway should work on a stream's mapping.
 func MappingRuns(s *pb.Stream, m *pb.Mapping) bool {
-	return m.GetEnabled() && !m.GetStandby() && !IsDeletingMapping(m) && !IsDeleted(s)
+	return m.GetEnabled() && !m.GetStandby() && !IsDeletingMapping(m) && !IsDeleted(s) && !ConsumersStopped(s)
 }
 
 // MappingPosition returns the offset of a mapping's first unfinished record in a shard. c is nil if the

@@ -129,6 +129,13 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 // unchangeable is a version from which no PutMapping succeeds.
 const unchangeable = math.MaxUint64 - 1
 
+// asDisabled returns a mapping in a form that an older gateway can neither run nor store.
+func asDisabled(m *pb.Mapping) *pb.Mapping {
+	m = proto.CloneOf(m)
+	m.Enabled, m.Version = false, unchangeable
+	return m
+}
+
 // withoutStandbys returns a stream for a gateway that knows neither standbys nor generations. That gateway gets no channel
 // that began as a standby. It gets such a mapping as disabled, because it would take the assignment of an unknown mapping for
 // that of a deleted one. It can't store that form.
@@ -143,8 +150,7 @@ func withoutStandbys(s *pb.Stream) *pb.Stream {
 	s.Mappings = slices.Clone(s.GetMappings())
 	for i, m := range s.Mappings {
 		if isHiddenMapping(m) {
-			s.Mappings[i] = proto.CloneOf(m)
-			s.Mappings[i].Enabled, s.Mappings[i].Version = false, unchangeable
+			s.Mappings[i] = asDisabled(m)
 		}
 	}
 	return s

@@ -31,6 +31,8 @@ var adviceTests = map[string]string{
 	"channels.go: channel update":         "TestChannelBesideCopyOfItsNode",
 	"consumers.go: channel list":          onlyShows,
 	"consumers.go: consumers list":        onlyShows,
+	"fences.go: stream list":              onlyShows,
+	"fences.go: stream unfence":           "TestSiteFenceStopsConsumersButNotTheAuditLog",
 	"last_copy.go: cluster salvage":       "TestAdviceSalvagesALastCopy_I29",
 	"last_copy.go: cluster upgrade":       "TestSalvageWaitsForTheEndOfAHold_I29",
 	"maintenance.go: cluster maintenance": "TestMaintenance",

@@ -91,6 +91,7 @@ func Examine(v *View) *Report {
 	x.channels()
 	x.consumers()
 	x.mirrors()
+	x.fences()
 	x.otherTroubles()
 	x.archives()
 	x.backups()

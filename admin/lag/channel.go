@@ -25,6 +25,7 @@ type Channel struct {
 	Troubles   []Trouble `json:"troubles,omitempty"`
 	// Standby means that the channel waits for its mirror's promotion. Lag is then what it would begin with.
 	Standby bool `json:"standby,omitempty"`
+	Stopped bool `json:"stopped,omitempty"` // by the stream's fence
 
 	Records     uint64 `json:"records"`
 	BytesIn     uint64 `json:"bytesIn"`
@@ -96,6 +97,7 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 		Shards: []ChannelShard{}, Records: t.GetRecords(), BytesIn: t.GetBytesIn(), BytesOut: t.GetBytesOut(),
 		DeadLetters: t.GetDeadLetters(), Expired: t.GetExpired(), DeliveredMs: ch.DeliveredMs, LastObject: ch.LastObject,
 		Error: ownWords(e), ErrorMs: e.GetAtMs(), Failures: e.GetFailures(), Standby: ch.Standby,
+		Stopped: metadata.ConsumersStopped(r.stream.Stream),
 	}
 	// A running round may have read records that have expired since. It counts the others itself.
 	running := ch.Round.GetClaimedUntilMs() > nowMs && e.GetFailures() == 0
@@ -122,7 +124,7 @@ func (r channelReader) progress(m *metadata.View, nowMs int64) *Channel {
 	lastSign := max(ch.CreatedMs, ch.ActivatedMs, ch.TransitionAfterMs, ch.DeliveredMs, e.GetAtMs(), ch.Round.GetClaimedUntilMs())
 	overdue := n.Lag.Seconds > float64(ch.Settings.GetFreshnessS())+unattendedAfter.Seconds()
 	n.Unattended = nowMs-lastSign > unattendedAfter.Milliseconds() &&
-		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.Delivers(ch) && !ch.Standby && (overdue || ch.Round != nil))
+		(ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING || metadata.ChannelRuns(r.stream.Stream, ch) && (overdue || ch.Round != nil))
 	n.Troubles = n.troubles(ch, n.Expired > t.GetExpired(), LastRemoval(m, r.stream), nowMs)
 	return n
 }

@@ -12,6 +12,9 @@ type Discards struct {
 	DeadLetters uint64          `json:"deadLetters"`
 	// GapsUnknown is set if the source can't tell whether its copy has gaps. The counts then omit the records in gaps.
 	GapsUnknown bool `json:"gapsUnknown"`
+	Protected   bool `json:"protected,omitempty"` // the stream has deletion protection
+	// FencedMs identifies the fence under which the shards' ranges are valid. It is 0 unless the caller has asked for them.
+	FencedMs int64 `json:"fencedMs,omitempty"`
 }
 
 // ShardDiscards counts the records of a shard that the mirror's source lacks.
@@ -22,6 +25,22 @@ type ShardDiscards struct {
 	Older         uint64 `json:"older"`                   // before the source's oldest record
 	InGaps        uint64 `json:"inGaps"`                  // between records that both have
 	GapsUnknown   bool   `json:"-"`
+
+	Ranges []RecordRange `json:"ranges,omitempty"` // of all these records, in order
+}
+
+// RecordRange is a run of consecutive records of a shard.
+type RecordRange struct {
+	First   string `json:"first"`          // a sequence number
+	Last    string `json:"last,omitempty"` // empty if an operator has given up the last record
+	Records uint64 `json:"records"`
+	Older   bool   `json:"older,omitempty"` // see ShardDiscards
+}
+
+// NeverCopied returns the number of records that have diverged or lie in gaps.
+func (d *Discards) NeverCopied() uint64 {
+	diverged, _, inGaps := d.records()
+	return diverged + inGaps
 }
 
 // Total returns the number of records and dead letters.

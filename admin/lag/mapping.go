@@ -38,6 +38,7 @@ type MappingState struct {
 type MappingProgress struct {
 	// Unattended means that the mapping is enabled, and no gateway holds its assignment.
 	Unattended bool `json:"unattended"`
+	Stopped    bool `json:"stopped,omitempty"` // by the stream's fence
 
 	Handled   uint64 `json:"handled"`
 	Filtered  uint64 `json:"filtered"`
@@ -167,7 +168,7 @@ func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assign
 	n.saved, n.cause, n.failedLast = saved, sum.Error.GetCause(), sum.FailingShards > 0
 	p := &MappingProgress{
 		Handled: sum.Totals.Handled, Filtered: sum.Totals.Filtered, Discarded: sum.Totals.Discarded, Expired: sum.Totals.Expired,
-		Error: ownWords(sum.Error), ErrorMs: sum.Error.GetAtMs(),
+		Error: ownWords(sum.Error), ErrorMs: sum.Error.GetAtMs(), Stopped: metadata.ConsumersStopped(n.stream.Stream),
 	}
 	if sum.Error != nil {
 		p.saved = saved

@@ -52,11 +52,13 @@ func (s *Service) newQueue(ctx context.Context, c ledger.Config) *queue {
 		Log: c.Log, Epoch: c.Epoch, Queue: settings, Shards: q.shards,
 		FirstGrant: rand.Uint64() >> 1, Limits: dispatch.DefaultLimits, Held: &s.held, Wake: c.Wake,
 	})
+	q.leader.SetStopped(metadata.ConsumersStopped(c.State.Stream(q.streamID)))
 	s.watchLeaders(q)
 	return q
 }
 
 func (q *queue) SetMetadata(state *metadata.State) {
+	q.with(func(l *dispatch.Leader) { l.SetStopped(metadata.ConsumersStopped(state.Stream(q.streamID))) })
 	if settings, shards := state.Stream(q.ledgerID).Queue, state.Shards(q.streamID); settings != q.settings || !slices.Equal(shards, q.shards) {
 		q.settings, q.shards = settings, shards
 		q.with(func(l *dispatch.Leader) { l.SetMetadata(settings, shards) })

@@ -103,7 +103,9 @@ func (k *Keeper) noteCaughtUp(ctx context.Context, state *metadata.State, store 
 		if _, err := k.Propose(ctx, &pb.Command{Op: &pb.Command_PurgeStream{PurgeStream: purge}}); err != nil {
 			return err
 		}
-		k.Logger.Info("a mirror has caught up, so the stream that it replaced is kept only for --keep-deleted", "stream", s.Deletion.Name, "id", s.Id)
+		if !s.Protected {
+			k.Logger.Info("a mirror has caught up, so the stream that it replaced is kept only for --keep-deleted", "stream", s.Deletion.Name, "id", s.Id)
+		}
 	}
 	return nil
 }

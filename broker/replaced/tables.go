@@ -107,6 +107,11 @@ func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mir
 		}
 	}
 	if !isInUse(m, local) { // otherwise an interrupted attempt has restored it
+		if local.GetProtected() { // an abandoned copy, which has inherited the protection
+			if err := store.Copy(local.Mirror, name).Protect(ctx, false); err != nil {
+				return "", err
+			}
+		}
 		if err := store.Copy(local.GetMirror(), name).Delete(ctx); err != nil {
 			return "", err
 		}

@@ -62,7 +62,7 @@ var flagGroups = map[string][]cli.Group{
 	"mirror create": {
 		{Title: common, Names: "role all leases dry-run timeout json"},
 		{Title: "The copy", Names: "source from poll rate kms-key"},
-		{Title: "Failback", Names: "replace discard"},
+		{Title: "Failback", Names: "replace save-diverged discard"},
 	},
 	"mapping create": {
 		{Title: common, Names: "stream create-stream from paused standby json"},

@@ -16,6 +16,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 // Sink returns the sink for Config.AuditStream. It creates the stream if necessary.
@@ -33,6 +34,9 @@ func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err err
 		w.invocation = uuid.NewString()
 	}
 	w.attempt = min(w.attempt+1, math.MaxUint16)
+	if err := w.liftSiteFence(ctx); err != nil {
+		return 0, err
+	}
 	var records []map[string]any
 	for _, line := range lines {
 		// With one partition key, the lines keep their order and only the last ones can fail.
@@ -63,6 +67,22 @@ func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err err
 		stored, w.attempt = stored+1, 0
 	}
 	return stored, nil
+}
+
+// liftSiteFence exempts the audit stream from a fence of all streams. The brokers can't do that, because only the
+// gateways know the stream's name.
+func (w *writer) liftSiteFence(ctx context.Context) error {
+	m, name := w.service.Metacache.Load(), w.service.Config.AuditStream
+	if m == nil {
+		return nil
+	}
+	if v := m.StreamByName(name); v == nil || !v.FencedWithAll {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, w.service.Config.RequestTimeout)
+	defer cancel()
+	_, err := w.service.Metacache.Propose(ctx, &pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: name}}})
+	return err
 }
 
 // awaitStream waits until the stream is ACTIVE, at most for RequestTimeout.

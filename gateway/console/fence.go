@@ -1,6 +1,8 @@
 package console
 
 import (
+	"cmp"
+
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/metadata"
@@ -8,36 +10,65 @@ import (
 	"shardstream/stream"
 )
 
+// fenceChange is the request and the response of the routes for fences.
+type fenceChange struct {
+	Fenced        *bool    `json:"fenced"`
+	StopConsumers bool     `json:"stopConsumers,omitempty"`
+	Streams       []string `json:"streams,omitempty"` // only in the response for all streams
+}
+
+// setFence fences or unfences the stream in the path. Without one, it changes all streams.
 func setFence(c *operation.Call, r Request) (any, *kinesis.Error) {
-	var in struct {
-		Fenced *bool `json:"fenced"`
-	}
+	var in fenceChange
 	if failure := r.Decode(&in); failure != nil {
 		return nil, failure
 	}
-	if in.Fenced == nil {
+	switch {
+	case in.Fenced == nil:
 		return nil, kinesis.InvalidArgument(`Pass "fenced": true or false.`)
+	case in.StopConsumers && !*in.Fenced:
+		return nil, kinesis.InvalidArgument(`"stopConsumers" needs "fenced": true.`)
 	}
-	name := r.Path["stream"]
-	m, _, failure := c.Locate(&name, nil)
+	name, isNamed := r.Path["stream"]
+	if !isNamed && in.Streams != nil {
+		return nil, kinesis.InvalidArgument(`This route changes all streams, so it takes no "streams".`)
+	}
+	m, failure := c.Linearizable()
+	if failure == nil && isNamed {
+		m, _, failure = c.Locate(&name, nil)
+	}
 	if failure != nil {
 		return nil, failure
 	}
-	verb := "unfence"
-	if *in.Fenced {
-		verb = "fence"
-	}
-	c.AuditResources("stream", []string{name + "/" + verb})
-	if metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil {
+	fence := &pb.FenceStream{Name: name, Fenced: *in.Fenced, StopConsumers: in.StopConsumers, All: !isNamed}
+	c.AuditResources("stream", []string{cmp.Or(name, "*") + "/" + fenceVerb(fence)})
+	switch {
+	case metadata.Lacking(m.Brokers, metadata.FeatureFailover) != nil:
 		return nil, kinesis.InvalidArgument("Fences are not available " + metadata.UntilUpdated + ".")
+	case (fence.All || fence.StopConsumers) && metadata.Lacking(m.Brokers, metadata.FeatureSiteFence) != nil:
+		return nil, kinesis.InvalidArgument("A fence's --all and --stop-consumers are not available " + metadata.UntilUpdated + ".")
 	}
 	subject := operation.Subject{Name: name, Account: m.Cluster.AccountId}
-	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: name, Fenced: *in.Fenced}}})
+	result, err := c.Metacache.Propose(c.Context(), &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
 	switch {
 	case err != nil:
 		return nil, c.Fail(err, subject)
 	case stream.Kind(result.Error) == stream.Invalid:
 		return nil, kinesis.InvalidArgument("Nothing was changed, because " + result.Detail + ".")
 	}
-	return in, c.Refused(result, subject)
+	out := fenceChange{Fenced: in.Fenced, StopConsumers: in.StopConsumers}
+	if fence.All {
+		out.Streams = m.FenceTargets(fence.Fenced)
+	}
+	return out, c.Refused(result, subject)
+}
+
+func fenceVerb(fence *pb.FenceStream) string {
+	switch {
+	case fence.StopConsumers:
+		return "fence/stop-consumers"
+	case fence.Fenced:
+		return "fence"
+	}
+	return "unfence"
 }

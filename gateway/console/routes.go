@@ -19,6 +19,7 @@ func (s *Console) routes() []route {
 		{pattern: "PUT streams/{stream}/protection", name: "SetProtection", serve: setProtection, needs: operator},
 		{pattern: "PUT streams/{stream}/compression", name: "SetCompression", serve: setCompression, needs: operator},
 		{pattern: "PUT streams/{stream}/fence", name: "SetFence", serve: setFence, needs: operator},
+		{pattern: "PUT fence", name: "SetAllFences", serve: setFence, needs: operator},
 		{pattern: "POST streams/{stream}/trim", name: "TrimStream", serve: trimStream, needs: toDelete},
 		{pattern: "PUT streams/{stream}/max-size", name: "SetMaxSize", serve: setMaxSize, needs: toDelete},
 

@@ -25,6 +25,7 @@ type streamSummary struct {
 	RetentionHours uint32            `json:"retentionHours"`
 	Protected      bool              `json:"protected"`
 	FencedMs       int64             `json:"fencedMs,omitempty"` // since when the stream refuses puts
+	StoppedMs      int64             `json:"consumersStoppedMs,omitempty"`
 	ID             uint64            `json:"id"`
 	CreatedMs      int64             `json:"createdMs"`
 	AllShards      int               `json:"allShards"` // including closed and expired shards
@@ -184,6 +185,7 @@ func summarizeStream(c *operation.Call, m *metadata.View, v *metadata.Stream) st
 		Auto: v.AutoDistribution, OpenShards: v.OpenShards(), RetentionHours: v.RetentionHours, Protected: v.Protected, FencedMs: v.FencedMs,
 		ID: v.Id, CreatedMs: v.CreatedMs, AllShards: int(metadata.NextNumber(v.Shards)), streamCompression: compressionOf(c, m, v),
 		streamBounds: streamBounds{v.MaxBytes, metadata.TrimmedBefore(v.Stream)}, MaxBytesWaits: v.MaxBytes != metadata.SizeLimit(v.Stream),
+		StoppedMs: v.ConsumersStoppedMs,
 	}
 	for _, s := range v.Shards {
 		if metadata.IsOffline(s) {

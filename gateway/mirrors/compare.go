@@ -1,12 +1,17 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"shardstream/admin/lag"
 	"shardstream/gateway/mirrors/source"
 	"shardstream/internal/wait"
+	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
@@ -97,6 +102,55 @@ func (c shardComparison) countAtSource(from, to stream.Offset) (count uint64, kn
 		}
 	}
 	return ends[1].ordinal - ends[0].ordinal + 1, true, nil
+}
+
+// offsetRange has the offsets [from, to).
+type offsetRange struct{ from, to stream.Offset }
+
+// gaps returns the runs of local records in [from, to) that the source lacks. The source has the local record at the
+// offset to or a later one, and reports ordinals.
+func (c shardComparison) gaps(from, to stream.Offset) ([]offsetRange, error) {
+	count, _, err := c.countAtSource(from, to+1) // counts one record at or after to
+	switch {
+	case err != nil || count > uint64(to-from):
+		return nil, err
+	case count <= 1:
+		return []offsetRange{{from, to}}, nil
+	}
+	middle := from + (to-from)/2
+	before, err := c.gaps(from, middle)
+	if err != nil {
+		return nil, err
+	}
+	after, err := c.gaps(middle, to)
+	return append(before, after...), err
+}
+
+// recordRanges returns the ranges of a shard's records that the source lacks. shared is the result of that method.
+func (c shardComparison) recordRanges(sh *pb.Shard, shared offsetRange, hasGaps bool) (ranges []lag.RecordRange, err error) {
+	var gaps []offsetRange
+	if hasGaps {
+		if gaps, err = c.gaps(shared.from, shared.to-1); err != nil {
+			return nil, err
+		}
+	}
+	for i, r := range slices.Concat([]offsetRange{{c.start, shared.from}}, gaps, []offsetRange{{shared.to, c.end}}) {
+		records := metadata.RecordsIn(sh, uint64(r.from), uint64(r.to))
+		if records == 0 {
+			continue
+		}
+		first, errFirst := c.numberAt(r.from)
+		last, errLast := c.numberAt(r.to - 1)
+		if err := cmp.Or(errFirst, errLast); err != nil {
+			return nil, err
+		}
+		next := lag.RecordRange{First: first.String(), Records: records, Older: i == 0}
+		if last.Compare(first) >= 0 {
+			next.Last = last.String()
+		}
+		ranges = append(ranges, next)
+	}
+	return ranges, nil
 }
 
 // firstOffset returns the first offset in [lo, hi) for which reached is true, or hi. reached must stay true from there on.

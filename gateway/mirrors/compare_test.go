@@ -72,3 +72,33 @@ func TestComparisonFindsTheSharedRecords(t *testing.T) {
 		}
 	}
 }
+
+// TestRangesHaveEachMissingRecordOnce tries each subset of the local records as the source's copy.
+func TestRangesHaveEachMissingRecordOnce(t *testing.T) {
+	const end = 9
+	for subset := range 1 << end {
+		var there []stream.SequenceNumber
+		for o := range stream.Offset(end) {
+			if subset>>o&1 == 1 {
+				there = append(there, number(o))
+			}
+		}
+		c := comparisonWith(0, end, there)
+		from, to, _ := c.shared()
+		ranges, err := c.recordRanges(nil, offsetRange{from, to}, from < to)
+		for o := range stream.Offset(end) {
+			got, want := 0, 0
+			for _, r := range ranges {
+				if n := number(o).String(); r.First <= n && n <= r.Last {
+					got++
+				}
+			}
+			if subset>>o&1 == 0 || o >= to { // a gap can make shared end early
+				want = 1
+			}
+			if got != want || err != nil {
+				t.Fatalf("copy %09b: record %d is in %d of the ranges %v, %v", subset, o, got, ranges, err)
+			}
+		}
+	}
+}

@@ -53,6 +53,12 @@ type Request struct {
 	// Replace lets the mirror replace a fenced stream, if that discards at most Discard records.
 	Replace bool   `json:"replace"`
 	Discard uint64 `json:"discard"`
+	// KeepProtection lets the mirror replace a protected stream and protected lease tables. Their replacements are protected too.
+	KeepProtection bool `json:"keepProtection"`
+	// WithRanges makes a comparison list the records that it counts.
+	WithRanges bool `json:"withRanges"`
+	// SavedFencedMs is the FencedMs of a comparison whose records the caller has saved. Discard then counts only those never copied.
+	SavedFencedMs int64 `json:"savedFencedMs"`
 }
 
 // settings checks the request's values.
@@ -110,7 +116,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	if replaced != nil {
 		c.AuditResources("stream", []string{fmt.Sprint(name, "/replaced/", mirror.Source, "/discard=", in.Discard)})
 		t := leaders.Target{Metadata: m, Stream: replaced, Account: subject.Account}
-		if failure := checkReplacement(c, t, from, mirror, in.Discard); failure != nil {
+		if failure := checkReplacement(c, t, from, mirror, in); failure != nil {
 			return nil, failure
 		}
 	}
@@ -126,7 +132,8 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	command.Name = name
 	var replace replacing
 	if replaced != nil {
-		replace = replacing{tables: true, stream: replaced.Stream}
+		replace = replacing{tables: true, stream: replaced.Stream, protected: in.KeepProtection}
+		command.NewMirror.KeepsProtection = replaced.Protected // checkReplacement has allowed it
 		command.NewMirror.Replaces, command.NewMirror.FencedMs = replaced.Id, replaced.FencedMs
 		command.NewMirror.Positions = consumerPositions(c, m, replaced)
 	}

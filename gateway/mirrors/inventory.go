@@ -46,6 +46,7 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		shown, _ := describe(c, v)
 		inventory.Stalled = shown[0].IsStalled()
 	}
+	inventory.ConsumersStopped = metadata.ConsumersStopped(v.Stream)
 	if w.seesAll(lag.LackFanOut) {
 		for _, consumer := range v.Consumers {
 			inventory.FanOutConsumers = append(inventory.FanOutConsumers, consumer.Name)
@@ -86,6 +87,7 @@ func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, del
 	offsets := make([]map[uint32]uint64, len(deliveries))
 	beyond := make([]*lag.OutOfOrder, len(deliveries))
 	ctx := c.Context()
+	finishing := finishingDeliveries(ctx, cluster, t.Stream)
 	parallel.Each(deliveries, inventoryCalls, func(i int, d metadata.Delivery) { offsets[i], beyond[i] = cluster.Progress(ctx, t.Stream, d) })
 
 	shards := slices.DeleteFunc(slices.Clone(t.Stream.Shards), func(sh *pb.Shard) bool { return !metadata.IsListed(sh) })
@@ -93,6 +95,7 @@ func withPositions(c *operation.Call, cluster lag.Cluster, t leaders.Target, del
 	for i, d := range deliveries {
 		all[i] = source.Delivery{Kind: d.Kind, Name: d.Name, Standby: d.Standby, Positions: make([]source.ShardPosition, len(shards))}
 		all[i].OutOfOrder, all[i].Paused = beyond[i], d.Paused
+		all[i].Finishing = finishing[d.ID]
 	}
 	parallel.Each(shards, inventoryCalls, func(j int, sh *pb.Shard) {
 		fork, target := c.Fork(), t

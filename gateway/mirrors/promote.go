@@ -162,7 +162,11 @@ func awaitQuiet(c *operation.Call, m *lag.Mirror, saved *pb.MirrorStatus, sinceM
 	case saved.CompleteMs < max(sinceMs, saved.CopiedMs+quietMs):
 		return "10 s without a new record at the source", nil
 	}
-	return cmp.Or(waitsFor, awaitStandbys(m, max(sinceMs, saved.CopiedMs+quietMs/2))), nil
+	positionsMs := max(sinceMs, saved.CopiedMs+quietMs/2)
+	if saved.Inventory.GetConsumersStopped() {
+		return cmp.Or(waitsFor, awaitFinalPositions(m, saved.Inventory, positionsMs)), nil
+	}
+	return cmp.Or(waitsFor, awaitStandbys(m, positionsMs)), nil
 }
 
 // awaitStandbys returns what a promotion must wait for until the standby consumers have their counterparts' positions

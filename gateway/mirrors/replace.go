@@ -48,26 +48,36 @@ func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in Reques
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusBadRequest, err)
 	}
-	return compare(c, t, from, mirror)
+	return compare(c, t, from, mirror, in)
 }
 
 // checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards.
-func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, accepted uint64) *kinesis.Error {
+func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) *kinesis.Error {
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
 		return denied
 	}
-	discards, failure := compare(c, t, from, mirror)
+	if in.KeepProtection && t.Stream.Protected && metadata.Lacking(t.Metadata.Brokers, metadata.FeatureUndoReplace) != nil {
+		return conflict(kinesis.CodeResourceInUse, "A mirror can't replace a protected stream %s. Run 'shardstream stream unprotect %s'.",
+			metadata.UntilUpdated, t.Stream.Name)
+	}
+	discards, failure := compare(c, t, from, mirror, in)
 	if failure != nil {
 		return failure
 	}
-	if discards.Total() > accepted {
+	if in.SavedFencedMs != 0 { // the older records can become more at any time, but only by records that the source had
+		if in.SavedFencedMs != t.Stream.FencedMs || discards.NeverCopied() > in.Discard {
+			return conflict("WouldDiscard", "Nothing was changed, because the stream or its source has changed since the records were saved. Try again.")
+		}
+		return nil
+	}
+	if discards.Total() > in.Discard {
 		return conflict("WouldDiscard", "Nothing was changed, because the replacement would discard %s.", discards)
 	}
 	return nil
 }
 
-func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror) (*lag.Discards, *kinesis.Error) {
-	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream); {
+func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in Request) (*lag.Discards, *kinesis.Error) {
+	switch obstacle := metadata.ReplaceObstacle(t.Stream.Stream, in.KeepProtection); {
 	case mirror.FromMs != 0:
 		return nil, kinesis.InvalidArgument("A mirror that replaces a stream must start at the trim horizon, so that it gets the stream's records back.")
 	case obstacle != "":
@@ -84,14 +94,17 @@ func compare(c *operation.Call, t leaders.Target, from *source.Stream, mirror *p
 	parallel.Each(shards, compareWidth, func(i int, sh *pb.Shard) {
 		local := t
 		local.Shard = sh
-		results[i], errs[i] = compareShard(c.Fork(), local, from, source.Find(listed, sh.Number))
+		results[i], errs[i] = compareShard(c.Fork(), local, from, source.Find(listed, sh.Number), in.WithRanges)
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
 	gapsUnknown := slices.ContainsFunc(results, func(s lag.ShardDiscards) bool { return s.GapsUnknown })
 	discards := &lag.Discards{Shards: slices.DeleteFunc(results, func(s lag.ShardDiscards) bool { return s.Diverged+s.Older+s.InGaps == 0 })}
-	discards.GapsUnknown = gapsUnknown
+	discards.GapsUnknown, discards.Protected = gapsUnknown, t.Stream.Protected
+	if in.WithRanges {
+		discards.FencedMs = t.Stream.FencedMs
+	}
 	discards.DeadLetters, err = countDeadLetters(c, t)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusServiceUnavailable, err)
@@ -123,7 +136,7 @@ func listActiveSource(ctx context.Context, from *source.Stream, local *metadata.
 	return listed, err
 }
 
-func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard) (lag.ShardDiscards, error) {
+func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard, withRanges bool) (lag.ShardDiscards, error) {
 	result := lag.ShardDiscards{Shard: stream.ShardName(t.Shard.Number)}
 	start, noStart := records.Position(c, t, kinesis.ShardIteratorTypeTrimHorizon, nil, nil)
 	end, noEnd := records.Position(c, t, kinesis.ShardIteratorTypeLatest, nil, nil)
@@ -163,6 +176,12 @@ func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, ther
 	result.GapsUnknown = !known
 	result.Older = metadata.RecordsIn(t.Shard, uint64(start), uint64(sharedFrom))
 	result.Diverged = metadata.RecordsIn(t.Shard, uint64(sharedTo), uint64(end))
+	if withRanges {
+		result.Ranges, err = comparison.recordRanges(t.Shard, offsetRange{sharedFrom, sharedTo}, result.InGaps > 0)
+		if err != nil {
+			return result, err
+		}
+	}
 	if result.Diverged > 0 {
 		first, err := comparison.numberAt(sharedTo)
 		result.FirstDiverged = first.String()

@@ -51,8 +51,9 @@ func examineTables(ctx context.Context, from *source.Stream, names []string, lis
 
 // replacing says what a request replaces.
 type replacing struct {
-	tables bool
-	stream *pb.Stream // if not nil, the cluster keeps the replaced tables as long as this stream
+	tables    bool
+	protected bool       // also protected tables
+	stream    *pb.Stream // if not nil, the cluster keeps the replaced tables as long as this stream
 }
 
 // createCopies creates the locked tables of a mirror, before the command that names them. It removes from mirror.Tables
@@ -98,9 +99,10 @@ type claim struct {
 	table      *pb.Table
 	replace    replacing
 
-	isShared bool                  // a mirror copies the table already
-	replaced *pb.TableSnapshot     // nil unless the claim has replaced a table
-	saved    *mirrorstate.Snapshot // nil unless the claim has saved a snapshot
+	isProtected bool                  // the replaced table had deletion protection
+	isShared    bool                  // a mirror copies the table already
+	replaced    *pb.TableSnapshot     // nil unless the claim has replaced a table
+	saved       *mirrorstate.Snapshot // nil unless the claim has saved a snapshot
 }
 
 func (cl *claim) run() *kinesis.Error {
@@ -184,6 +186,12 @@ func (cl *claim) preserve(ctx context.Context, old *pb.Table) error {
 
 // recreate deletes a table unless its owner has changed, and creates the mirror's copy.
 func (cl *claim) recreate(ctx context.Context, old *pb.Table) (done bool, _ error) {
+	if old.Protected {
+		cl.isProtected = true
+		if err := cl.store.Copy(old.Mirror, old.Name).Protect(ctx, false); err != nil {
+			return false, err
+		}
+	}
 	if err := cl.store.Copy(old.Mirror, old.Name).Delete(ctx); err != nil {
 		return false, err
 	}
@@ -196,7 +204,9 @@ func (cl *claim) create(ctx context.Context) (done bool, _ error) {
 		tags[lag.StreamTag] = cl.streamName
 	}
 	maps.Copy(tags, cl.table.Tags)
-	err := cl.store.Copy(cl.mirror.Id, cl.table.Name).Create(ctx, &pb.Table{Key: cl.table.Key, Indexes: cl.table.Indexes, Settings: cl.table.Settings, Tags: tags})
+	err := cl.store.Copy(cl.mirror.Id, cl.table.Name).Create(ctx, &pb.Table{
+		Key: cl.table.Key, Indexes: cl.table.Indexes, Settings: cl.table.Settings, Tags: tags, Protected: cl.isProtected,
+	})
 	if errors.Is(err, mirrorstate.ErrNotCopy) {
 		return false, nil
 	}
@@ -210,7 +220,7 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 	if failure := mayUse(cl.c, cl.mirror, cl.c.Metacache.Load().Cluster.AccountId, deleteTable, old.Name); failure != nil {
 		return false, failure
 	}
-	if old.Protected {
+	if old.Protected && !cl.replace.protected {
 		return false, conflict(kinesis.CodeResourceInUse, "The table %s is protected against deletion, so a mirror can't replace it. Disable its deletion protection first.", old.Name)
 	}
 	if err := cl.checkNotInUse(ctx); err != nil {
@@ -243,6 +253,11 @@ func (cl *claim) share(ctx context.Context, owner *metadata.Stream) error {
 	cl.isShared = true
 	if err := cl.shareSnapshot(ctx); err != nil {
 		return fmt.Errorf("cannot save its checkpoints: %w", err)
+	}
+	if cl.isProtected { // the owner may have seen the old table only without its protection
+		if err := cl.store.Copy(owner.Mirror.Id, cl.table.Name).Protect(ctx, true); err != nil {
+			return err
+		}
 	}
 	if len(cl.table.Tags) == 0 {
 		return nil
@@ -283,6 +298,9 @@ func (cl *claim) undo() {
 			_ = cl.store.DeleteSnapshot(ctx, *cl.saved) // the other stream keeps its snapshot
 		}
 		return
+	}
+	if cl.isProtected {
+		_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Protect(ctx, false) // otherwise the restore fails, and warns
 	}
 	_ = cl.store.Copy(cl.mirror.Id, cl.table.Name).Delete(ctx) // otherwise the next mirror or client takes it
 	if cl.replaced == nil {

@@ -34,8 +34,12 @@ func TestWhoeverCannotDeleteAStreamCannotDestroyItsRecords(t *testing.T) {
 	}
 	must(t, lacks(s.run(explain), "!a trim"))
 
-	deny("DeleteStream")
+	team.fails("stream fence --all --stop-consumers", "full access")
 	s.run("stream fence orders")
+	save := "mirror create orders --replace --save-diverged " + t.TempDir() + " --role " + proctest.SourceRole
+	team.fails(save, "full access")
+
+	deny("DeleteStream")
 	s.fails("mirror create orders --replace --discard 10 --role "+proctest.SourceRole, "kinesis:DeleteStream")
 	s.awaitRecords("orders", 10)
 }

@@ -100,6 +100,7 @@ type Leader struct {
 	err      error // why the Leader has ended
 	changed  bool  // the metadata or a mark needs followShards
 	replayed bool  // the state has an entry of the ledger
+	stopped  bool  // see SetStopped
 
 	// The queue's time, in ms, continues from the ledger's last entry by a monotonic clock. So no
 	// wrong clock can end a timeout early (Q4), or prolong it (Q6).
@@ -138,6 +139,15 @@ func (l *Leader) SetMetadata(queue *pb.Queue, shards []*pb.Shard) {
 		l.resetState()
 	}
 	l.cfg.Wake()
+}
+
+// SetStopped sets whether a fence has stopped the queue. A stopped queue delivers only dead letters, and still accepts
+// the acknowledgements of earlier deliveries.
+func (l *Leader) SetStopped(stopped bool) {
+	if stopped != l.stopped {
+		l.stopped = stopped
+		l.cfg.Wake()
+	}
 }
 
 // SetMark notes which records a shard has. Marks may come late, twice and in any order.
@@ -282,7 +292,7 @@ func (l *Leader) serve() (time.Duration, error) {
 		}
 	}
 	for _, p := range []phase{open, dead} {
-		for l.waiting[p].Len() > 0 && l.receive(first(&l.waiting[p])) {
+		for l.servesWaiting(p) && l.receive(first(&l.waiting[p])) {
 			l.answerWithEntry(first(&l.waiting[p]))
 		}
 	}
@@ -305,6 +315,11 @@ func (l *Leader) idle() bool {
 		return found && next.from < h.mark.GetHighWatermark()
 	}
 	return len(l.attempts.order) == 0 && !l.wasHidden() && (l.waiting[open].Len() == 0 || !slices.ContainsFunc(l.shards, heldBack))
+}
+
+// servesWaiting reports whether a receive waits for records of a phase, and may get them.
+func (l *Leader) servesWaiting(p phase) bool {
+	return l.waiting[p].Len() > 0 && (p == dead || !l.stopped)
 }
 
 func (l *Leader) entryFull() bool { return len(l.next.runs) >= l.cfg.Limits.EntryRuns }

@@ -251,7 +251,7 @@ func (h *shard) nextReused(offset uint64) uint64 {
 func (l *Leader) untilVisible() time.Duration {
 	ms := tick.Milliseconds()
 	for _, p := range []phase{open, dead} {
-		if l.waiting[p].Len() == 0 {
+		if !l.servesWaiting(p) {
 			continue
 		}
 		for _, h := range l.shards {

@@ -40,6 +40,10 @@ type MirrorSettings struct {
 	CoversRole bool   `json:"coversRole,omitempty"`
 	Replace    bool   `json:"replace,omitempty"`
 	Discard    uint64 `json:"discard,omitempty"`
+
+	KeepProtection bool  `json:"keepProtection,omitempty"`
+	WithRanges     bool  `json:"withRanges,omitempty"`
+	SavedFencedMs  int64 `json:"savedFencedMs,omitempty"`
 }
 
 // Promotion is the result of Mirror.Promote.

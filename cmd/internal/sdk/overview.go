@@ -64,7 +64,7 @@ type StreamOverview struct {
 	RetentionHours                       uint32
 	CreatedMs, MaxBytes, TrimmedBeforeMs int64
 	MaxBytesWaits                        bool
-	FencedMs                             int64
+	FencedMs, ConsumersStoppedMs         int64
 	Tags                                 map[string]string // nil if the key may not list them
 	Shards                               []struct {
 		Number      uint32
@@ -172,9 +172,21 @@ func Rewind(ctx context.Context, client *kinesis.Client, f lag.Filter, to lag.Ta
 	return answer.Steps, err
 }
 
-// Fence makes a stream refuse puts, or take them again.
-func Fence(ctx context.Context, client *kinesis.Client, name string, fenced bool) error {
-	return CallConsole(ctx, client, http.MethodPut, "streams/"+url.PathEscape(name)+"/fence", map[string]bool{"fenced": fenced}, new(struct{}))
+// Fence fences or unfences a stream. If it changes all streams, it returns their names.
+func Fence(ctx context.Context, client *kinesis.Client, fence *pb.FenceStream) ([]string, error) {
+	route := "streams/" + url.PathEscape(fence.Name) + "/fence"
+	if fence.All {
+		route = "fence"
+	}
+	var response struct {
+		StopConsumers bool
+		Streams       []string
+	}
+	err := CallConsole(ctx, client, http.MethodPut, route, map[string]bool{"fenced": fence.Fenced, "stopConsumers": fence.StopConsumers}, &response)
+	if err == nil && fence.StopConsumers && !response.StopConsumers {
+		err = errors.New("the stream is fenced, but its consumers still run, because the gateway is of an earlier release: upgrade it, or use --broker")
+	}
+	return response.Streams, err
 }
 
 // Protect turns a stream's protection from deletion on or off.

@@ -23,6 +23,7 @@ type record struct {
 // jsonRecord is a record as --json prints it. Valid UTF-8 goes into Data, anything else into DataBase64.
 // Package input reads this format back.
 type jsonRecord struct {
+	Stream         string    `json:"stream,omitempty"` // first, because package diverged recognizes its files by it
 	PartitionKey   string    `json:"partitionKey,omitempty"`
 	SequenceNumber string    `json:"sequenceNumber"`
 	ShardID        string    `json:"shardId"`
@@ -31,6 +32,20 @@ type jsonRecord struct {
 	Gzip           bool      `json:"gzip,omitempty"`
 	Data           *string   `json:"data,omitempty"`
 	DataBase64     []byte    `json:"dataBase64,omitempty"`
+}
+
+// encode returns the record as a jsonRecord. The stream's name may be empty.
+func (r record) encode(streamName string) ([]byte, error) {
+	j := jsonRecord{
+		Stream: streamName, PartitionKey: r.key, SequenceNumber: r.sequence, ShardID: r.shard, Arrival: r.arrival.UTC(), Part: r.part, Gzip: r.gzip,
+	}
+	if utf8.Valid(r.data) {
+		j.Data = new(string(r.data))
+	} else {
+		j.DataBase64 = r.data
+	}
+	line, err := json.Marshal(j)
+	return text.EscapeJSON(line), err
 }
 
 // printer prints the records of a tail or a search, one on each line. The caller must flush it.
@@ -53,16 +68,9 @@ func (p *printer) print(r record) (err error) {
 	}
 	line := r.data
 	if p.json {
-		j := jsonRecord{PartitionKey: r.key, SequenceNumber: r.sequence, ShardID: r.shard, Arrival: r.arrival.UTC(), Part: r.part, Gzip: r.gzip}
-		if utf8.Valid(r.data) {
-			j.Data = new(string(r.data))
-		} else {
-			j.DataBase64 = r.data
-		}
-		if line, err = json.Marshal(j); err != nil {
+		if line, err = r.encode(""); err != nil {
 			return err
 		}
-		line = text.EscapeJSON(line)
 	} else if p.terminal {
 		line = []byte(text.Printable(line))
 	}

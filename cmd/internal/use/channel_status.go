@@ -94,6 +94,8 @@ func (r *channelRow) obstacle() string {
 	case r.Reason != r.warning():
 		return r.Reason
 	case p == nil:
+	case p.Stopped && p.Failures == 0:
+		return stoppedByFence
 	case p.Unattended:
 		return "no gateway delivers: start one without --no-deliver"
 	case p.Failures > 0:

@@ -56,6 +56,8 @@ func problemOf(n *lag.Consumer) string {
 	var said lag.Reason
 	switch m := n.Mapping; { // a gateway of 1.0.0 sends the progress, but no troubles
 	case m == nil || m.Progress == nil:
+	case m.Progress.Stopped:
+		parts = []string{stoppedByFence}
 	case m.Progress.Unattended:
 		said, parts = lag.Unattended, []string{"no gateway works on it: " + m.GatewayAdvice()}
 	case m.Progress.FailingShards > 0:

@@ -25,6 +25,8 @@ type mirrorCreateCmd struct {
 	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
 	Discard uint64        `env:"-" placeholder:"COUNT" help:"With --replace, discard up to this many records that the source lacks, without a prompt."`
 	DryRun  bool          `env:"-" help:"With --all or --replace, change nothing, and show what the command would create and discard."`
+
+	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory instead of asking. Also replaces protected streams, whose mirrors stay protected."`
 }
 
 func (mirrorCreateCmd) Help() string {
@@ -33,13 +35,15 @@ continues after the command has ended. Each poll counts towards the source's lim
 
 With --all, each mirror also copies the lease tables that a Shardstream source reports. You can run it again at any time.
 With --replace, the command first counts the records that only this cluster has, and asks before it discards them.
+--save-diverged writes them to DIR/STREAM.jsonl, unencrypted, for 'put --format export'. Records from before the source's
+oldest one go to DIR/older. Another run adds only what the files lack.
 Until the mirror has caught up, and for --keep-deleted, 'stream undelete --undo-replace' brings the old stream back.
 
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
   shardstream mirror create trial --role aws-prod --source orders --from 1h
   shardstream mirror create --all --role site-a
-  shardstream mirror create --all --role site-b --replace`
+  shardstream mirror create --all --role site-b --replace --save-diverged diverged`
 }
 
 func (c *mirrorCreateCmd) Run(e *cli.Env) error {
@@ -65,10 +69,10 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		if c.DryRun {
 			return c.printPlan(e, plan, nil)
 		}
-		if err := c.confirmDiscards(e, plan); err != nil {
+		if err := c.confirmDiscards(e, m.Client, plan); err != nil {
 			return err
 		}
-		settings.Discard = plan[0].Discards.Total()
+		settings = plan[0].accepting(settings)
 	}
 	if len(settings.Leases) > 0 && (settings.Latest || settings.FromMs > 0) {
 		fmt.Fprintf(e.Stderr, "warning: with --from %s the mirror lacks older records, so a consumer with an older checkpoint skips them\n",
@@ -105,6 +109,7 @@ func (c *mirrorCreateCmd) settings(e *cli.Env) (s sdk.MirrorSettings, err error)
 	s = sdk.MirrorSettings{
 		Role: c.Role, Source: c.Source, Latest: from == sdk.Latest, FromMs: max(0, from.Time().UnixMilli()),
 		PollMs: c.Poll.Milliseconds(), KMSKey: c.KMSKey, ShardRate: rate, CoversRole: c.All, Replace: c.Replace,
+		WithRanges: c.SaveDiverged != "", KeepProtection: c.SaveDiverged != "" || c.DryRun,
 	}
 	for _, table := range c.Leases {
 		s.Leases = append(s.Leases, strings.TrimSpace(table))
@@ -123,6 +128,10 @@ func (c *mirrorCreateCmd) checkFlags() error {
 		return cli.Usagef("--all takes neither --source nor --leases: add a table to its mirror with 'shardstream mirror update'")
 	case c.Discard > 0 && !c.Replace:
 		return cli.Usagef("--discard needs --replace")
+	case c.SaveDiverged != "" && !c.Replace:
+		return cli.Usagef("--save-diverged needs --replace")
+	case c.SaveDiverged != "" && c.Discard > 0:
+		return cli.Usagef("--save-diverged saves any number of records, so it takes no --discard")
 	case c.DryRun && !c.All && !c.Replace:
 		return cli.Usagef("--dry-run needs --all or --replace")
 	}

@@ -9,8 +9,11 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
 	"shardstream/admin/lag"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/diverged"
 	"shardstream/cmd/internal/sdk"
 	"shardstream/internal/text"
 )
@@ -32,6 +35,9 @@ type plannedMirror struct {
 	Discards *lag.Discards `json:"discards,omitempty"` // of a replacement
 	warnings []string
 	Tables   []string `json:"tables,omitempty"` // of a mirror that the command has created
+
+	Saved   []diverged.File `json:"saved,omitempty"`
+	Expired uint64          `json:"expired,omitempty"` // records that were gone before they could be saved
 }
 
 var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. After a failover, fence the stream and add --replace")
@@ -69,7 +75,7 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	plan = withoutFailed(plan, failures)
 
 	if !c.DryRun {
-		if err := c.confirmDiscards(e, plan); err != nil {
+		if err := c.confirmDiscards(e, client, plan); err != nil {
 			return err
 		}
 		names = names[:0]
@@ -99,7 +105,7 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 	}
 	settings.Replace = p.Action == replaces
 	if settings.Replace {
-		settings.Discard = p.Discards.Total()
+		settings = p.accepting(settings)
 	}
 	made, warnings, err := m.Create(ctx, settings)
 	if err != nil {
@@ -112,12 +118,12 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 	return nil
 }
 
-// confirmDiscards returns an error unless the user accepts the number of records that a plan discards. Unlike other
-// questions it has no --yes, because a script must not accept a number that it has not seen.
-func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, plan []plannedMirror) error {
+// confirmDiscards returns an error unless the records that a plan discards are saved, or the user accepts their number.
+// Unlike other questions it has no --yes, because a script must not accept a number that it has not seen.
+func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, client *kinesis.Client, plan []plannedMirror) error {
 	var total uint64
 	for _, p := range plan {
-		if p.Discards != nil && p.Discards.Total() > 0 {
+		if p.Discards != nil && p.Discards.Total() > 0 && c.SaveDiverged == "" {
 			total += p.Discards.Total()
 			fmt.Fprintf(e.Stderr, "replacing %s discards %s\n", p.Stream, p.Discards)
 		}
@@ -126,10 +132,13 @@ func (c *mirrorCreateCmd) confirmDiscards(e *cli.Env, plan []plannedMirror) erro
 		fmt.Fprintln(e.Stderr, "warning: the source does not report whether its copy has gaps, so the count omits the records in gaps; "+
 			"upgrade its gateways to count them")
 	}
+	if c.SaveDiverged != "" {
+		return c.saveDiverged(e, client, plan)
+	}
 	if total <= c.Discard {
 		return nil
 	}
-	loss := fmt.Sprintf("This permanently discards %s at %s. To save them first, see --dry-run", text.Plural(total, "record"), c.Endpoint)
+	loss := fmt.Sprintf("This permanently discards %s at %s. To save them first, add --save-diverged DIR", text.Plural(total, "record"), c.Endpoint)
 	if !text.IsTerminal(e.Stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask you, so nothing was replaced: add --discard %d", loss, total)
 	}
@@ -149,7 +158,7 @@ func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures [
 				result += ", with " + text.Plural(len(p.Tables), "lease table")
 			}
 			if p.Discards != nil {
-				result += ", discarding " + cmp.Or(p.Discards.String(), "nothing")
+				result += c.describeDiscards(p)
 			}
 			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
 		}

@@ -85,6 +85,7 @@ type streamRow struct {
 	MaxBytes         int64  `json:"maxBytes,omitempty"`
 	TrimmedBeforeMs  int64  `json:"trimmedBeforeMs,omitempty"`
 	FencedMs         int64  `json:"fencedMs,omitempty"`
+	StoppedMs        int64  `json:"consumersStoppedMs,omitempty"`
 }
 
 func rowOf(s *metadata.Stream) streamRow {
@@ -94,7 +95,7 @@ func rowOf(s *metadata.Stream) streamRow {
 		Offline: new(0), Retention: s.RetentionHours, Created: text.Time(s.CreatedMs), Tags: s.Tags, Auto: s.AutoDistribution,
 		Protected: &s.Protected, Mode: modeName(s.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND),
 		Compression: metadata.CompressionName(s.Compression), MaxBytes: s.MaxBytes, FencedMs: s.FencedMs,
-		TrimmedBeforeMs: metadata.TrimmedBefore(s.Stream),
+		TrimmedBeforeMs: metadata.TrimmedBefore(s.Stream), StoppedMs: s.ConsumersStoppedMs,
 	}
 	if r.Tags == nil {
 		r.Tags = map[string]string{}
@@ -155,6 +156,9 @@ func (c *streamListCmd) Run(e *cli.Env) error {
 	rows, err := c.rows(e)
 	if err != nil {
 		return err
+	}
+	if !c.JSON {
+		defer noteFenced(e, rows)
 	}
 	const header = "NAME\tSTATUS\tOPEN SHARDS\tALL SHARDS\tOFFLINE\tRETENTION\tCREATED\tPROTECTED\tRECORDS\tSIZE"
 	return cli.PrintList(e, c.JSON, "streams", rows, header, func(w io.Writer, r streamRow) {
@@ -346,6 +350,9 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	}
 	if s.FencedMs != 0 {
 		fmt.Fprintf(w, "fenced since %s: puts fail until you run 'shardstream stream unfence %s'\n\n", text.Time(s.FencedMs), s.Name)
+	}
+	if s.StoppedMs != 0 {
+		fmt.Fprintf(w, "the fence has stopped its mappings, queues and channels since %s\n\n", text.Time(s.StoppedMs))
 	}
 	if s.MirrorOf != "" {
 		fmt.Fprintf(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)

@@ -3,78 +3,167 @@ package use
 import (
 	"errors"
 	"fmt"
+	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
 
+const stoppedByFence = "its stream's fence has stopped it"
+
 // fenceFlags are the flags that fence and unfence share.
 type fenceFlags struct {
-	Names []string `arg:"" name:"stream" help:"Names or ARNs of the streams."`
+	Names []string `arg:"" optional:"" name:"stream" help:"Names or ARNs of the streams. Omit them with --all."`
+	All   bool     `env:"-" help:"Change all streams of the cluster at once, except mirrors."`
 	connect.ClusterFlags
 	doneFlag
 }
 
-// set changes each stream, even after a failure, because each stream that still takes puts diverges further.
-func (f *fenceFlags) set(e *cli.Env, fenced bool, result string) error {
+func (f *fenceFlags) checkNames() error {
+	switch {
+	case f.All && len(f.Names) > 0:
+		return cli.Usagef("--all takes no name, but got %q", f.Names[0])
+	case !f.All && len(f.Names) == 0:
+		return cli.Usagef("want the names of streams, or --all")
+	}
 	for _, given := range f.Names {
 		if name, _ := parseStreamARN(given); !cli.ValidName(name) {
 			return cli.Usagef("%q: want a stream's name or ARN", given)
 		}
 	}
+	return nil
+}
+
+// set changes each stream, even after a failure, because each stream that still takes puts diverges further.
+func (f *fenceFlags) set(e *cli.Env, fenced, stopConsumers bool, result string) error {
+	if err := f.checkNames(); err != nil {
+		return err
+	}
 	v, client, err := f.Reach(e, connect.ToChange)
 	if err != nil {
 		return err
 	}
-	change := func(given string) error {
+	// An older broker would ignore these fields.
+	if v != nil && (f.All || stopConsumers) && metadata.Lacking(v.Meta.Brokers, metadata.FeatureSiteFence) != nil {
+		return errors.New("--all and --stop-consumers are not available " + metadata.UntilUpdated + ": name the streams, and pause their mappings")
+	}
+	change := func(given string) (err error) {
+		var changed []string
+		fence := &pb.FenceStream{Fenced: fenced, StopConsumers: stopConsumers, All: f.All}
 		if v != nil {
-			name := nameIn(v, given)
-			cmd := &pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: name, Fenced: fenced}}}
-			return f.Brokers().Change(e, f.JSON, cmd, "stream "+name+" "+result)
+			changed, err = f.setAtBrokers(e, v, fence, given)
+		} else {
+			changed, err = setFenceAtGateway(e, client, fence, given)
 		}
-		name, err := sdk.StreamName(e.Ctx, client, given)
 		if err != nil {
 			return err
 		}
-		if err := sdk.Fence(e.Ctx, client, name, fenced); err != nil {
-			return adviseBrokers(err)
-		}
-		return cli.JSONFlag(f.doneFlag).PrintDone(e, "stream "+name+" "+result)
+		return f.printChanged(e, changed, result)
 	}
-	var errs []error
+	if f.All {
+		err = change("")
+	}
 	for _, given := range f.Names {
-		if err := change(given); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", given, err))
+		if failure := change(given); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", given, failure))
 		}
 	}
-	if len(errs) > 0 && e.Ctx.Err() != nil { // Ctrl-C would otherwise have status 0
+	if err != nil && e.Ctx.Err() != nil { // Ctrl-C would otherwise have status 0
 		return errors.New("interrupted; you can retry the command")
 	}
-	return errors.Join(errs...)
+	return err
 }
 
-type streamFenceCmd struct{ fenceFlags }
+func (f *fenceFlags) setAtBrokers(e *cli.Env, v *health.View, fence *pb.FenceStream, given string) (changed []string, err error) {
+	if fence.All {
+		changed = v.Meta.FenceTargets(fence.Fenced)
+	} else {
+		fence.Name = nameIn(v, given)
+		changed = []string{fence.Name}
+	}
+	_, err = f.Brokers().Propose(e.Ctx, &pb.Command{Op: &pb.Command_FenceStream{FenceStream: fence}})
+	return changed, err
+}
+
+func setFenceAtGateway(e *cli.Env, client *kinesis.Client, fence *pb.FenceStream, given string) (changed []string, err error) {
+	if fence.All {
+		changed, err = sdk.Fence(e.Ctx, client, fence)
+		return changed, adviseBrokers(err)
+	}
+	if fence.Name, err = sdk.StreamName(e.Ctx, client, given); err != nil {
+		return nil, err
+	}
+	_, err = sdk.Fence(e.Ctx, client, fence)
+	return []string{fence.Name}, adviseBrokers(err)
+}
+
+func (f *fenceFlags) printChanged(e *cli.Env, names []string, result string) error {
+	out := cli.JSONFlag(f.doneFlag)
+	if len(names) == 0 {
+		return out.PrintDone(e, "the cluster has no stream to change")
+	}
+	for _, name := range names {
+		if err := out.PrintDone(e, "stream "+name+" "+result); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type streamFenceCmd struct {
+	fenceFlags
+	StopConsumers bool `env:"-" help:"Also stop the streams' event source mappings, queues and channels."`
+}
 
 func (streamFenceCmd) Help() string {
-	return `Puts to a fenced stream fail with InvalidArgumentException. Readers and consumers continue. Fence a stream to stop its
-producers before you promote its mirror, and when its site returns after a failover. 'shardstream mirror create --replace'
-can then turn it into a mirror of the other site. The command needs an unrestricted access key, or access to the brokers.
+	return `Puts to a fenced stream fail with InvalidArgumentException, and reads continue. Fence a stream to stop its producers
+before you promote its mirror, and when its site returns after a failover. 'shardstream mirror create --replace' can then
+turn it into a mirror of the other site. The command needs an unrestricted access key, or access to the brokers.
+
+With --stop-consumers, running deliveries finish, and the other site's promotion waits for their positions. The consumers
+resume when you unfence the stream, or promote its replacement. After --all, the gateways unfence their audit log's stream.
 
 Examples:
-  shardstream stream fence orders payments`
+  shardstream stream fence orders payments
+  shardstream stream fence --all --stop-consumers --broker 10.0.0.1:7070`
 }
 
-func (c *streamFenceCmd) Run(e *cli.Env) error { return c.set(e, true, "is fenced, and refuses puts") }
+func (c *streamFenceCmd) Run(e *cli.Env) error {
+	result := "is fenced, and refuses puts"
+	if c.StopConsumers {
+		result += "; its mappings, queues and channels stop"
+	}
+	return c.set(e, true, c.StopConsumers, result)
+}
 
 type streamUnfenceCmd struct{ fenceFlags }
 
 func (streamUnfenceCmd) Help() string {
 	return `Make sure that no mirror of the stream was promoted meanwhile. Otherwise both sites accept puts, and their records diverge.
+Consumers that the fence has stopped resume. A mapping that you have paused stays paused.
 
 Examples:
-  shardstream stream unfence orders`
+  shardstream stream unfence orders
+  shardstream stream unfence --all`
 }
 
-func (c *streamUnfenceCmd) Run(e *cli.Env) error { return c.set(e, false, "takes puts") }
+func (c *streamUnfenceCmd) Run(e *cli.Env) error { return c.set(e, false, false, "takes puts") }
+
+// noteFenced names the fenced streams of a list, because their status is ACTIVE.
+func noteFenced(e *cli.Env, rows []streamRow) {
+	var names []string
+	for _, r := range rows {
+		if r.FencedMs != 0 {
+			names = append(names, r.Name)
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintln(e.Stderr, "note: these streams are fenced, and reject puts:", strings.Join(names, ", "))
+	}
+}

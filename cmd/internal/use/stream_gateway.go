@@ -22,7 +22,7 @@ func rowOfOverview(o sdk.StreamOverview) streamRow {
 		Retention: o.RetentionHours,
 		Created:   text.Time(o.CreatedMs), Tags: o.Tags, Protected: &o.Protected, Auto: o.Auto, Mode: modeName(o.OnDemand),
 		Compression: o.Compression, compressionInUse: o.CompressionInUse, MaxBytes: o.MaxBytes, TrimmedBeforeMs: o.TrimmedBeforeMs,
-		FencedMs: o.FencedMs,
+		FencedMs: o.FencedMs, StoppedMs: o.ConsumersStoppedMs,
 	}
 }
 

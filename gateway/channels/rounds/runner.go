@@ -62,7 +62,7 @@ func (r *runner) step(ctx context.Context) time.Duration {
 	m := r.Metadata.Load()
 	v, c := r.find(m)
 	creating := c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_CREATING
-	if !creating && (!metadata.Delivers(c) || c.Standby) {
+	if c == nil || !creating && !metadata.ChannelRuns(v.Stream, c) {
 		return maxPause
 	}
 	if d := pause(c, r.Name, r.NowMs()); d > 0 {

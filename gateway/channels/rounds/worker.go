@@ -96,7 +96,7 @@ func followed(v *metadata.Stream) (ids []string) {
 		return nil
 	}
 	for _, c := range v.Channels {
-		if metadata.Delivers(c) && !c.Standby || c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING {
+		if metadata.ChannelRuns(v.Stream, c) || c.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING {
 			ids = append(ids, c.Id)
 		}
 	}

@@ -108,6 +108,9 @@ func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *fun
 	}
 	r := s.interpret(b, &response)
 	r.onlyFirst = f != nil && f.Forwards
+	if !r.ok && s.worker.isStopped() { // the function may write to a fenced stream, so the failure must not discard the batch
+		r.reached = false
+	}
 	if !r.ok && s.job.finishing.Err() != nil { // the function is not to blame
 		return nil, nil, s.job.finishing.Err()
 	}

@@ -94,13 +94,13 @@ func (p *pump) tasks(m *metadata.View) []assign.Task {
 
 func targetOf(s *pb.MappingSettings) string { return s.Function + ":" + s.Qualifier }
 
-// mappingsChanged reports whether a stream that has mappings has got other ones, or new versions.
+// mappingsChanged reports whether a stream that has mappings has got other ones or new versions, or has stopped or resumed them.
 func mappingsChanged(before, after *metadata.Stream) bool {
 	if after == nil || len(after.Mappings) == 0 {
 		return false
 	}
 	same := func(a, b *pb.Mapping) bool { return a.Id == b.Id && a.Version == b.Version }
-	return before == nil || !slices.EqualFunc(before.Mappings, after.Mappings, same)
+	return before == nil || before.ConsumersStoppedMs != after.ConsumersStoppedMs || !slices.EqualFunc(before.Mappings, after.Mappings, same)
 }
 
 // acquire adds a value to a channel. The caller must take one out again, unless acquire fails.

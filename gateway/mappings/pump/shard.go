@@ -144,7 +144,7 @@ func (s *shard) advance(ctx context.Context) error {
 	for ended := metadata.EndsAt(sh, next.offset); !ended; {
 		st, err := s.scan(ctx, next)
 		if err == nil {
-			err = s.step(ctx, st)
+			err = s.job.steps.run(ctx, func() error { return s.step(ctx, st) })
 		}
 		if err != nil {
 			return err

@@ -69,6 +69,9 @@ func (c *comparer) follow(ctx context.Context, inventory source.Inventory, began
 		if isFirst || !maps.Equal(offsets, s.Starts) {
 			moved = append(moved, &pb.StandbyPosition{Id: s.ID, Offsets: offsets})
 		}
+		if slices.ContainsFunc(s.counterparts, func(d source.Delivery) bool { return d.Finishing }) {
+			continue // the position keeps its old time, so a planned promotion waits (M11)
+		}
 		if len(unknown) == 0 {
 			complete = append(complete, s.ID)
 			continue

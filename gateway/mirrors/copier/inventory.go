@@ -97,11 +97,13 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 		AtMs: previous.GetAtMs(), Lacks: previous.GetLacks(), Unknown: previous.GetUnknown(),
 		FollowedMs: previous.GetFollowedMs(), WithoutCounterpart: previous.GetWithoutCounterpart(),
 		Work: previous.GetWork(), NonStandbys: previous.GetNonStandbys(),
+		ConsumersStopped: previous.GetConsumersStopped(),
 	}
 	beganMs := c.cfg.NowMs()
 	inventory, err := c.fetch(ctx, v, len(next.FollowedMs) > 0)
 	hasInventory := err == nil
 	if hasInventory {
+		next.ConsumersStopped = inventory.ConsumersStopped
 		err = c.follow(ctx, inventory, beganMs, next)
 	} else if errors.Is(err, source.ErrNoInventory) {
 		inventory, hasInventory = c.publicInventory(ctx, v), true

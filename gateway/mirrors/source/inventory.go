@@ -26,6 +26,8 @@ type Inventory struct {
 	RecoveryAgeMs *int64 `json:"recoveryAgeMs,omitempty"`
 	// Stalled means that the stream is a mirror that does not keep up with the original stream.
 	Stalled bool `json:"stalled,omitempty"`
+	// ConsumersStopped means that a fence has stopped the mappings, queues and channels.
+	ConsumersStopped bool `json:"consumersStopped,omitempty"`
 
 	Deliveries      []Delivery `json:"deliveries"`
 	FanOutConsumers []string   `json:"fanOutConsumers"`
@@ -45,6 +47,8 @@ type Delivery struct {
 	Kind    string `json:"kind"`
 	Name    string `json:"name"`
 	Standby bool   `json:"standby,omitempty"`
+	// Finishing means that the consumer is stopped, but a running delivery can still move its positions.
+	Finishing bool `json:"finishing,omitempty"`
 	// Positions has an entry for each shard that has not expired.
 	Positions []ShardPosition `json:"positions"`
 	// OutOfOrder is nil if it is unknown, or if the source runs 1.2.0.

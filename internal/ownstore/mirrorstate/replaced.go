@@ -42,6 +42,11 @@ func (c Copy) Tag(ctx context.Context, tags map[string]string) error {
 	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Tags: tags}}})
 }
 
+// Protect turns the table's deletion protection on or off, if the table is still the mirror's.
+func (c Copy) Protect(ctx context.Context, protected bool) error {
+	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Protected: &protected}}})
+}
+
 // writeInParts makes the writes in as many transactions as they need. Each transaction includes the conditions.
 func writeInParts(ctx context.Context, store ownstore.Store, writes []*pb.WriteItem, conditions ...*pb.WriteItem) error {
 	for len(writes) > 0 {

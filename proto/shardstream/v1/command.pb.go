@@ -1590,12 +1590,13 @@ type NewMirror struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Mirror          *Mirror                `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	SourceCreatedMs int64                  `protobuf:"varint,2,opt,name=source_created_ms,json=sourceCreatedMs,proto3" json:"source_created_ms,omitempty"`
-	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`                      // shard_count shards, by number, which cover each hash key once
-	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`              // absent: the copy is not encrypted
-	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`                 // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
-	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // set by the raft leader: how long the cluster keeps the replaced stream
-	FencedMs        int64                  `protobuf:"varint,7,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"` // if not 0, the replaced stream must still have the fence of this time
-	Positions       []*StandbyPosition     `protobuf:"bytes,8,rep,name=positions,proto3" json:"positions,omitempty"`                // of the replaced stream's consumers, in that stream. Feature level 14.
+	Shards          []*SourceShard         `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`                                           // shard_count shards, by number, which cover each hash key once
+	Encryption      *StartEncryption       `protobuf:"bytes,4,opt,name=encryption,proto3" json:"encryption,omitempty"`                                   // absent: the copy is not encrypted
+	Replaces        uint64                 `protobuf:"varint,5,opt,name=replaces,proto3" json:"replaces,omitempty"`                                      // the fenced stream whose name, settings and consumers the mirror takes. Feature level 13.
+	KeepMs          int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                            // set by the raft leader: how long the cluster keeps the replaced stream
+	FencedMs        int64                  `protobuf:"varint,7,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                      // if not 0, the replaced stream must still have the fence of this time
+	Positions       []*StandbyPosition     `protobuf:"bytes,8,rep,name=positions,proto3" json:"positions,omitempty"`                                     // of the replaced stream's consumers, in that stream. Feature level 14.
+	KeepsProtection bool                   `protobuf:"varint,9,opt,name=keeps_protection,json=keepsProtection,proto3" json:"keeps_protection,omitempty"` // the replaced stream may be protected, and the mirror then is too. Feature level 14.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1684,6 +1685,13 @@ func (x *NewMirror) GetPositions() []*StandbyPosition {
 		return x.Positions
 	}
 	return nil
+}
+
+func (x *NewMirror) GetKeepsProtection() bool {
+	if x != nil {
+		return x.KeepsProtection
+	}
+	return false
 }
 
 // SourceShard describes a shard of a mirror's source.
@@ -2506,9 +2514,12 @@ func (x *ProtectStream) GetProtected() bool {
 
 // FenceStream makes a stream refuse puts, or take them again. Feature level 13.
 type FenceStream struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Fenced        bool                   `protobuf:"varint,2,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Fenced bool                   `protobuf:"varint,2,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	// The fields below need feature level 14.
+	StopConsumers bool `protobuf:"varint,3,opt,name=stop_consumers,json=stopConsumers,proto3" json:"stop_consumers,omitempty"` // also stop the mappings, queues and channels, until the fence is removed
+	All           bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`                                          // change every stream that is not a mirror, and ignore name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2553,6 +2564,20 @@ func (x *FenceStream) GetName() string {
 func (x *FenceStream) GetFenced() bool {
 	if x != nil {
 		return x.Fenced
+	}
+	return false
+}
+
+func (x *FenceStream) GetStopConsumers() bool {
+	if x != nil {
+		return x.StopConsumers
+	}
+	return false
+}
+
+func (x *FenceStream) GetAll() bool {
+	if x != nil {
+		return x.All
 	}
 	return false
 }
@@ -7382,7 +7407,7 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"new_mirror\x18\x0e \x01(\v2\x19.shardstream.v1.NewMirrorR\tnewMirror\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xee\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x99\x03\n" +
 	"\tNewMirror\x12.\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x16.shardstream.v1.MirrorR\x06mirror\x12*\n" +
 	"\x11source_created_ms\x18\x02 \x01(\x03R\x0fsourceCreatedMs\x123\n" +
@@ -7393,7 +7418,8 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\breplaces\x18\x05 \x01(\x04R\breplaces\x12\x17\n" +
 	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x1b\n" +
 	"\tfenced_ms\x18\a \x01(\x03R\bfencedMs\x12=\n" +
-	"\tpositions\x18\b \x03(\v2\x1f.shardstream.v1.StandbyPositionR\tpositions\"\x8d\x01\n" +
+	"\tpositions\x18\b \x03(\v2\x1f.shardstream.v1.StandbyPositionR\tpositions\x12)\n" +
+	"\x10keeps_protection\x18\t \x01(\bR\x0fkeepsProtection\"\x8d\x01\n" +
 	"\vSourceShard\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x19.shardstream.v1.HashRangeR\x05range\x12\x18\n" +
@@ -7467,10 +7493,12 @@ const file_shardstream_v1_command_proto_rawDesc = "" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\"A\n" +
 	"\rProtectStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"9\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"r\n" +
 	"\vFenceStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06fenced\x18\x02 \x01(\bR\x06fenced\"\x85\x02\n" +
+	"\x06fenced\x18\x02 \x01(\bR\x06fenced\x12%\n" +
+	"\x0estop_consumers\x18\x03 \x01(\bR\rstopConsumers\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\"\x85\x02\n" +
 	"\n" +
 	"TrimStream\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x1b\n" +

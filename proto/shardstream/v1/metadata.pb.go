@@ -1619,25 +1619,27 @@ type Stream struct {
 	DemandPeaks        []*DemandPeak `protobuf:"bytes,23,rep,name=demand_peaks,json=demandPeaks,proto3" json:"demand_peaks,omitempty"` // of an on-demand stream, by time
 	// All records that arrived before this time have expired, Unix ms, even if the
 	// retention was increased later.
-	ExpiredBeforeMs  int64       `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
-	Queue            *Queue      `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                // set if this stream is the ledger of a queue
-	Ledgers          []uint64    `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                    // stream ids of the ledgers of this stream's queues
-	LeaseStore       bool        `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                   // this stream is the ledger of the lease store
-	AutoDistribution bool        `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"` // gateways choose the shards of records, and keys are optional
-	AutoEndedMs      int64       `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`              // when auto_distribution was last switched off, Unix ms; 0: never
-	Protected        bool        `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                       // DeleteStream is refused. Feature level 9.
-	Deletion         *Deletion   `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
-	Channels         []*Channel  `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                          // in the order of their creation. Feature level 10.
-	ForgottenMs      int64       `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
-	Mappings         []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                          // in the order of their creation. Feature level 11.
-	Compression      Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`   // of new batches. Feature level 12.
-	Mirror           *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                              // set while the stream is a mirror. Feature level 12.
-	TrimmedBeforeMs  int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`  // the owner has given up the records before this time, Unix ms. Feature level 13.
-	MaxBytes         int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                         // the size limit of one copy of all shards; 0: none. Feature level 13.
-	FencedMs         int64       `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                         // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
-	LastTrim         *LastTrim   `protobuf:"bytes,42,opt,name=last_trim,json=lastTrim,proto3" json:"last_trim,omitempty"`                          // absent until a trim at feature level 14
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	ExpiredBeforeMs    int64       `protobuf:"varint,24,opt,name=expired_before_ms,json=expiredBeforeMs,proto3" json:"expired_before_ms,omitempty"`
+	Queue              *Queue      `protobuf:"bytes,25,opt,name=queue,proto3" json:"queue,omitempty"`                                                        // set if this stream is the ledger of a queue
+	Ledgers            []uint64    `protobuf:"varint,26,rep,packed,name=ledgers,proto3" json:"ledgers,omitempty"`                                            // stream ids of the ledgers of this stream's queues
+	LeaseStore         bool        `protobuf:"varint,27,opt,name=lease_store,json=leaseStore,proto3" json:"lease_store,omitempty"`                           // this stream is the ledger of the lease store
+	AutoDistribution   bool        `protobuf:"varint,30,opt,name=auto_distribution,json=autoDistribution,proto3" json:"auto_distribution,omitempty"`         // gateways choose the shards of records, and keys are optional
+	AutoEndedMs        int64       `protobuf:"varint,31,opt,name=auto_ended_ms,json=autoEndedMs,proto3" json:"auto_ended_ms,omitempty"`                      // when auto_distribution was last switched off, Unix ms; 0: never
+	Protected          bool        `protobuf:"varint,32,opt,name=protected,proto3" json:"protected,omitempty"`                                               // DeleteStream is refused. Feature level 9.
+	Deletion           *Deletion   `protobuf:"bytes,33,opt,name=deletion,proto3" json:"deletion,omitempty"`                                                  // set if a client has deleted the stream, and the cluster keeps it. Feature level 9.
+	Channels           []*Channel  `protobuf:"bytes,34,rep,name=channels,proto3" json:"channels,omitempty"`                                                  // in the order of their creation. Feature level 10.
+	ForgottenMs        int64       `protobuf:"varint,35,opt,name=forgotten_ms,json=forgottenMs,proto3" json:"forgotten_ms,omitempty"`                        // the latest closing time of a forgotten shard, Unix ms. Feature level 11.
+	Mappings           []*Mapping  `protobuf:"bytes,36,rep,name=mappings,proto3" json:"mappings,omitempty"`                                                  // in the order of their creation. Feature level 11.
+	Compression        Compression `protobuf:"varint,37,opt,name=compression,proto3,enum=shardstream.v1.Compression" json:"compression,omitempty"`           // of new batches. Feature level 12.
+	Mirror             *Mirror     `protobuf:"bytes,38,opt,name=mirror,proto3" json:"mirror,omitempty"`                                                      // set while the stream is a mirror. Feature level 12.
+	TrimmedBeforeMs    int64       `protobuf:"varint,39,opt,name=trimmed_before_ms,json=trimmedBeforeMs,proto3" json:"trimmed_before_ms,omitempty"`          // the owner has given up the records before this time, Unix ms. Feature level 13.
+	MaxBytes           int64       `protobuf:"varint,40,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                                 // the size limit of one copy of all shards; 0: none. Feature level 13.
+	FencedMs           int64       `protobuf:"varint,41,opt,name=fenced_ms,json=fencedMs,proto3" json:"fenced_ms,omitempty"`                                 // since when the stream refuses puts, Unix ms; 0: it takes them. Feature level 13.
+	LastTrim           *LastTrim   `protobuf:"bytes,42,opt,name=last_trim,json=lastTrim,proto3" json:"last_trim,omitempty"`                                  // absent until a trim at feature level 14
+	ConsumersStoppedMs int64       `protobuf:"varint,43,opt,name=consumers_stopped_ms,json=consumersStoppedMs,proto3" json:"consumers_stopped_ms,omitempty"` // since when the fence also stops mappings, queues and channels, or 0. Feature level 14.
+	FencedWithAll      bool        `protobuf:"varint,44,opt,name=fenced_with_all,json=fencedWithAll,proto3" json:"fenced_with_all,omitempty"`                // only a fence of all streams has fenced this one. Feature level 14.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Stream) Reset() {
@@ -1948,6 +1950,20 @@ func (x *Stream) GetLastTrim() *LastTrim {
 		return x.LastTrim
 	}
 	return nil
+}
+
+func (x *Stream) GetConsumersStoppedMs() int64 {
+	if x != nil {
+		return x.ConsumersStoppedMs
+	}
+	return 0
+}
+
+func (x *Stream) GetFencedWithAll() bool {
+	if x != nil {
+		return x.FencedWithAll
+	}
+	return false
 }
 
 // LastTrim describes the trim with the latest cutoff. A trim by offsets leaves the stream's trimmed_before_ms as it is.
@@ -3443,7 +3459,7 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12!\n" +
 	"\fshard_limits\x18\x0f \x01(\bR\vshardLimits\x12 \n" +
 	"\vmaintenance\x18\x10 \x01(\bR\vmaintenance\x124\n" +
-	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xf2\r\n" +
+	"\x16maintenance_changed_ms\x18\x11 \x01(\x03R\x14maintenanceChangedMs\"\xcc\x0e\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -3488,7 +3504,9 @@ const file_shardstream_v1_metadata_proto_rawDesc = "" +
 	"\x11trimmed_before_ms\x18' \x01(\x03R\x0ftrimmedBeforeMs\x12\x1b\n" +
 	"\tmax_bytes\x18( \x01(\x03R\bmaxBytes\x12\x1b\n" +
 	"\tfenced_ms\x18) \x01(\x03R\bfencedMs\x125\n" +
-	"\tlast_trim\x18* \x01(\v2\x18.shardstream.v1.LastTrimR\blastTrim\x1a7\n" +
+	"\tlast_trim\x18* \x01(\v2\x18.shardstream.v1.LastTrimR\blastTrim\x120\n" +
+	"\x14consumers_stopped_ms\x18+ \x01(\x03R\x12consumersStoppedMs\x12&\n" +
+	"\x0ffenced_with_all\x18, \x01(\bR\rfencedWithAll\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +

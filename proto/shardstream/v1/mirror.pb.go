@@ -602,6 +602,7 @@ type MirrorInventory struct {
 	Work               map[string]*StandbyWork `protobuf:"bytes,10,rep,name=work,proto3" json:"work,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                               // by the id of a standby consumer that has a counterpart
 	NonStandbys        []string                `protobuf:"bytes,11,rep,name=non_standbys,json=nonStandbys,proto3" json:"non_standbys,omitempty"`                                                                        // the ids of the consumers that the source has too, but that are not standbys
 	SourceIsStalled    bool                    `protobuf:"varint,12,opt,name=source_is_stalled,json=sourceIsStalled,proto3" json:"source_is_stalled,omitempty"`                                                         // the source is a mirror that does not keep up with the original stream
+	ConsumersStopped   bool                    `protobuf:"varint,30,opt,name=consumers_stopped,json=consumersStopped,proto3" json:"consumers_stopped,omitempty"`                                                        // a fence has stopped the source's mappings, queues and channels
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -695,6 +696,13 @@ func (x *MirrorInventory) GetNonStandbys() []string {
 func (x *MirrorInventory) GetSourceIsStalled() bool {
 	if x != nil {
 		return x.SourceIsStalled
+	}
+	return false
+}
+
+func (x *MirrorInventory) GetConsumersStopped() bool {
+	if x != nil {
+		return x.ConsumersStopped
 	}
 	return false
 }
@@ -1026,7 +1034,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"comparedMs\x12\x19\n" +
 	"\badded_ms\x18\a \x01(\x03R\aaddedMs\x12\x18\n" +
 	"\atrimmed\x18\b \x01(\x04R\atrimmed\x12!\n" +
-	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xcb\x04\n" +
+	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xf8\x04\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
@@ -1038,7 +1046,8 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\x04work\x18\n" +
 	" \x03(\v2).shardstream.v1.MirrorInventory.WorkEntryR\x04work\x12!\n" +
 	"\fnon_standbys\x18\v \x03(\tR\vnonStandbys\x12*\n" +
-	"\x11source_is_stalled\x18\f \x01(\bR\x0fsourceIsStalled\x1a=\n" +
+	"\x11source_is_stalled\x18\f \x01(\bR\x0fsourceIsStalled\x12+\n" +
+	"\x11consumers_stopped\x18\x1e \x01(\bR\x10consumersStopped\x1a=\n" +
 	"\x0fFollowedMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aT\n" +

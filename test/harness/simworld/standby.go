@@ -51,3 +51,8 @@ func (w *World[R]) MoveStandby(id string, offsets map[uint32]uint64) {
 func (w *World[R]) PromoteMirror() {
 	w.Must(&pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: w.ID, Promote: true}}})
 }
+
+// Fence fences the stream and stops its consumers, or removes that fence.
+func (w *World[R]) Fence(fenced bool) {
+	w.Must(&pb.Command{Op: &pb.Command_FenceStream{FenceStream: &pb.FenceStream{Name: "orders", Fenced: fenced, StopConsumers: fenced}}})
+}

@@ -1,0 +1,50 @@
+package sdk
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/admin/lag"
+	"shardstream/stream"
+)
+
+// Export reads a range of the stream that the mirror will replace, and passes each record to save as a line of an export.
+// It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
+func (m Mirror) Export(ctx context.Context, r lag.RecordRange, log io.Writer, save func(line []byte) error) error {
+	from, err := AtSequence(r.First)
+	if err != nil {
+		return err
+	}
+	last, hasLast := stream.ParseExactSequence(r.Last)
+	tail := &Tail{Client: m.Client, Command: "mirror create", Stream: m.Name, Log: log}
+	shard := &tailShard{Shard: types.Shard{ShardId: &from.shard}}
+	reader := tail.newReader(shard, from)
+	for left := r.Records; left > 0; {
+		page, err := reader.next(ctx, int32(min(left, 10_000)))
+		if err != nil {
+			return err
+		}
+		for _, next := range tail.unpack(shard, page.Records) {
+			number, _ := stream.ParseExactSequence(next.sequence)
+			if hasLast && number.Compare(last) > 0 {
+				return nil
+			}
+			line, err := next.encode(m.Name)
+			if err == nil {
+				err = save(line)
+			}
+			left--
+			if err != nil || left == 0 || next.sequence == r.Last {
+				return err
+			}
+		}
+		if page.NextShardIterator == nil || len(page.Records) == 0 && aws.ToInt64(page.MillisBehindLatest) == 0 {
+			return fmt.Errorf("%s has fewer records than the comparison has counted", from.shard)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"shardstream/test/harness/history"
+	"shardstream/test/harness/proctest"
+)
+
+func TestSaveDivergedKeepsEachRecordOnceAndAllProtection(t *testing.T) {
+	t.Parallel()
+	a, b := newFailoverSites(t)
+	a.run("stream create orders --shards 2")
+	a.put("orders", "older", 7)
+	b.mirror("orders", "--from latest")
+	a.put("orders", "shared", 50)
+	b.awaitRecords("orders", 50)
+	b.run("mirror promote orders --force --yes")
+	for _, s := range []*failoverSite{a, b} {
+		s.createLeaseTables("app-orders")
+		s.tagTable("app-orders", "orders")
+		s.workOnLeases("orders")
+	}
+	a.put("orders", "parents", 30)
+	a.run("stream scale orders 1")
+	a.put("orders", "child\xff", 30)
+	a.run("stream protect orders")
+	must(t, lacks(a.dynamo("UpdateTable", `{"TableName":"app-orders","DeletionProtectionEnabled":true}`), "200 "))
+	contents := func(s *failoverSite) (all []string) {
+		for _, r := range history.MustReadAll(t, s.k, "orders") {
+			all = append(all, r.Value)
+		}
+		slices.Sort(all)
+		return all
+	}
+	want, dir := contents(a), t.TempDir()
+
+	const replace = "mirror create --replace --role " + proctest.SourceRole
+	a.run("stream fence --all --stop-consumers")
+	must(t, lacks(a.run(replace+" --all --dry-run"), "60 records that the source never got", "it is protected"))
+	a.fails(replace+" --all --discard 100", "is protected")
+	obstacle := filepath.Join(dir, "older")
+	must(t, os.WriteFile(obstacle, nil, 0o600))
+	a.fails(replace+" --all --save-diverged "+dir, "nothing was replaced")
+	must(t, os.Remove(obstacle))
+
+	for _, target := range []string{" --all", " orders"} {
+		a.run(replace + target + " --save-diverged " + dir)
+		a.run(replace + " --all --save-diverged " + dir)
+		a.fails("stream delete orders --yes", "protected")
+		must(t, lacks(a.dynamo("DescribeTable", `{"TableName":"app-orders"}`), `"DeletionProtectionEnabled":true`))
+		// With --keep-deleted 0, an unprotected stream would be purged now.
+		proctest.Eventually(t, func() error { return lacks(a.operate("stream list --deleted"), "orders", "!caught up") })
+		must(t, lacks(a.operate("stream undelete orders --undo-replace"), "lease table app-orders is back;"))
+		a.operate("stream purge orders --yes") // the mirror
+	}
+
+	b.run("put orders --format export " + filepath.Join(dir, "orders.jsonl"))
+	b.awaitRecords("orders", 110)
+	b.run("put orders --format export " + filepath.Join(dir, "older", "orders.jsonl"))
+	if got := contents(b); !slices.Equal(got, want) {
+		t.Errorf("the other site has %q, want %q", got, want)
+	}
+}

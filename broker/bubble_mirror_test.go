@@ -9,6 +9,7 @@ import (
 
 	"shardstream/admin/lag"
 	"shardstream/broker/identity"
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -204,10 +205,13 @@ func TestBubbleLagAndRewindInAMirroredShard(t *testing.T) {
 			}
 		}
 		expect(20)
-		for to, left := range map[lag.Target]uint64{lag.ToLatest: 0, lag.Target(originAt(17).ArrivalMs): 13, lag.ToTrimHorizon: 30} {
+		for to, left := range map[values.StreamPosition]uint64{
+			{Latest: true}: 0, {At: time.UnixMilli(originAt(17).ArrivalMs)}: 13, {Oldest: true}: 30,
+			{Sequence: numberAt(0).String()}: 30, {Sequence: numberAt(17).String()}: 13, {Sequence: numberAt(29).String(), After: true}: 0,
+		} {
 			steps, err := cluster.PlanRewind(ctx, lag.Filter{Name: "billing"}, to, 0)
 			if err != nil || len(steps) != 1 || steps[0].After != left {
-				c.t.Fatalf("to %d: got %+v, %v", to, steps, err)
+				c.t.Fatalf("to %v: got %+v, %v", to, steps, err)
 			}
 			must(c.t, cluster.Rewind(ctx, steps))
 			expect(left)

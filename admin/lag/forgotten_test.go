@@ -25,7 +25,7 @@ func TestForgottenShards(t *testing.T) {
 	forgetful(kcl(0, after(0, 4))).expect(orders, ": 30 in 90s unread unread unread")
 
 	w := forgetful(kcl(0, after(0, 4)))
-	steps, err := w.PlanRewind(t.Context(), orders, ToLatest, 0)
+	steps, err := w.PlanRewind(t.Context(), orders, toLatest, 0)
 	if err != nil || len(steps) != 4 || steps[0].Shard != 0 || steps[0].To != shardEnd {
 		t.Errorf("a rewind must end the lease of the forgotten shard: %+v, %v", steps, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/internal/leasestore"
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -85,6 +86,9 @@ func (w *world) Progress(_ context.Context, in *pb.ProgressRequest, _ ...grpc.Ca
 		p := &pb.ShardProgress{Start: uint64(min(10, max(0, q.FromMs/1000-first))), HighWatermark: 10}
 		for _, o := range q.Offsets {
 			p.Readers = append(p.Readers, &pb.ReaderProgress{Offset: o, ArrivalMs: (first + int64(o)) * 1000})
+			if q.Sequences && o < p.HighWatermark {
+				p.Readers[len(p.Readers)-1].Sequence = after(q.Shard.Shard, stream.Offset(o+1)).String()
+			}
 		}
 		for i, o := range w.subscriptions[q.Shard.Shard] {
 			p.Subscriptions = append(p.Subscriptions, &pb.ReaderProgress{Consumer: fmt.Sprint("c", i), Offset: o, ArrivalMs: (first + int64(o)) * 1000})
@@ -247,11 +251,18 @@ func TestFanOutAndQueues(t *testing.T) {
 	w.expect(Filter{}, "some shards are unreadable")
 }
 
+var (
+	toOldest = values.StreamPosition{Oldest: true}
+	toLatest = values.StreamPosition{Latest: true}
+)
+
+func toSecond(s int64) values.StreamPosition { return values.StreamPosition{At: time.Unix(s, 0)} }
+
 func TestRewind(t *testing.T) {
-	for to, want := range map[Target]string{
-		ToTrimHorizon: ": 40 in 100s started unread unread unread",
-		25_000:        ": 15 in 75s finished finished started unread",
-		ToLatest:      ": 0 in 0s finished finished finished started",
+	for to, want := range map[values.StreamPosition]string{
+		toOldest:     ": 40 in 100s started unread unread unread",
+		toSecond(25): ": 15 in 75s finished finished started unread",
+		toLatest:     ": 0 in 0s finished finished finished started",
 	} {
 		for i, old := range [][]*pb.Item{{kcl(0, after(0, 1))}, {kcl(2, shardEnd), kcl(3, after(3, 5))}, multiStream, vmware} {
 			w, kind, f := newWorld(t), KCL, Filter{"app", "orders"}
@@ -275,19 +286,19 @@ func TestRewind(t *testing.T) {
 
 func TestRewindRefusals(t *testing.T) {
 	w := newWorld(t)
-	refused := func(f Filter, to Target, want string) {
+	refused := func(f Filter, to values.StreamPosition, want string) {
 		if _, err := w.PlanRewind(t.Context(), f, to, DefaultIdle); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 	app, lease3 := Filter{Name: "app"}, kcl(3, after(3, 5))
 	w.put("app", KCL, "", lease3)
-	refused(app, ToLatest, "holds the lease")
+	refused(app, toLatest, "holds the lease")
 	w.nowMs += DefaultIdle.Milliseconds()
-	refused(app, 200_000, "in the future")
-	refused(Filter{"app", "left"}, ToLatest, "does not belong")
-	refused(Filter{Name: "other"}, ToLatest, "no leases")
-	steps, _ := w.PlanRewind(t.Context(), app, ToTrimHorizon, DefaultIdle)
+	refused(app, toSecond(200), "in the future")
+	refused(Filter{"app", "left"}, toLatest, "does not belong")
+	refused(Filter{Name: "other"}, toLatest, "no leases")
+	steps, _ := w.PlanRewind(t.Context(), app, toOldest, DefaultIdle)
 	leasestore.Get(lease3, "leaseCounter").Scalar = []byte("8")
 	w.put("app", KCL, "", lease3)
 	if err := w.Rewind(t.Context(), steps); !errors.Is(err, errChanged) {
@@ -295,9 +306,9 @@ func TestRewindRefusals(t *testing.T) {
 	}
 	w.expect(app, ": 5 in")
 	w.put("deleted twin", KCL, "", item("leaseKey", shardName(0), "checkpoint", stream.RecordSequence(0, 1, 3, 2)))
-	refused(Filter{Name: "deleted twin"}, ToLatest, "does not belong")
+	refused(Filter{Name: "deleted twin"}, toLatest, "does not belong")
 	w.put("late renewal", VMware, "", vmware...)
-	refused(Filter{Name: "late renewal"}, ToLatest, "holds the lease")
+	refused(Filter{Name: "late renewal"}, toLatest, "holds the lease")
 }
 
 func TestOnlyTheLeaderExportsFreshValues(t *testing.T) {

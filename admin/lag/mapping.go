@@ -12,6 +12,7 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 )
@@ -226,7 +227,7 @@ type move struct {
 	generation uint32 // of the mapping
 }
 
-func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to Target) ([]Step, error) {
+func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *pb.Mapping, to values.StreamPosition) ([]Step, error) {
 	if m.Standby {
 		return nil, Refusal{InUse: true, error: errors.New("the mapping is a standby, so its mirror sets its position: rewind it after the promotion")}
 	}
@@ -244,22 +245,39 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	if err != nil {
 		return nil, err
 	}
+	position := func(shard *pb.Shard) uint64 { return metadata.MappingPosition(m, all[m.Id][shard.Number], shard) }
+	// The probe's response starts at the shard's oldest record.
+	step := func(p *probe, next, end uint64) Step {
+		shard, from, start := p.shard, position(p.shard), p.answer.Start
+		return Step{
+			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
+			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
+			move: &move{
+				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
+				start, p.nowMs, m.Generation,
+			},
+		}
+	}
+	if to.Sequence != "" {
+		target, err := c.findRecord(ctx, s, to)
+		if err != nil {
+			return nil, err
+		}
+		err = checkShardOrder(s, target.shard, func(shard *pb.Shard) (begun, finished bool) {
+			return position(shard) > 0, metadata.EndsAt(shard, position(shard))
+		})
+		if err != nil {
+			return nil, err
+		}
+		return []Step{step(target.probe, target.next, target.answer.HighWatermark)}, nil
+	}
 	oldest, targets, err := c.findTargets(ctx, listed(s), to)
 	if err != nil {
 		return nil, err
 	}
 	var steps []Step
 	for _, shard := range listed(s) {
-		from := metadata.MappingPosition(m, all[m.Id][shard.Number], shard)
-		start, next, end := oldest[shard].answer.Start, targets[shard].answer.Start, targets[shard].answer.HighWatermark
-		steps = append(steps, Step{
-			Stream: s.Name, Shard: shard.Number, From: offsetText(from), To: offsetText(next),
-			Before: new(metadata.RecordsIn(shard, max(start, from), end)), After: metadata.RecordsIn(shard, next, end),
-			move: &move{
-				m.Id, assigned[m.Id].Epoch, &pb.ChannelCursor{Offset: next, Recoveries: uint32(len(shard.Recoveries))}, shard.CreatedMs,
-				start, oldest[shard].nowMs, m.Generation,
-			},
-		})
+		steps = append(steps, step(oldest[shard], targets[shard].answer.Start, targets[shard].answer.HighWatermark))
 	}
 	return steps, nil
 }

@@ -146,7 +146,7 @@ func TestRewindKeepsExpiredRecordsInTheTotals(t *testing.T) {
 	w.trim(5)
 	w.must(w.Assignments().Leave(t.Context(), "g"))
 	for range 2 {
-		steps, err := w.PlanRewind(t.Context(), Filter{Name: "m"}, ToTrimHorizon, 0)
+		steps, err := w.PlanRewind(t.Context(), Filter{Name: "m"}, toOldest, 0)
 		w.must(err)
 		w.must(w.Rewind(t.Context(), steps))
 		if n := w.measured("m"); n.Mapping.Progress.Expired != 3 || len(n.Troubles) != 1 {

@@ -31,7 +31,7 @@ func TestRewindCreatesTablesOnlyIfTheyAreLost(t *testing.T) {
 		} else {
 			w.Data = func(context.Context, string) (pb.DataClient, error) { return asOperator{w}, nil }
 		}
-		steps, err := w.PlanRewind(ctx, f, ToLatest, 0)
+		steps, err := w.PlanRewind(ctx, f, toLatest, 0)
 		w.must(err)
 		w.must(w.Rewind(ctx, steps))
 		w.expect(f, ": 0 in")

@@ -1,6 +1,10 @@
 package lag
 
-import "testing"
+import (
+	"testing"
+
+	"shardstream/internal/values"
+)
 
 func TestRewindCountsWhatItSkips(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
@@ -8,7 +12,7 @@ func TestRewindCountsWhatItSkips(t *testing.T) {
 	m.Enabled, m.Settings.Unpacks = false, true
 	w.must(w.Assignments().Leave(ctx, "g"))
 	waiting := w.measured("m").Lag.Records
-	for _, to := range []Target{ToLatest, ToLatest, ToTrimHorizon} {
+	for _, to := range []values.StreamPosition{toLatest, toLatest, toOldest} {
 		steps, err := w.PlanRewind(ctx, Filter{Name: "m"}, to, 0)
 		w.must(err)
 		w.must(w.Rewind(ctx, steps))

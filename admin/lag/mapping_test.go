@@ -14,6 +14,7 @@ import (
 	"shardstream/internal/ownstore"
 	"shardstream/internal/ownstore/assignments"
 	"shardstream/internal/ownstore/checkpoints"
+	"shardstream/internal/values"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -129,10 +130,10 @@ func TestProgressOfMapping(t *testing.T) {
 }
 
 func TestRewindOfMapping(t *testing.T) {
-	for to, want := range map[Target]string{
-		ToTrimHorizon: ": 40 in 100s unread unread unread unread",
-		25_000:        ": 15 in 75s finished finished started unread",
-		ToLatest:      ": 0 in 0s finished finished finished started",
+	for to, want := range map[values.StreamPosition]string{
+		toOldest:     ": 40 in 100s unread unread unread unread",
+		toSecond(25): ": 15 in 75s finished finished started unread",
+		toLatest:     ": 0 in 0s finished finished finished started",
 	} {
 		w, f := newWorld(t), Filter{Name: "m"}
 		w.Meta.StreamByName("orders").Shard(3).Recoveries = []*pb.Recovery{{BehindEnd: true, ReplicaId: 1, Start: 5}}
@@ -163,14 +164,14 @@ func TestRunningMappingIsNotRewound(t *testing.T) {
 	w, ctx, f := newWorld(t), t.Context(), Filter{Name: "m"}
 	m, epoch := w.addMapping("m", at(0, 4))
 	for _, want := range []string{"mapping pause m", "still finishing"} {
-		_, err := w.PlanRewind(ctx, f, ToLatest, 0)
+		_, err := w.PlanRewind(ctx, f, toLatest, 0)
 		if refusal, _ := errors.AsType[Refusal](err); !refusal.InUse || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 		m.Enabled = false
 	}
 	w.must(w.Assignments().Leave(ctx, "g"))
-	steps, err := w.PlanRewind(ctx, f, ToLatest, 0)
+	steps, err := w.PlanRewind(ctx, f, toLatest, 0)
 	w.must(err)
 	if m.Enabled = true; w.Rewind(ctx, steps) == nil {
 		t.Error("rewound a mapping that was resumed after the plan")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"shardstream/internal/values"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -39,11 +40,11 @@ func TestRewindAcrossPassingShards(t *testing.T) {
 	at := func(shard uint32, next stream.Offset) string {
 		return stream.ContinuationSequence(shard, 1, next, 1).String()
 	}
-	for to, want := range map[Target][]string{
-		ToTrimHorizon: {at(0, 0), trimHorizon, trimHorizon, trimHorizon},
-		5_000:         {at(0, 5), trimHorizon, trimHorizon, trimHorizon},
-		20_000:        {shardEnd, shardEnd, shardEnd, at(3, 0)},
-		ToLatest:      {shardEnd, shardEnd, shardEnd, at(3, 10)},
+	for to, want := range map[values.StreamPosition][]string{
+		toOldest:     {at(0, 0), trimHorizon, trimHorizon, trimHorizon},
+		toSecond(5):  {at(0, 5), trimHorizon, trimHorizon, trimHorizon},
+		toSecond(20): {shardEnd, shardEnd, shardEnd, at(3, 0)},
+		toLatest:     {shardEnd, shardEnd, shardEnd, at(3, 10)},
 	} {
 		w := newRestoredWorld(t)
 		w.put("app", KCL, "", kcl(0, after(0, 4)))
@@ -53,7 +54,7 @@ func TestRewindAcrossPassingShards(t *testing.T) {
 			got = append(got, s.To)
 		}
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("to %d: got %v, %v; want %v", to, got, err, want)
+			t.Errorf("to %v: got %v, %v; want %v", to, got, err, want)
 		}
 	}
 }
@@ -85,7 +86,7 @@ func TestCheckpointInLostRecords(t *testing.T) {
 			}
 			w.put("app", KCL, "", kcl(3, c.checkpoint))
 			w.expect(Filter{}, c.want)
-			steps, err := w.PlanRewind(t.Context(), Filter{Name: "app"}, 35_000, 0)
+			steps, err := w.PlanRewind(t.Context(), Filter{Name: "app"}, toSecond(35), 0)
 			if err != nil || w.Rewind(t.Context(), steps) != nil {
 				t.Fatal(err)
 			}

@@ -9,17 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"shardstream/internal/values"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
-)
-
-// Target is where a rewind continues: at the first record that arrived at or after a time, Unix ms.
-type Target int64
-
-const (
-	ToTrimHorizon Target = 0
-	ToLatest      Target = math.MaxInt64
 )
 
 // Step is the change of one lease, or of a mapping's checkpoint.
@@ -45,11 +38,11 @@ type Refusal struct {
 	InUse    bool // a worker holds a lease, or the mapping runs
 }
 
-// PlanRewind returns the steps that make the application or mapping f.Name continue at a target. It
-// changes nothing. It fails if the mapping runs, or if a worker holds a lease; for idle, see DefaultIdle.
+// PlanRewind returns the steps that make the application or mapping f.Name continue at a position. A sequence number
+// moves only its shard. PlanRewind changes nothing. It fails if the mapping runs, or if a worker holds a lease; for idle, see DefaultIdle.
 //
 // The new checkpoints do not depend on the old ones, so a new plan completes an interrupted rewind.
-func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.Duration) ([]Step, error) {
+func (c Cluster) PlanRewind(ctx context.Context, f Filter, to values.StreamPosition, idle time.Duration) ([]Step, error) {
 	if s, m := c.Meta.Mapping(f.Name); m != nil && f.matches(m.Id, s.Name) {
 		return c.planMappingRewind(ctx, s, m, to)
 	}
@@ -68,6 +61,9 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 		}
 		shards = append(shards, listed(a.stream)...)
 	}
+	if to.Sequence != "" {
+		return c.planLeaseToRecord(ctx, apps, to)
+	}
 	oldest, targets, err := c.findTargets(ctx, shards, to)
 	if err != nil {
 		return nil, err
@@ -80,12 +76,16 @@ func (c Cluster) PlanRewind(ctx context.Context, f Filter, to Target, idle time.
 }
 
 // findTargets returns two probes for each shard. Their answers start at the oldest record, and at the target.
-func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to Target) (oldest, targets probes, err error) {
+func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to values.StreamPosition) (oldest, targets probes, err error) {
+	fromMs := max(0, to.At.UnixMilli())
+	if to.Latest {
+		fromMs = math.MaxInt64
+	}
 	oldest, targets = make(probes), make(probes)
 	for _, shard := range shards {
 		oldest.of(shard)
 		q := &targets.of(shard).query
-		q.FromMs, q.StartNumber = int64(to), shard.Mirrored
+		q.FromMs, q.StartNumber = fromMs, shard.Mirrored
 	}
 	for _, probes := range []probes{oldest, targets} {
 		c.ask(ctx, probes, "")
@@ -93,8 +93,8 @@ func (c Cluster) findTargets(ctx context.Context, shards []*pb.Shard, to Target)
 			if p.answer.Problem != "" {
 				return nil, nil, fmt.Errorf("shard %d is unreadable: %s", shard.Number, p.answer.Problem)
 			}
-			if to != ToLatest && p.nowMs != 0 && int64(to) > p.nowMs {
-				return nil, nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", time.UnixMilli(int64(to)).UTC().Format(time.RFC3339))}
+			if !to.Latest && p.nowMs != 0 && fromMs > p.nowMs {
+				return nil, nil, Refusal{error: fmt.Errorf("%s is in the future: to skip all records, rewind to latest", to.At.UTC().Format(time.RFC3339))}
 			}
 		}
 	}
@@ -164,12 +164,7 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 					step.To = cmp.Or(targets[shard].answer.StartNumber, stream.StartSequence(shard.Number, created).String())
 				}
 			}
-			switch row := rows[shard.Number]; {
-			case row.State == Unknown || row.byNumber:
-				step.Before = nil
-			case row.State == Started || row.State == Unread:
-				*step.Before = metadata.RecordsIn(shard, max(start, row.next), end)
-			}
+			step.Before = rows[shard.Number].unread(shard, start, end)
 			step.After = metadata.RecordsIn(shard, next, end)
 		} else if !exists || shard.State != pb.ShardState_SHARD_STATE_EXPIRED {
 			continue
@@ -178,6 +173,17 @@ func (a *application) plan(oldest, targets probes) (steps []Step) {
 		steps = append(steps, step)
 	}
 	return steps
+}
+
+// unread returns how many of the records from start to end follow the row's checkpoint, or nil if that is unknown.
+func (row Shard) unread(shard *pb.Shard, start, end uint64) *uint64 {
+	switch {
+	case row.State == Unknown || row.byNumber:
+		return nil
+	case row.State == Started || row.State == Unread:
+		return new(metadata.RecordsIn(shard, max(start, row.next), end))
+	}
+	return new(uint64)
 }
 
 // write returns the update that sets a checkpoint and frees the lease, if the lease still equals old.

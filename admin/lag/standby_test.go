@@ -26,7 +26,7 @@ func TestStandbyMappingHasNoTroubleAndNoEarlierCheckpoints(t *testing.T) {
 		}
 	}
 	check()
-	if _, err := w.PlanRewind(t.Context(), Filter{Name: "m"}, ToLatest, 0); err == nil {
+	if _, err := w.PlanRewind(t.Context(), Filter{Name: "m"}, toLatest, 0); err == nil {
 		t.Error("a standby can be rewound")
 	}
 	m.Standby, m.Enabled, m.ActivatedMs = false, true, time.Now().UnixMilli()

@@ -17,6 +17,7 @@ import (
 	"shardstream/gateway/kinesis"
 	"shardstream/gateway/operation"
 	"shardstream/gateway/transport"
+	"shardstream/internal/values"
 	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -107,28 +108,35 @@ func (s *Console) listConsumerShards(c *operation.Call, r Request) (any, *kinesi
 }
 
 type rewindRequest struct {
-	Name   string `json:"name"`
-	Stream string `json:"stream"`
-	To     string `json:"to"`
-	AtMs   int64  `json:"atMs"`
-	IdleMs int64  `json:"idleMs"`
-	DryRun bool   `json:"dryRun"`
+	Name     string `json:"name"`
+	Stream   string `json:"stream"`
+	To       string `json:"to"`
+	AtMs     int64  `json:"atMs"`
+	Sequence string `json:"sequence"`
+	IdleMs   int64  `json:"idleMs"`
+	DryRun   bool   `json:"dryRun"`
 }
 
-func (in rewindRequest) target() (lag.Target, *kinesis.Error) {
+func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
 	switch {
 	case in.Name == "" || in.Name[0] == '/': // such a filter would scan all tables
-		return 0, kinesis.InvalidArgument("Pass the name of an application or a mapping.")
+		return to, kinesis.InvalidArgument("Pass the name of an application or a mapping.")
 	case in.IdleMs < 0 || in.IdleMs > math.MaxInt64/int64(time.Millisecond):
-		return 0, kinesis.InvalidArgument("idleMs is out of range.")
+		return to, kinesis.InvalidArgument("idleMs is out of range.")
 	case in.To == "trim-horizon":
-		return lag.ToTrimHorizon, nil
+		return values.StreamPosition{Oldest: true}, nil
 	case in.To == "latest":
-		return lag.ToLatest, nil
+		return values.StreamPosition{Latest: true}, nil
 	case in.To == "time" && in.AtMs > 0:
-		return lag.Target(in.AtMs), nil
+		return values.StreamPosition{At: time.UnixMilli(in.AtMs)}, nil
+	case in.To == "sequence":
+		position, err := values.SequencePosition(in.Sequence)
+		if err != nil {
+			return to, kinesis.InvalidArgument("Nothing was changed: " + err.Error() + ".")
+		}
+		return position, nil
 	}
-	return 0, kinesis.InvalidArgument(`"to" must be "trim-horizon", "latest", or "time" together with "atMs".`)
+	return to, kinesis.InvalidArgument(`"to" must be "trim-horizon", "latest", "time" with "atMs", or "sequence" with "sequence".`)
 }
 
 func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Error) {

@@ -8,27 +8,6 @@ import (
 	"time"
 )
 
-// StreamPosition is a place in a stream. Exactly one of its fields is set.
-type StreamPosition struct {
-	Oldest, Latest bool
-	At             time.Time
-}
-
-// Position reads the oldest record (trim-horizon, earliest), the end (latest), or a Time.
-func Position(s string, now time.Time) (StreamPosition, error) {
-	switch Word(s) {
-	case "trim-horizon", "trimhorizon", "earliest", "oldest", "start", "beginning":
-		return StreamPosition{Oldest: true}, nil
-	case "latest", "newest", "end":
-		return StreamPosition{Latest: true}, nil
-	}
-	at, err := Time(s, now)
-	if err == errTime {
-		err = errors.New("want trim-horizon, latest, or " + timeForms)
-	}
-	return StreamPosition{At: at}, err
-}
-
 const timeForms = `a time like 2026-01-31T12:00:00Z, "2026-01-31 12:00", 2026-01-31, 1769860800 or 10m (ago)`
 
 var (

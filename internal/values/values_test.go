@@ -10,6 +10,8 @@ import (
 	"time"
 	_ "time/tzdata"
 	"unicode/utf16"
+
+	"shardstream/stream"
 )
 
 // check compares what read returns with the table. A wanted text that starts with ! is a part of the error.
@@ -102,6 +104,17 @@ func TestPosition(t *testing.T) {
 	}, map[string]string{
 		"trim-horizon": "true false -1", "TRIM_HORIZON": "true false -1", "earliest": "true false -1", "LATEST": "false true -1",
 		"10m": "false false 400", "0": "false false 0", "soon": "!trim-horizon, latest, or a time", "2027": "!@2027",
+	})
+}
+
+func TestSequencePosition(t *testing.T) {
+	n := stream.RecordSequence(3, 1000, 7, 1001).String()
+	check(t, func(s string) (string, error) {
+		p, err := Position(s, time.Unix(1000, 0))
+		return fmt.Sprint(p.Sequence == n, p.Number().Shard, p.After), err
+	}, map[string]string{
+		n: "true 3 false", " " + n + "\r\n": "true 3 false", "after:" + n: "true 3 true", "AFTER: " + n: "true 3 true",
+		n[:55]: "!56 digits", n + "0": "!56 digits", "after:": "!56 digits", "after:10m": "!56 digits", "after:7": "!56 digits",
 	})
 }
 

@@ -11,11 +11,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 
+	"shardstream/test/harness/pack"
 	"shardstream/test/harness/proctest"
 )
 
 // TestRewind rewinds a KCL application to a time before a split, after the parent's lease is gone.
-// The next worker must process exactly the records from that time on.
+// The next worker must process exactly the records from that time on. A second rewind skips one KPL aggregate.
 func TestRewind(t *testing.T) {
 	for _, c := range []struct{ version, retrieval string }{{"1", "polling"}, {"2", "fanout"}, {"3", "polling"}} {
 		t.Run(c.version, func(t *testing.T) {
@@ -73,6 +74,20 @@ func runRewind(t *testing.T, module, retrieval string) {
 	await("Set 3 checkpoints", append(rewind, "--yes")...)
 	await("kcl orders 0 20", "list")
 	work("w2", "map[child:10 late:10]")
+
+	putAggregate := func(value string) (sequence string) {
+		data := []byte(pack.Aggregate("k="+value, "k="+value))
+		out, err := c.PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new("orders"), PartitionKey: new("k"), Data: data})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return *out.SequenceNumber
+	}
+	bad := putAggregate("bad")
+	putAggregate("good")
+	put("last")
+	await("Set 1 checkpoint", "rewind", "application", "--to", "after:"+bad, "--idle", "1s", "--yes")
+	work("w3", "map[good:2 last:10]")
 }
 
 // startWithOperator starts a node on a directory, and also returns its address for operators.

@@ -9,16 +9,18 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
 	"shardstream/admin/lag"
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
 // Export reads a range of the stream that the mirror will replace, and passes each record to save as a line of an export.
 // It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
 func (m Mirror) Export(ctx context.Context, r lag.RecordRange, log io.Writer, save func(line []byte) error) error {
-	from, err := AtSequence(r.First)
+	first, err := values.SequencePosition(r.First)
 	if err != nil {
 		return err
 	}
+	from := PositionOf(first)
 	last, hasLast := stream.ParseExactSequence(r.Last)
 	tail := &Tail{Client: m.Client, Command: "mirror create", Stream: m.Name, Log: log}
 	shard := &tailShard{Shard: types.Shard{ShardId: &from.shard}}

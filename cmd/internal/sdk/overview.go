@@ -156,22 +156,6 @@ func addShards(ctx context.Context, client *kinesis.Client, n *lag.Consumer) (ag
 	}
 }
 
-// Rewind lets the gateway plan a rewind, and run it unless dryRun is set.
-func Rewind(ctx context.Context, client *kinesis.Client, f lag.Filter, to lag.Target, idle time.Duration, dryRun bool) ([]lag.Step, error) {
-	in := map[string]any{"name": f.Name, "stream": f.Stream, "idleMs": idle.Milliseconds(), "dryRun": dryRun}
-	switch {
-	case to <= lag.ToTrimHorizon:
-		in["to"] = "trim-horizon"
-	case to == lag.ToLatest:
-		in["to"] = "latest"
-	default:
-		in["to"], in["atMs"] = "time", to
-	}
-	var answer struct{ Steps []lag.Step }
-	err := CallConsole(ctx, client, http.MethodPost, "consumers/rewind", in, &answer)
-	return answer.Steps, err
-}
-
 // Fence fences or unfences a stream. If it changes all streams, it returns their names.
 func Fence(ctx context.Context, client *kinesis.Client, fence *pb.FenceStream) ([]string, error) {
 	route := "streams/" + url.PathEscape(fence.Name) + "/fence"

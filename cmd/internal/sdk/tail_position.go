@@ -1,20 +1,20 @@
 package sdk
 
 import (
-	"errors"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
-// Position is where Tail starts to read a shard.
+// Position is a position in the terms of the Kinesis API.
 type Position struct {
 	kind     types.ShardIteratorType
 	at       time.Time // for AT_TIMESTAMP
 	sequence string    // for AT_SEQUENCE_NUMBER and AFTER_SEQUENCE_NUMBER
-	shard    string    // the id of the shard of AT_SEQUENCE_NUMBER
+	shard    string    // the id of the shard of a user's sequence number
 }
 
 // TrimHorizon is before the oldest record, and Latest after the newest one.
@@ -26,13 +26,21 @@ var (
 // At returns the position of the first record that arrived at t or later.
 func At(t time.Time) Position { return Position{kind: types.ShardIteratorTypeAtTimestamp, at: t} }
 
-// AtSequence returns the position of the record with a sequence number. The number names its shard.
-func AtSequence(number string) (Position, error) {
-	parsed, err := stream.ParseSequence(number)
-	if err != nil || parsed.Version == 0 {
-		return Position{}, errors.New("this is not a sequence number: copy all of its 56 digits")
+// PositionOf converts a position that a user has given.
+func PositionOf(p values.StreamPosition) Position {
+	switch {
+	case p.Oldest:
+		return TrimHorizon
+	case p.Latest:
+		return Latest
+	case p.Sequence == "":
+		return At(p.At)
 	}
-	return Position{kind: types.ShardIteratorTypeAtSequenceNumber, sequence: number, shard: stream.ShardName(parsed.Shard)}, nil
+	kind := types.ShardIteratorTypeAtSequenceNumber
+	if p.After {
+		kind = types.ShardIteratorTypeAfterSequenceNumber
+	}
+	return Position{kind: kind, sequence: p.Sequence, shard: stream.ShardName(p.Number().Shard)}
 }
 
 func afterSequence(number string) Position {
@@ -42,7 +50,7 @@ func afterSequence(number string) Position {
 // Time returns the time of a position from At, and otherwise the zero time.
 func (p Position) Time() time.Time { return p.at }
 
-// IsSequence reports whether p comes from AtSequence.
+// IsSequence reports whether p is a sequence number from PositionOf.
 func (p Position) IsSequence() bool { return p.shard != "" }
 
 // ForChannel returns p as the value of a channel's tag delivery.FromTag, or "" for Latest.

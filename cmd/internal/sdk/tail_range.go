@@ -10,6 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
 
+	"shardstream/internal/values"
 	"shardstream/stream"
 )
 
@@ -21,7 +22,8 @@ func compareSequences(a, b string) int {
 // EndAt limits the tail to the shard of a sequence number, and to the stored records up to and including that number.
 // The caller must set From and Last first.
 func (t *Tail) EndAt(number string) error {
-	end, err := AtSequence(number)
+	position, err := values.SequencePosition(number)
+	end := PositionOf(position)
 	switch {
 	case err != nil:
 		return err
@@ -29,7 +31,7 @@ func (t *Tail) EndAt(number string) error {
 		return errors.New("tail starts with new records: add --from or --last")
 	case t.From.IsSequence() && t.From.shard != end.shard:
 		return fmt.Errorf("this record is in %s, but --from is in %s: give two sequence numbers of one shard", end.shard, t.From.shard)
-	case compareSequences(number, t.From.sequence) < 0:
+	case compareSequences(end.sequence, t.From.sequence) < 0:
 		return errors.New("this sequence number is before --from: swap the two numbers")
 	}
 	t.end, t.NoFollow = end, true
@@ -65,7 +67,7 @@ func (t *Tail) cutAtUntil(page []types.Record) (before []types.Record, passed bo
 
 // warnOfMissingStart warns if from is the sequence number of a record, and the first page does not start with that record.
 func (t *Tail) warnOfMissingStart(from Position, page []types.Record) {
-	if !from.IsSequence() || len(page) > 0 && aws.ToString(page[0].SequenceNumber) == from.sequence {
+	if from.kind != types.ShardIteratorTypeAtSequenceNumber || len(page) > 0 && aws.ToString(page[0].SequenceNumber) == from.sequence {
 		return
 	}
 	n, err := stream.ParseSequence(from.sequence)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"shardstream/internal/values"
 	"shardstream/test/harness/pack"
 )
 
@@ -171,7 +172,7 @@ func TestTailSelectsShards(t *testing.T) {
 			f, second := build()
 			tail := &Tail{From: TrimHorizon, NoFollow: true, Selection: c.Selection}
 			if f.auto = c.auto; c.fromSequence {
-				tail.From, _ = AtSequence(second)
+				tail.From = PositionOf(values.StreamPosition{Sequence: second})
 			}
 			got, log := f.run(t, tail)
 			wantLines(t, got, c.want)

@@ -238,7 +238,7 @@ func lagColumns(l *lag.Lag) string {
 
 type consumersRewindCmd struct {
 	Name string `arg:"" help:"The application, which is the name of its lease table, or the UUID, function or ARN of a mapping."`
-	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, or a time ago like 2h."`
+	To   string `required:"" env:"-" placeholder:"POSITION" help:"Where to continue: trim-horizon, latest, a time like 2026-01-31T12:00:00Z, a time ago like 2h, a sequence number, or after:SEQUENCE."`
 	consumerFlags
 	Idle time.Duration `default:"30s" env:"-" help:"Time without a renewal after which a worker counts as stopped. Use at least the KCL's failover time (${default})."`
 	Yes  bool          `short:"y" env:"-" help:"Do not ask for confirmation."`
@@ -249,6 +249,9 @@ func (consumersRewindCmd) Help() string {
 	return `Stop all workers first, or pause the mapping. The command shows its plan and asks before it changes anything.
 If it is interrupted, run it again before you start a worker.
 
+A sequence number moves only the checkpoint of its shard, and makes its record the next one. To get past a bad record,
+write after:SEQUENCE. The user records of a KPL aggregate share one sequence number, so they are skipped together.
+
 Examples:
   shardstream consumers rewind billing --to 2026-01-31T12:00:00Z
   shardstream consumers rewind billing --to 2h
@@ -256,18 +259,9 @@ Examples:
 }
 
 func (c *consumersRewindCmd) Run(e *cli.Env) error {
-	if err := checkOffset(e, "--to", c.To); err != nil {
+	to, err := positionFlag(e, "--to", c.To)
+	if err != nil {
 		return err
-	}
-	position, err := values.Position(c.To, time.Now())
-	to := lag.Target(position.At.UnixMilli())
-	switch {
-	case err != nil:
-		return cli.Usagef("--to %s: %v", c.To, err)
-	case position.Oldest:
-		to = lag.ToTrimHorizon
-	case position.Latest:
-		to = lag.ToLatest
 	}
 	steps, apply, err := c.plan(e, to)
 	if namesNoApplication(err) {
@@ -314,7 +308,7 @@ func namesNoApplication(err error) bool {
 }
 
 // plan returns the steps of the rewind, and a function that runs the rewind and returns the steps that it took.
-func (c *consumersRewindCmd) plan(e *cli.Env, to lag.Target) (steps []lag.Step, apply func() ([]lag.Step, error), err error) {
+func (c *consumersRewindCmd) plan(e *cli.Env, to values.StreamPosition) (steps []lag.Step, apply func() ([]lag.Step, error), err error) {
 	v, client, err := c.Reach(e, connect.ToChange)
 	if err != nil {
 		return nil, nil, err

@@ -8,13 +8,14 @@ import (
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/values"
 )
 
 // SearchCmd is `shardstream search`.
 type SearchCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	connect.EndpointFlags
-	From string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	From string `default:"trim-horizon" aliases:"since" env:"-" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (${default})."`
 	selectionFlags
 	conditionFlags
 	Sequence string  `env:"-" placeholder:"NUMBER" help:"Find the record with this sequence number."`
@@ -57,7 +58,7 @@ func (c *SearchCmd) Run(e *cli.Env, command *kong.Context) error {
 
 // search prints the matches, or passes them to visit if that is not nil.
 func (c *SearchCmd) search(e *cli.Env, visit sdk.Visitor) error {
-	if c.Follow || c.Last > 0 || isSequenceNumber(c.From) || isSequenceNumber(c.Until) {
+	if c.Follow || c.Last > 0 || values.IsSequence(c.From) || values.IsSequence(c.Until) {
 		return c.runAsTail(e, visit)
 	}
 	s := &sdk.Search{

@@ -22,7 +22,7 @@ type TailCmd struct {
 	StreamName string `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	connect.EndpointFlags
 	Last int    `env:"-" placeholder:"N" help:"Start with the N newest records of all shards together."`
-	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, or a sequence number (${default})."`
+	From string `default:"latest" aliases:"since" placeholder:"POSITION" help:"Where to start: trim-horizon (the oldest record), latest (new records only), a time such as 10m or 2026-01-31T12:00:00Z, a sequence number, or after:SEQUENCE (${default})."`
 	selectionFlags
 	conditionFlags
 	Follow   bool   `short:"f" env:"-" help:"Print new records until Ctrl-C. This is the default."`
@@ -92,8 +92,8 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) error {
 		return cli.Usagef("--last %d: want 0 to %s; for more records, use --from with a time", t.Last, text.Count(sdk.MaxLast))
 	case t.Last > 0 && t.From.IsSequence():
 		return cli.Usagef("--last and --from with a sequence number can't be used together")
-	case isSequenceNumber(c.Until):
-		if err := t.EndAt(strings.TrimSpace(c.Until)); err != nil {
+	case values.IsSequence(c.Until):
+		if err := t.EndAt(c.Until); err != nil {
 			return cli.Usagef("--until %s: %v", c.Until, err)
 		}
 	case t.Last == 0 && t.From == sdk.Latest && c.Until != "" && t.Until.Before(time.Now()):
@@ -156,7 +156,7 @@ func (f selectionFlags) selection(e *cli.Env, from time.Time) (s sdk.Selection, 
 		}
 		s.Shards = append(s.Shards, uint32(number))
 	}
-	if f.Until == "" || isSequenceNumber(f.Until) {
+	if f.Until == "" || values.IsSequence(f.Until) {
 		return s, nil
 	}
 	if ahead, ok := strings.CutPrefix(f.Until, "+"); ok {
@@ -176,54 +176,4 @@ func (f selectionFlags) selection(e *cli.Env, from time.Time) (s sdk.Selection, 
 		fmt.Fprintf(e.Stderr, "note: --until %s is the start of that day; to include the day, name the next one\n", f.Until)
 	}
 	return s, checkOffset(e, "--until", f.Until)
-}
-
-// isSequenceNumber reports whether s is a number with more digits than any Unix time.
-func isSequenceNumber(s string) bool {
-	s = strings.TrimSpace(s)
-	return len(s) > 20 && strings.Trim(s, "0123456789") == ""
-}
-
-// checkOffset detects a number that is too small for the Unix time of any record, and so is probably an offset. Scripts
-// may rely on such a time, so they get only a warning. On a terminal, the records would push a warning off the screen.
-func checkOffset(e *cli.Env, flag, value string) error {
-	n, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64) // 0 unless value is a number
-	if n <= 0 || n >= 1e9 {
-		return nil
-	}
-	problem := fmt.Sprintf("%s %d is a Unix time in %d, not an offset: give an age such as %[2]ds, or @%[2]d for that Unix time. "+
-		"tail and search also take a sequence number", flag, n, time.Unix(n, 0).UTC().Year())
-	if e.IsInteractive() && text.IsTerminal(e.Stdout) {
-		return cli.Usagef("%s", problem)
-	}
-	fmt.Fprintln(e.Stderr, "warning:", problem)
-	return nil
-}
-
-// parseStart is like parsePosition, but also reads a sequence number.
-func parseStart(e *cli.Env, s string) (sdk.Position, error) {
-	if !isSequenceNumber(s) {
-		return parsePosition(e, s)
-	}
-	from, err := sdk.AtSequence(strings.TrimSpace(s))
-	if err != nil {
-		return from, cli.Usagef("--from %s: %v", s, err)
-	}
-	return from, nil
-}
-
-func parsePosition(e *cli.Env, s string) (sdk.Position, error) {
-	if err := checkOffset(e, "--from", s); err != nil {
-		return sdk.Position{}, err
-	}
-	switch p, err := values.Position(s, time.Now()); {
-	case err != nil:
-		return sdk.Position{}, cli.Usagef("--from %s: %v", s, err)
-	case p.Oldest:
-		return sdk.TrimHorizon, nil
-	case p.Latest:
-		return sdk.Latest, nil
-	default:
-		return sdk.At(p.At), nil
-	}
 }

@@ -66,6 +66,8 @@ type MappingProgress struct {
 	// FailureRecords has the last record of the shards that have discarded a batch most recently, the newest first.
 	FailureRecords []FailureRecord `json:"failureRecords,omitempty"`
 
+	automaticDiscardMs int64 // like DiscardedMs, but without skips, which need no attention
+
 	saved checkpoints.Shards // for Reveal; nil if no shard has failed
 }
 
@@ -186,6 +188,7 @@ func (n *mapping) locate(saved checkpoints.Shards, assignment assignments.Assign
 		p.Skipped += c.Totals.GetSkipped()
 		p.HandledMs, p.FilteredMs = max(p.HandledMs, c.HandledMs), max(p.FilteredMs, c.FilteredMs)
 		p.DiscardedMs, p.ExpiredMs = max(p.DiscardedMs, c.DiscardedMs), max(p.ExpiredMs, c.ExpiredMs)
+		p.automaticDiscardMs = max(p.automaticDiscardMs, checkpoints.LastAutomaticDiscard(c))
 		if c.LastFailureRecord != "" {
 			p.FailureRecords = append(p.FailureRecords, FailureRecord{c.Shard, c.DiscardedMs, withoutResponse(c.LastFailureRecord)})
 		}

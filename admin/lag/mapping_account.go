@@ -156,7 +156,7 @@ func (n *mapping) findLosses(p *MappingProgress, missed uint64, removal Removal)
 		}
 		n.Troubles = append(n.Troubles, removal.loss(words.Plural(p.Expired, "record"), "before delivery", do))
 	}
-	if isRecent(p.DiscardedMs, n.nowMs) {
+	if isRecent(p.automaticDiscardMs, n.nowMs) {
 		what := words.Plural(p.Discarded, "record")
 		if p.Discarded == 0 { // they count when the checkpoint passes them
 			what = "records"
@@ -196,7 +196,7 @@ func (n *Consumer) LastResult() string {
 		return ""
 	}
 	// A gateway of 1.0.0 stores no time of a success. Its discard then counts as the last result only while it is recent.
-	discardedLast := p.DiscardedMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || has(Discarded))
+	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (p.HandledMs > 0 || p.Handled == 0 || has(Discarded))
 	switch {
 	case has(Unattended):
 		return "PROBLEM: No gateway works on the mapping"

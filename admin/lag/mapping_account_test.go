@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"shardstream/internal/ownstore/assignments"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -47,6 +48,7 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 	discard := func(s *scene, handledMs int64) {
 		s.last.Totals, s.last.DiscardedMs, s.last.HandledMs = &pb.MappingTotals{Handled: 1, Discarded: 1}, 90_000, handledMs
 	}
+	skip := func(c *pb.MappingCheckpoint, ms int64) { checkpoints.NoteDiscard(c, ms, true) }
 	fail := func(s *scene) { s.last.Error = &pb.ChannelError{Text: "secret", Cause: "no answer", Failures: 1} }
 	filter := func(s *scene) {
 		s.m.Settings.Filters = []string{"{}"}
@@ -66,6 +68,15 @@ func TestEachRecordOfAMappingIsAccountedFor(t *testing.T) {
 		{"old discard", func(s *scene) { discard(s, 80_000); s.laterS, s.m.Enabled = 3600, false }, "", "", failed},
 		{"discard of 1.0.0", func(s *scene) { discard(s, 0) }, "discarded", "", failed},
 		{"old discard of 1.0.0", func(s *scene) { discard(s, 0); s.laterS, s.m.Enabled = 3600, false }, "", "", "OK"},
+		{"skips", func(s *scene) { skip(s.last, 90_000); skip(s.last, 91_000) }, "", "", "OK"},
+		{"skips after a discard", func(s *scene) { discard(s, 1); skip(s.last, 90_000); skip(s.last, 91_000) }, "discarded", "", failed},
+		{"skip in another shard", func(s *scene) { discard(s, 1); skip(s.saved[2], 91_000) }, "discarded", "", failed},
+		{"discard of 1.2.0 after a skip", func(s *scene) { skip(s.last, 80_000); discard(s, 1) }, "discarded", "", failed},
+		{"discard at the time of a skip", func(s *scene) {
+			skip(s.last, 90_000)
+			checkpoints.NoteDiscard(s.last, 90_000, false)
+		}, "discarded", "", failed},
+		{"expiry beside a skip", func(s *scene) { s.trim(5); skip(s.last, 90_000) }, "expired", "lost 3", expired},
 		{"failing", func(s *scene) { fail(s); s.laterS = 61 }, "failing", "1 shard: no answer", failed},
 		{"hanging", func(s *scene) { s.laterS = 61 }, "stalled", "1 shard, for up to 1m1s", waits},
 		{"hanging parent", func(s *scene) { s.saved[0], s.laterS = at(0, 1), 61 }, "stalled", "in 1 shard", waits},

@@ -79,7 +79,7 @@ func TestProgressOfMapping(t *testing.T) {
 	w := newWorld(t)
 	m, _ := w.addMapping("m", at(0, 10), failingAt(1, 4), failingAt(2, 1))
 	want := MappingProgress{
-		Handled: 15, Discarded: 6, DiscardedMs: 2, FailingShards: 2, Error: "boom", ErrorMs: 5,
+		Handled: 15, Discarded: 6, DiscardedMs: 2, automaticDiscardMs: 2, FailingShards: 2, Error: "boom", ErrorMs: 5,
 		FailureRecords: []FailureRecord{{2, 2, "{}"}, {1, 1, "{}"}},
 	}
 	check := func(when, shardError string) {

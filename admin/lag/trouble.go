@@ -13,7 +13,7 @@ const (
 	Failing    Reason = "failing"    // its attempts fail, and it repeats them
 	Stalled    Reason = "stalled"    // records wait, and it reports neither progress nor a failure
 	Throttled  Reason = "throttled"  // it is behind, and waits for a tenant's quota
-	Discarded  Reason = "discarded"  // it has given up records within LossShown
+	Discarded  Reason = "discarded"  // it has given up records within LossShown, without a user's request
 	Expired    Reason = "expired"    // records were removed before it got to them; see Cause
 	AtRisk     Reason = "at-risk"    // a warning before Expired; it is never among the Troubles that Measure returns
 	FiltersAll Reason = "filters-all"

@@ -88,6 +88,9 @@ func TestSkipNeedsConfirmationAndPermissionsAndIsAudited(t *testing.T) {
 	n.expect("ELSEWHERE", "GET consumers/batch?shard=0&batch=other&name="+id, "", "404 ")
 	cli(skip+" --yes", exitOK, "skipped 1 record")
 	cli("mapping describe charge", exitOK, "1 discarded", "SkippedByOperator")
+	if described := n.until("mapping describe charge", "1 discarded"); strings.Contains(described, "PROBLEM") {
+		t.Errorf("the skip has not ended the incident: %s", described)
+	}
 	n.printed(`console:SkipBatch.*event-source-mapping/` + id + `/\d{56}-\d{56}`)
 }
 

@@ -215,7 +215,7 @@ const shownShards = 5
 func (r *channelRow) print(table io.Writer) {
 	line := detailLines(table)
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, withStandby(r.Status, r.Standby), r.Created)
-	line("PROBLEM", r.problem())
+	line("PROBLEM", strings.ReplaceAll(r.problem(), "'shardstream channel status "+r.Name+"'", "the output below"))
 	if line("WARNING", r.warning()); r.warning() != "" {
 		line("", "Then run: shardstream channel update "+r.Name+" --clear-warning")
 	}

@@ -166,7 +166,7 @@ func (r *mappingRow) print(w io.Writer) {
 	line("PROBLEM", r.Problem)
 	for _, t := range r.Troubles {
 		if t.Reason != lag.Unattended && t.Reason != lag.Failing { // the problem says it all
-			line("do", t.Do)
+			line("do", strings.Replace(t.Do, "'shardstream mapping describe "+r.UUID+"'", "the failure record below", 1))
 		}
 	}
 	if r.Problem != "" {

@@ -13,6 +13,7 @@ import (
 
 	"shardstream/gateway/mappings/function"
 	buckets "shardstream/internal/bucket"
+	"shardstream/internal/ownstore/checkpoints"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -31,7 +32,8 @@ func ParseDestination(arn string) (bucket, stream string) {
 }
 
 const (
-	failureTime = "2006-01-02T15:04:05.000Z"
+	skippedByOperator = "SkippedByOperator"
+	failureTime       = "2006-01-02T15:04:05.000Z"
 	// objectTimeout is how long the upload of a failure record with its event may go without progress.
 	objectTimeout = 2 * time.Minute
 )
@@ -62,7 +64,8 @@ func (s *shard) discard(ctx context.Context, b batch, condition string, calls in
 		"mapping", s.worker.id, "shard", shard, "records", len(b.entries), "condition", condition)
 	s.finish(b.entries, fateDiscarded)
 	s.change(func(c *pb.MappingCheckpoint) {
-		c.LastFailureRecord, c.DiscardedMs = string(plain), now.UnixMilli()
+		c.LastFailureRecord = string(plain)
+		checkpoints.NoteDiscard(c, now.UnixMilli(), condition == skippedByOperator)
 		if b.final {
 			s.progress.loseWindow()
 		}

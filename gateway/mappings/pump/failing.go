@@ -91,7 +91,7 @@ func (s *shard) awaitRetry(ctx context.Context, b batch, backoff time.Duration) 
 
 // skip discards a batch, and notes that for the user who waits for the result.
 func (s *shard) skip(ctx context.Context, b batch) error {
-	if err := s.discard(ctx, b, "SkippedByOperator", max(1, b.attempts), nil); err != nil {
+	if err := s.discard(ctx, b, skippedByOperator, max(1, b.attempts), nil); err != nil {
 		return err
 	}
 	s.change(func(c *pb.MappingCheckpoint) {

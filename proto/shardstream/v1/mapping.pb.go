@@ -483,8 +483,11 @@ type MappingCheckpoint struct {
 	Failing        []*FailingBatch `protobuf:"bytes,41,rep,name=failing,proto3" json:"failing,omitempty"`
 	FailingVersion uint64          `protobuf:"varint,42,opt,name=failing_version,json=failingVersion,proto3" json:"failing_version,omitempty"`
 	SkippedBatches []string        `protobuf:"bytes,43,rep,name=skipped_batches,json=skippedBatches,proto3" json:"skipped_batches,omitempty"` // the ids of the last few batches that were skipped on request
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The last discard was such a skip if skipped_ms equals discarded_ms, so a later discard by 1.2.0 makes these fields void.
+	SkippedMs          int64 `protobuf:"varint,44,opt,name=skipped_ms,json=skippedMs,proto3" json:"skipped_ms,omitempty"`
+	AutomaticDiscardMs int64 `protobuf:"varint,45,opt,name=automatic_discard_ms,json=automaticDiscardMs,proto3" json:"automatic_discard_ms,omitempty"` // the last discard before that skip that nobody requested
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MappingCheckpoint) Reset() {
@@ -641,6 +644,20 @@ func (x *MappingCheckpoint) GetSkippedBatches() []string {
 		return x.SkippedBatches
 	}
 	return nil
+}
+
+func (x *MappingCheckpoint) GetSkippedMs() int64 {
+	if x != nil {
+		return x.SkippedMs
+	}
+	return 0
+}
+
+func (x *MappingCheckpoint) GetAutomaticDiscardMs() int64 {
+	if x != nil {
+		return x.AutomaticDiscardMs
+	}
+	return 0
 }
 
 // FailingBatch describes a batch that a gateway is retrying. It has nothing of a record's content.
@@ -974,7 +991,7 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"\n" +
 	"PutMapping\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x121\n" +
-	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xe4\x05\n" +
+	"\amapping\x18\x02 \x01(\v2\x17.shardstream.v1.MappingR\amapping\"\xb5\x06\n" +
 	"\x11MappingCheckpoint\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
@@ -1000,7 +1017,10 @@ const file_shardstream_v1_mapping_proto_rawDesc = "" +
 	"generation\x126\n" +
 	"\afailing\x18) \x03(\v2\x1c.shardstream.v1.FailingBatchR\afailing\x12'\n" +
 	"\x0ffailing_version\x18* \x01(\x04R\x0efailingVersion\x12'\n" +
-	"\x0fskipped_batches\x18+ \x03(\tR\x0eskippedBatches\"\x8b\x02\n" +
+	"\x0fskipped_batches\x18+ \x03(\tR\x0eskippedBatches\x12\x1d\n" +
+	"\n" +
+	"skipped_ms\x18, \x01(\x03R\tskippedMs\x120\n" +
+	"\x14automatic_discard_ms\x18- \x01(\x03R\x12automaticDiscardMs\"\x8b\x02\n" +
 	"\fFailingBatch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12%\n" +
 	"\x0efirst_sequence\x18\x02 \x01(\tR\rfirstSequence\x12#\n" +

@@ -188,3 +188,24 @@ func TestOnlyAccessCheckNamesAWeakKey(t *testing.T) {
 		t.Errorf("an alert would fire: %s", metrics)
 	}
 }
+
+func TestCreateKeySetsOrReportsTheTenant(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "keys.yaml")
+	must(t, os.WriteFile(file, []byte("keys: []\ntenants: [{name: ads, streams: [a-*], quotas: {requests-per-second: 1}}]\n"), 0o600))
+	create := "access create-key --credentials " + file + " --preset writer --stream a-* "
+	expectCLI(t, create+"free", exitOK, "the key has no tenant")
+	expectCLI(t, create+"shop --tenant=", exitUsage, "--tenant is empty")
+	expectCLI(t, create+"shop --tenant typo", exitFailure, `tenant "typo"`)
+	expectCLI(t, create+"shop --tenant ads", exitOK)
+	expectCLI(t, "access create-key root --preset admin --tenant ads", exitUsage, "remove --tenant")
+	expectCLI(t, "access create-key shop --preset writer --stream a --tenant ads", exitOK, "tenant: ads")
+
+	text, err := os.ReadFile(file)
+	must(t, err)
+	set, err := credentials.Parse(text)
+	must(t, err)
+	if set.Len() != 2 || set.Find([]byte("shop")).Tenant != "ads" || set.Find([]byte("free")).Tenant != "" {
+		t.Errorf("got %s", text)
+	}
+}

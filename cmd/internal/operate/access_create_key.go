@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
@@ -21,6 +22,7 @@ type accessCreateKeyCmd struct {
 	Preset             string   `required:"" enum:"reader,writer,kcl,admin" env:"-" help:"The key's permissions: reader, writer, kcl or admin."`
 	Stream             []string `placeholder:"NAME" env:"-" help:"A stream that the key may use: a name, an ARN or a pattern such as 'team-a-*'. Repeatable."`
 	Application        string   `placeholder:"NAME" env:"-" help:"The KCL application whose lease tables the key may use."`
+	Tenant             *string  `placeholder:"NAME" env:"-" help:"The tenant whose rate quotas apply to the key (default: none)."`
 	Credentials        *string  `placeholder:"FILE" env:"-" help:"Add the key to this credentials file, which is created if absent (default: print the key as YAML)."`
 	KubernetesAudience string   `placeholder:"NAME" help:"The gateways' flag of this name, if they have it."`
 }
@@ -47,6 +49,10 @@ func (c *accessCreateKeyCmd) checkFlags(preset credentials.Preset) error {
 		return cli.Usagef("--preset kcl needs --application NAME, with the application name from the KCL's configuration")
 	case preset != credentials.KCL && c.Application != "":
 		return cli.Usagef("--application goes with --preset kcl")
+	case c.Tenant != nil && strings.TrimSpace(*c.Tenant) == "":
+		return cli.Usagef("--tenant is empty: name a tenant of the credentials file")
+	case c.Tenant != nil && preset == credentials.Admin:
+		return cli.Usagef("--preset admin has no restrictions: remove --tenant, or choose another preset")
 	case c.Credentials != nil && *c.Credentials == "":
 		return cli.Usagef("--credentials is empty: name the credentials file")
 	}
@@ -62,12 +68,15 @@ func (c *accessCreateKeyCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
+	if c.Tenant != nil {
+		key.Tenant = *c.Tenant
+	}
 	if c.Credentials == nil {
 		return c.printEntry(e, key)
 	}
 
 	path := *c.Credentials
-	created, err := c.addToFile(path, key)
+	set, created, err := c.addToFile(path, key)
 	if err != nil {
 		return fmt.Errorf("can't add the key to %s: %w", path, err)
 	}
@@ -75,6 +84,10 @@ func (c *accessCreateKeyCmd) Run(e *cli.Env) error {
 		fmt.Fprintf(e.Stderr, "Created %s with the access key %s. Pass it to each gateway with --auth sigv4 --credentials FILE.\n", path, c.ID)
 	} else {
 		fmt.Fprintf(e.Stderr, "Added the access key %s to %s. Gateways that read this file accept it within seconds.\n", c.ID, path)
+	}
+	if key.Tenant == "" && preset != credentials.Admin && len(set.Tenants.ByName) > 0 {
+		fmt.Fprintln(e.Stderr, "warning: the key has no tenant, so no rate quota limits it, even on a tenant's streams: "+
+			"add the field tenant to its entry, as --tenant NAME does")
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o004 != 0 {
 		fmt.Fprintln(e.Stderr, "warning: every user of this machine can read the secret keys: chmod o-r the credentials file")
@@ -88,11 +101,14 @@ func (c *accessCreateKeyCmd) printEntry(e *cli.Env, key credentials.Key) error {
 		return err
 	}
 	fmt.Fprintln(e.Stderr, "note: this key works only after you add it to the credentials file; --credentials FILE does that for you")
+	if key.Tenant == "" && credentials.Preset(c.Preset) != credentials.Admin {
+		fmt.Fprintln(e.Stderr, "note: the key has no tenant, so no rate quota limits it; --tenant NAME sets one")
+	}
 	return c.Print(e, key, func(w io.Writer) { fmt.Fprintf(w, "%s", text) })
 }
 
-// addToFile adds a key to a credentials file, or to the file's target if it is a symbolic link.
-func (c *accessCreateKeyCmd) addToFile(path string, key credentials.Key) (created bool, _ error) {
+// addToFile adds a key to a credentials file, or to the file's target if it is a symbolic link. It returns the new content.
+func (c *accessCreateKeyCmd) addToFile(path string, key credentials.Key) (_ *credentials.Set, created bool, _ error) {
 	settings := credentials.Settings{Dir: filepath.Dir(path), KubernetesAudience: c.KubernetesAudience}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -100,23 +116,27 @@ func (c *accessCreateKeyCmd) addToFile(path string, key credentials.Key) (create
 	defer lockDir(filepath.Dir(path))()
 
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
-		return false, errors.New("it is not a regular file")
+		return nil, false, errors.New("it is not a regular file")
 	}
 	text, err := os.ReadFile(path)
 	created = errors.Is(err, fs.ErrNotExist)
 	if err != nil && !created {
-		return false, err
+		return nil, false, err
 	}
 	text, err = settings.AddKey(text, key)
 	if err != nil {
-		return false, err
+		return nil, false, err
+	}
+	set, err := settings.Parse(text) // fails for an unknown tenant
+	if err != nil {
+		return nil, false, err
 	}
 	err = durable.Rewrite(path, text)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return false, errors.New("its directory does not exist")
+		return nil, false, errors.New("its directory does not exist")
 	case errors.Is(err, fs.ErrPermission):
-		return false, fmt.Errorf("%w; run the command as root, or as the owner of the file and its directory", err)
+		return nil, false, fmt.Errorf("%w; run the command as root, or as the owner of the file and its directory", err)
 	}
-	return created, err
+	return set, created, err
 }

@@ -41,6 +41,7 @@ var (
 type Key struct {
 	AccessKey string   `yaml:"access-key" json:"accessKey"`
 	SecretKey string   `yaml:"secret-key" json:"secretKey"`
+	Tenant    string   `yaml:"tenant,omitempty" json:"tenant,omitempty"`
 	Actions   []string `yaml:"actions,flow,omitempty" json:"actions,omitempty"`
 	Streams   []string `yaml:"streams,flow,omitempty" json:"streams,omitempty"`
 	Leases    []string `yaml:"leases,flow,omitempty" json:"leases,omitempty"`

@@ -27,6 +27,8 @@ type Finding struct {
 	Consumer *Consumer `json:"consumer,omitempty"`
 	// LowDisk marks a note that warns of too little disk space.
 	LowDisk bool `json:"lowDisk,omitempty"`
+	// Topic marks other notes that need an operator's attention. It is "backup" or "gateway".
+	Topic string `json:"topic,omitempty"`
 }
 
 // ShardCounts counts the shards that take or hold records, and those with each problem.
@@ -121,6 +123,11 @@ type examiner struct {
 
 func (x *examiner) find(s Severity, do, what string, args ...any) {
 	x.h.Findings = append(x.h.Findings, Finding{Severity: s, What: fmt.Sprintf(what, args...), Do: do})
+}
+
+// noteTopic adds a finding that needs attention, but must not block a rolling restart.
+func (x *examiner) noteTopic(topic, do, what string, args ...any) {
+	x.h.Findings = append(x.h.Findings, Finding{Severity: Note, What: fmt.Sprintf(what, args...), Do: do, Topic: topic})
 }
 
 func someOf(n int, names []string) string {

@@ -68,6 +68,7 @@ func (v *View) Gateways() []Gateway {
 func (x *examiner) gateways() {
 	x.olderGateways()
 	x.rejections()
+	x.gatewayFiles()
 	const check = "check the network, its MTU and the firewall between the two"
 	for _, g := range x.v.Gateways() {
 		for _, d := range g.Detours {

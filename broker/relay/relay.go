@@ -3,6 +3,9 @@ package relay
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
 	"io"
 	"maps"
 	"slices"
@@ -11,10 +14,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"shardstream/broker/link"
 	"shardstream/internal/netpath"
+	"shardstream/internal/rpc"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
@@ -39,8 +44,9 @@ type Service struct {
 
 	tunnels atomic.Int64
 
-	mu      sync.Mutex
-	reports map[string]timedReport // by id
+	mu        sync.Mutex
+	reports   map[string]timedReport // by id
+	digestKey []byte                 // random, and never leaves the process
 }
 
 type timedReport struct {
@@ -49,12 +55,14 @@ type timedReport struct {
 }
 
 // Report stores a gateway's report, unless the broker has too many.
-func (s *Service) Report(_ context.Context, r *pb.GatewayReport) (*pb.GatewayReportAnswer, error) {
+func (s *Service) Report(ctx context.Context, r *pb.GatewayReport) (*pb.GatewayReportAnswer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.reports == nil {
 		s.reports = make(map[string]timedReport)
+		s.digestKey = []byte(rand.Text())
 	}
+	setDigests(ctx, r, s.digestKey)
 	_, known := s.reports[r.Id]
 	if !known {
 		s.forgetLocked()
@@ -63,6 +71,17 @@ func (s *Service) Report(_ context.Context, r *pb.GatewayReport) (*pb.GatewayRep
 		s.reports[r.Id] = timedReport{r, time.Now()}
 	}
 	return &pb.GatewayReportAnswer{}, nil
+}
+
+// setDigests adds keyed digests of the gateway's files to its report. A reader of the status can compare them, but can't
+// test guesses of a secret against them.
+func setDigests(ctx context.Context, r *pb.GatewayReport, key []byte) {
+	digests := metadata.ValueFromIncomingContext(ctx, rpc.FileDigestHeader)
+	for i := range min(len(digests), len(r.Files)) {
+		mac := hmac.New(sha256.New, key)
+		mac.Write([]byte(digests[i]))
+		r.Files[i].Digest = mac.Sum(nil)
+	}
 }
 
 func (s *Service) forgetLocked() {

@@ -36,7 +36,7 @@ func (p *Pool) watchForBlackHole(ctx context.Context, r *route) {
 			r.prompt.Store(0)
 			return
 		}
-		r.countSmallReport(sendReport(ctx, spare, shrink(p.newReport())))
+		r.countSmallReport(p.sendReport(ctx, spare, shrink(p.newReport())))
 	})
 }
 

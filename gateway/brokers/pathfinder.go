@@ -100,7 +100,7 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	took, err := sendReport(ctx, conn.calls, f.pool.newReport())
+	took, err := f.pool.sendReport(ctx, conn.calls, f.pool.newReport())
 	if err != nil {
 		f.verified = false
 		return false
@@ -124,14 +124,15 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 func (p *Pool) newReport() *pb.GatewayReport {
 	return &pb.GatewayReport{
 		Id: p.id, Number: p.reports.Add(1), Name: p.name, Version: p.version, Detours: p.Detours(), Rejections: p.rejections.Lasting(),
+		Files: p.describeFiles(),
 	}
 }
 
-func sendReport(ctx context.Context, conn *grpc.ClientConn, report *pb.GatewayReport) (took time.Duration, err error) {
+func (p *Pool) sendReport(ctx context.Context, conn *grpc.ClientConn, report *pb.GatewayReport) (took time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	began := time.Now()
-	_, err = pb.NewRelayClient(conn).Report(ctx, report)
+	_, err = pb.NewRelayClient(conn).Report(p.withDigests(ctx), report)
 	return time.Since(began), netpath.UnlessOlder(err)
 }
 

@@ -36,8 +36,9 @@ type Config struct {
 
 	// Name and Version identify the gateway in the cluster's status. Without a name, the pool sends no reports and uses no relay.
 	Name, Version string
-	// Rejections is part of the reports. It may be nil.
+	// Rejections and Files are part of the reports. They may be nil.
 	Rejections *rejections.Tracker
+	Files      []File
 	// Zone is the gateway's zone, for the count of cross-zone bytes. It may be empty.
 	Zone string
 
@@ -56,6 +57,7 @@ type Pool struct {
 
 	id, name, version string // for reports
 	rejections        *rejections.Tracker
+	files             []File
 	reports           atomic.Uint64
 
 	zone      string
@@ -97,7 +99,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	p := &Pool{
 		seeds: cfg.Seeds, tls: cfg.TLS, resolver: cmp.Or(cfg.Resolver, dns.System), log: cfg.Logger, zone: cfg.Zone,
-		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, routes: make(map[string]*route),
+		id: rand.Text(), name: cfg.Name, version: cfg.Version, rejections: cfg.Rejections, files: cfg.Files, routes: make(map[string]*route),
 		data: make(map[string]*dataConn), control: make(map[string]*grpc.ClientConn), tried: make(map[string]uint64),
 	}
 	p.options = append(dialOptions(cfg.TLS.Dialer(p.connect)), p.identify()...)

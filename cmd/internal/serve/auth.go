@@ -14,7 +14,7 @@ import (
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/gateway/access/credentials"
-	"shardstream/internal/reload"
+	"shardstream/gateway/brokers"
 )
 
 type authFlags struct {
@@ -27,7 +27,7 @@ type authFlags struct {
 
 // open returns a function for the latest valid content of the credentials file. It
 // returns nil if requests are not authenticated.
-func (f *authFlags) open(e *cli.Env) (func() *credentials.Set, error) {
+func (f *authFlags) open(e *cli.Env, report *brokers.File) (func() *credentials.Set, error) {
 	switch {
 	case f.Auth == "none" && f.Credentials != "":
 		return nil, cli.Usagef("--credentials %s has no effect without --auth sigv4: give --auth sigv4 too", f.Credentials)
@@ -40,7 +40,8 @@ func (f *authFlags) open(e *cli.Env) (func() *credentials.Set, error) {
 	case f.Credentials == "":
 		return nil, cli.Usagef("--auth sigv4 needs --credentials FILE, with the access keys that may call")
 	}
-	file, err := reload.Open(credentialsParser(f.Credentials, f.KubernetesAudience), f.Credentials)
+	missing := func(s *credentials.Set) []error { return s.Missing }
+	file, err := openReported(report, credentialsParser(f.Credentials, f.KubernetesAudience), missing, f.Credentials)
 	if err != nil {
 		return nil, cli.Usagef("--credentials %s: %w", f.Credentials, err)
 	}
@@ -66,7 +67,7 @@ func (f *authFlags) open(e *cli.Env) (func() *credentials.Set, error) {
 		Name: "shardstream_credentials_file_faulty",
 		Help: "1 if the gateway can't use the changed file of --credentials, or has disabled entries of it.",
 	}, func() float64 {
-		if file.Stale() || len(file.Current().Missing) > 0 {
+		if report.Faulty() {
 			return 1
 		}
 		return 0

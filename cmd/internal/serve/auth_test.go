@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/brokers"
 	"shardstream/test/harness/idp"
 	"shardstream/test/harness/testkit"
 )
@@ -28,7 +29,7 @@ func TestWideRoleIsLoggedAtTheStartAndAtAReload(t *testing.T) {
 		e := &cli.Env{Ctx: ctx, Log: slog.New(slog.NewTextHandler(&log, nil)), Metrics: prometheus.NewRegistry()}
 		flags := authFlags{Auth: "sigv4", Credentials: filepath.Join(t.TempDir(), "keys.yaml")}
 		writeFile(t, flags.Credentials, text)
-		_, err := flags.open(e)
+		_, err := flags.open(e, new(brokers.File))
 		must(t, err)
 		writeFile(t, flags.Credentials, "keys: []\n"+text)
 		time.Sleep(time.Minute)
@@ -52,7 +53,7 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "keys")
 		flags := authFlags{Auth: "sigv4", Credentials: path}
 		writeFile(t, path, key+"  streams: [a]\n- {access-key: GONE, secret-key: s}\n")
-		current, err := flags.open(e)
+		current, err := flags.open(e, new(brokers.File))
 		must(t, err)
 		check := func(complete bool) {
 			t.Helper()
@@ -65,7 +66,7 @@ func TestGainsWaitForAnIssuersFile(t *testing.T) {
 		writeFile(t, path+".new", "issuers: [{url: i, audience: a, jwks-file: keys.jwks}]\n"+key)
 		must(t, os.Rename(path+".new", path))
 		check(false)
-		if _, err := flags.open(e); err == nil || !strings.Contains(err.Error(), "keys.jwks") {
+		if _, err := flags.open(e, new(brokers.File)); err == nil || !strings.Contains(err.Error(), "keys.jwks") {
 			t.Errorf("a start says %v", err)
 		}
 		writeFile(t, path+".jwks", string(idp.New("i").KeySet()))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"shardstream/cmd/internal/cli"
+	"shardstream/gateway/brokers"
 	"shardstream/gateway/deliveryroles"
 	"shardstream/internal/reload"
 )
@@ -42,7 +43,7 @@ type deliveryFlags struct {
 
 // destinations returns a function for the current destinations. If no flag names one, the buckets
 // are subdirectories of ownBuckets. If that is empty too, there are no destinations.
-func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *deliveryroles.Set, error) {
+func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string, report *brokers.File) (func() *deliveryroles.Set, error) {
 	switch {
 	case f.DeliverJobs < 1:
 		return nil, cli.Usagef("--deliver-jobs %d: want at least 1, or give --no-deliver", f.DeliverJobs)
@@ -67,7 +68,8 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *del
 	switch {
 	case f.DeliveryRoles != "":
 		var file *reload.Files[deliveryroles.Set]
-		file, err := reload.Open(func(c [][]byte) (*deliveryroles.Set, error) {
+		missing := func(s *deliveryroles.Set) []error { return s.Missing }
+		file, err := openReported(report, func(c [][]byte) (*deliveryroles.Set, error) {
 			if file != nil {
 				return file.Current().Next(e.Ctx, c[0])
 			}
@@ -76,7 +78,7 @@ func (f *deliveryFlags) destinations(e *cli.Env, ownBuckets string) (func() *del
 				return nil, err
 			}
 			return first.WithFunctions(f.Function, f.FunctionTimeout)
-		}, f.DeliveryRoles)
+		}, missing, f.DeliveryRoles)
 		if err != nil {
 			return nil, cli.Usagef("--delivery-roles %s: %w", f.DeliveryRoles, err)
 		}

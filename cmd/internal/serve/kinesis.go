@@ -149,14 +149,15 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	if err != nil {
 		return err
 	}
-	credentials, err := f.authFlags.open(e)
+	credentialsFile, rolesFile := brokers.File{Flag: "credentials"}, brokers.File{Flag: "delivery-roles"}
+	credentials, err := f.authFlags.open(e, &credentialsFile)
 	if err == nil && credentials == nil {
 		err = f.checkOpenPort(e, p.flag, p.listen, "add --auth sigv4 --credentials FILE, listen on 127.0.0.1")
 	}
 	if err != nil {
 		return err
 	}
-	destinations, err := f.destinations(e, p.ownBuckets)
+	destinations, err := f.destinations(e, p.ownBuckets, &rolesFile)
 	if err != nil {
 		return err
 	}
@@ -171,8 +172,13 @@ func (p *kinesisPort) open(e *cli.Env, f *gatewayFlags) error {
 	_, port, _ := net.SplitHostPort(p.listener.Addr().String())
 	name := host + ":" + port
 	rejected := new(rejections.Tracker)
+	files := []brokers.File{credentialsFile}
+	if f.Deliver || f.DeliveryRoles != "" {
+		files = append(files, rolesFile)
+	}
 	p.pool, err = brokers.New(brokers.Config{
 		Seeds: p.brokers, TLS: p.identity, Logger: e.Log, Name: name, Version: e.Build.Short(), Zone: p.zone.Zone, Rejections: rejected,
+		Files: files,
 	})
 	if err != nil {
 		_ = p.listener.Close()

@@ -655,6 +655,7 @@ type GatewayReport struct {
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	Detours       []*Detour              `protobuf:"bytes,5,rep,name=detours,proto3" json:"detours,omitempty"`
 	Rejections    []*Rejections          `protobuf:"bytes,6,rep,name=rejections,proto3" json:"rejections,omitempty"`
+	Files         []*GatewayFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"` // none from 1.2.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -731,6 +732,83 @@ func (x *GatewayReport) GetRejections() []*Rejections {
 	return nil
 }
 
+func (x *GatewayReport) GetFiles() []*GatewayFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// GatewayFile describes a configuration file that should be the same at all gateways.
+type GatewayFile struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Flag   string                 `protobuf:"bytes,1,opt,name=flag,proto3" json:"flag,omitempty"`      // such as "credentials"
+	Absent bool                   `protobuf:"varint,2,opt,name=absent,proto3" json:"absent,omitempty"` // the gateway runs without that flag
+	Faulty bool                   `protobuf:"varint,3,opt,name=faulty,proto3" json:"faulty,omitempty"` // the file's latest content is not in effect, or only in part
+	// Identifies the content in effect, but only among the reports of one broker, which sets this field. Empty if unknown.
+	Digest        []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GatewayFile) Reset() {
+	*x = GatewayFile{}
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GatewayFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GatewayFile) ProtoMessage() {}
+
+func (x *GatewayFile) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GatewayFile.ProtoReflect.Descriptor instead.
+func (*GatewayFile) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GatewayFile) GetFlag() string {
+	if x != nil {
+		return x.Flag
+	}
+	return ""
+}
+
+func (x *GatewayFile) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
+func (x *GatewayFile) GetFaulty() bool {
+	if x != nil {
+		return x.Faulty
+	}
+	return false
+}
+
+func (x *GatewayFile) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 // Rejections counts the requests that a gateway keeps rejecting for one cause: either an
 // operation and an error code, or a tenant and a quota.
 type Rejections struct {
@@ -747,7 +825,7 @@ type Rejections struct {
 
 func (x *Rejections) Reset() {
 	*x = Rejections{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +837,7 @@ func (x *Rejections) String() string {
 func (*Rejections) ProtoMessage() {}
 
 func (x *Rejections) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[11]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +850,7 @@ func (x *Rejections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejections.ProtoReflect.Descriptor instead.
 func (*Rejections) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{11}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rejections) GetOperation() string {
@@ -829,7 +907,7 @@ type Detour struct {
 
 func (x *Detour) Reset() {
 	*x = Detour{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +919,7 @@ func (x *Detour) String() string {
 func (*Detour) ProtoMessage() {}
 
 func (x *Detour) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[12]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +932,7 @@ func (x *Detour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detour.ProtoReflect.Descriptor instead.
 func (*Detour) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{12}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Detour) GetNodeId() string {
@@ -886,7 +964,7 @@ type GatewayReportAnswer struct {
 
 func (x *GatewayReportAnswer) Reset() {
 	*x = GatewayReportAnswer{}
-	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +976,7 @@ func (x *GatewayReportAnswer) String() string {
 func (*GatewayReportAnswer) ProtoMessage() {}
 
 func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardstream_v1_paths_proto_msgTypes[13]
+	mi := &file_shardstream_v1_paths_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +989,7 @@ func (x *GatewayReportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayReportAnswer.ProtoReflect.Descriptor instead.
 func (*GatewayReportAnswer) Descriptor() ([]byte, []int) {
-	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{13}
+	return file_shardstream_v1_paths_proto_rawDescGZIP(), []int{14}
 }
 
 var File_shardstream_v1_paths_proto protoreflect.FileDescriptor
@@ -960,7 +1038,7 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"GrowingLag\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\xd3\x01\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\x86\x02\n" +
 	"\rGatewayReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -969,7 +1047,13 @@ const file_shardstream_v1_paths_proto_rawDesc = "" +
 	"\adetours\x18\x05 \x03(\v2\x16.shardstream.v1.DetourR\adetours\x12:\n" +
 	"\n" +
 	"rejections\x18\x06 \x03(\v2\x1a.shardstream.v1.RejectionsR\n" +
-	"rejections\"\xa2\x01\n" +
+	"rejections\x121\n" +
+	"\x05files\x18\a \x03(\v2\x1b.shardstream.v1.GatewayFileR\x05files\"i\n" +
+	"\vGatewayFile\x12\x12\n" +
+	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x16\n" +
+	"\x06absent\x18\x02 \x01(\bR\x06absent\x12\x16\n" +
+	"\x06faulty\x18\x03 \x01(\bR\x06faulty\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\"\xa2\x01\n" +
 	"\n" +
 	"Rejections\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x12\n" +
@@ -1012,7 +1096,7 @@ func file_shardstream_v1_paths_proto_rawDescGZIP() []byte {
 }
 
 var file_shardstream_v1_paths_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_shardstream_v1_paths_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_shardstream_v1_paths_proto_goTypes = []any{
 	(SlowSignal)(0),             // 0: shardstream.v1.SlowSignal
 	(*Payload)(nil),             // 1: shardstream.v1.Payload
@@ -1026,9 +1110,10 @@ var file_shardstream_v1_paths_proto_goTypes = []any{
 	(*SlowVerdicts)(nil),        // 9: shardstream.v1.SlowVerdicts
 	(*GrowingLag)(nil),          // 10: shardstream.v1.GrowingLag
 	(*GatewayReport)(nil),       // 11: shardstream.v1.GatewayReport
-	(*Rejections)(nil),          // 12: shardstream.v1.Rejections
-	(*Detour)(nil),              // 13: shardstream.v1.Detour
-	(*GatewayReportAnswer)(nil), // 14: shardstream.v1.GatewayReportAnswer
+	(*GatewayFile)(nil),         // 12: shardstream.v1.GatewayFile
+	(*Rejections)(nil),          // 13: shardstream.v1.Rejections
+	(*Detour)(nil),              // 14: shardstream.v1.Detour
+	(*GatewayReportAnswer)(nil), // 15: shardstream.v1.GatewayReportAnswer
 }
 var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	0,  // 0: shardstream.v1.SlowBroker.signal:type_name -> shardstream.v1.SlowSignal
@@ -1036,23 +1121,24 @@ var file_shardstream_v1_paths_proto_depIdxs = []int32{
 	6,  // 2: shardstream.v1.SlowEvidence.link:type_name -> shardstream.v1.SlowBroker
 	8,  // 3: shardstream.v1.SlowEvidence.disk:type_name -> shardstream.v1.DiskLatency
 	6,  // 4: shardstream.v1.SlowVerdicts.brokers:type_name -> shardstream.v1.SlowBroker
-	13, // 5: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
-	12, // 6: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
-	1,  // 7: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
-	2,  // 8: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
-	4,  // 9: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
-	11, // 10: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
-	1,  // 11: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
-	1,  // 12: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
-	3,  // 13: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
-	5,  // 14: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
-	14, // 15: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
-	1,  // 16: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	14, // 5: shardstream.v1.GatewayReport.detours:type_name -> shardstream.v1.Detour
+	13, // 6: shardstream.v1.GatewayReport.rejections:type_name -> shardstream.v1.Rejections
+	12, // 7: shardstream.v1.GatewayReport.files:type_name -> shardstream.v1.GatewayFile
+	1,  // 8: shardstream.v1.Probes.Echo:input_type -> shardstream.v1.Payload
+	2,  // 9: shardstream.v1.Probes.Measure:input_type -> shardstream.v1.MeasureRequest
+	4,  // 10: shardstream.v1.Probes.Suspect:input_type -> shardstream.v1.SuspectRequest
+	11, // 11: shardstream.v1.Relay.Report:input_type -> shardstream.v1.GatewayReport
+	1,  // 12: shardstream.v1.Relay.Tunnel:input_type -> shardstream.v1.Payload
+	1,  // 13: shardstream.v1.Probes.Echo:output_type -> shardstream.v1.Payload
+	3,  // 14: shardstream.v1.Probes.Measure:output_type -> shardstream.v1.PathTimes
+	5,  // 15: shardstream.v1.Probes.Suspect:output_type -> shardstream.v1.SuspectResponse
+	15, // 16: shardstream.v1.Relay.Report:output_type -> shardstream.v1.GatewayReportAnswer
+	1,  // 17: shardstream.v1.Relay.Tunnel:output_type -> shardstream.v1.Payload
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_paths_proto_init() }
@@ -1066,7 +1152,7 @@ func file_shardstream_v1_paths_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_paths_proto_rawDesc), len(file_shardstream_v1_paths_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1,0 +1,82 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"shardstream/internal/text"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// gatewayFiles reports configuration files that have failed to load, or that differ between gateways. A difference has no
+// grace period, because an operator checks the status right after revoking an access key.
+func (x *examiner) gatewayFiles() {
+	for _, file := range []struct{ flag, name, risk string }{
+		{"credentials", "credentials", "a revoked access key may still work"},
+		{"delivery-roles", "delivery roles", "channels, mappings and mirrors may use outdated roles"},
+	} {
+		if names := x.v.gatewaysWithFaulty(file.flag); len(names) > 0 {
+			x.noteTopic("gateway", "correct the error that the gateway's log names, before the gateway restarts; until then, "+file.risk,
+				"the changed %s file has failed to load, fully or in part, at gateway %s", file.name, gatewayList(names))
+		}
+		if groups := x.v.groupGatewaysBy(file.flag); len(groups) > 1 {
+			x.noteTopic("gateway", "give all gateways the same file for --"+file.flag+"; until then, "+file.risk,
+				"the gateways use different %s: %s", file.name, strings.Join(groups, "; "))
+		}
+	}
+}
+
+func (v *View) gatewaysWithFaulty(flag string) (names []string) {
+	for _, r := range v.gatewayReports() {
+		if fileOf(r, flag).GetFaulty() {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// groupGatewaysBy describes each version of a file by the gateways that use it. Only the digests from one broker are
+// comparable, so the result comes from the broker that sees the most versions. Older gateways and brokers have no digests.
+func (v *View) groupGatewaysBy(flag string) (groups []string) {
+	type version struct {
+		digest string
+		absent bool
+	}
+	var most map[version][]string
+	for _, node := range sortedKeys(v.Nodes) {
+		versions := make(map[version][]string)
+		for _, r := range v.Nodes[node].Status.GetGateways() {
+			if f := fileOf(r, flag); len(f.GetDigest()) > 0 {
+				key := version{string(f.Digest), f.Absent}
+				versions[key] = append(versions[key], r.Name)
+			}
+		}
+		if len(versions) > len(most) {
+			most = versions
+		}
+	}
+	for key, names := range most {
+		if key.absent {
+			groups = append(groups, "no file at "+gatewayList(names))
+		} else {
+			groups = append(groups, "one version at "+gatewayList(names))
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}
+
+// fileOf returns nil if a gateway does not report on the file.
+func fileOf(r *pb.GatewayReport, flag string) *pb.GatewayFile {
+	for _, f := range r.Files {
+		if f.Flag == flag {
+			return f
+		}
+	}
+	return nil
+}
+
+func gatewayList(names []string) string {
+	slices.Sort(names)
+	return text.Printable([]byte(strings.Join(slices.Compact(names), ", ")))
+}

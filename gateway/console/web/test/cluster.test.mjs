@@ -16,6 +16,11 @@ test("the cluster view shows a killed node, its remedy and the new leader", asyn
   const leader = page.getByRole("row", { name: "orders / 0" }).getByRole("cell").nth(1);
   await page.getByText("The cluster is healthy: 6 shards on 3 nodes.").waitFor();
   await navigation.getByText("Healthy").waitFor();
+  await page
+    .getByRole("banner")
+    .getByText(/^Cluster \w{8}$/)
+    .waitFor();
+  await page.getByRole("table", { name: "Gateways" }).getByText("Reaches all running brokers").waitFor();
 
   await page.getByLabel("Duration").selectOption("600000");
   const victim = await leader.innerText();

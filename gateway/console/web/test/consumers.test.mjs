@@ -85,6 +85,12 @@ test("a rewind shows its plan, and changes the checkpoints only after a confirma
   await click("Show the plan");
   await dialog.getByText("skips 3 unread records").waitFor();
   await click("Back");
+  await dialog.getByLabel("Continue at").selectOption("sequence");
+  await dialog.getByRole("textbox", { name: "Sequence number" }).fill(`after:${sequences[7]}`);
+  await click("Show the plan");
+  await dialog.getByText("skips 1 unread record").waitFor();
+  await screenshot(page, "rewind-sequence");
+  await click("Back");
   await dialog.getByLabel("Continue at").selectOption("time");
   await click("Show the plan");
   await dialog.getByRole("row", { name: "0 3 10" }).waitFor();

@@ -52,6 +52,7 @@ test("the home page leads to a failing batch's records, and past its bad record"
   await page.getByRole("navigation").getByText("Attention").waitFor();
   await screenshot(page, "stuck-home");
   await problem.click();
+  await page.getByRole("region").first().getByRole("heading", { name: "Last error" }).waitFor();
   await click("Show records");
   const batch = page.getByRole("region", { name: "Failing batch in shard 0" });
   await batch.getByText(poison).waitFor();
@@ -70,13 +71,15 @@ test("the home page leads to a failing batch's records, and past its bad record"
   await click("Done");
   await page.getByText("There is no lag.").waitFor();
   assert.equal(handled.size, total - 1);
+  await page.getByText("charge has caught up.").waitFor();
 });
 
-test("the home page lists filling disks and lagging mirrors, but no other notes", async (t) => {
+test("the home page lists filling disks, failed backups and lagging mirrors, but no other notes", async (t) => {
   const server = await startDev(t, "--stream=orders:1");
   const page = await server.open("#/");
   const findings = [
     { severity: "note", what: "a disk is filling up", lowDisk: true },
+    { severity: "note", what: "the last backup has failed", topic: "backup" },
     { severity: "note", what: "a rebalance is running" },
   ];
   const mirrors = [{ stream: "copy", troubles: [{ reason: "behind", what: "is 5m behind" }] }];
@@ -86,7 +89,7 @@ test("the home page lists filling disks and lagging mirrors, but no other notes"
   const links = page.getByRole("region", { name: "Needs attention" }).getByRole("link");
   await links.getByText("A disk is filling up").waitFor();
   await links.getByText("copy is 5m behind").waitFor();
-  assert.equal(await links.count(), 2);
+  assert.equal(await links.count(), 3);
 });
 
 test("a trend tells progress from a stall and from a sawtooth", async () => {

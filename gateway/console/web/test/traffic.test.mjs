@@ -25,7 +25,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
   const load = overload(server, stop.signal);
   try {
     await page.getByText(/This stream receives .* and throttles .* Shard 1 is the busiest/).waitFor();
-    await shows("Records written", /Stored [1-9].*Limit 2,000\/s/);
+    await shows("Records written", /Stored [1-9].*AWS limit 2,000\/s/);
     await shows("Bytes read", /GetRecords [1-9]/);
     // A fast machine shows "<0.1 ms".
     await shows("Put latency", /Commit <?\d.*this gateway <?\d/);
@@ -35,7 +35,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
     await screenshot(page, "metrics");
 
     await page.getByRole("link", { name: "Shard 1" }).click();
-    await shows("Records written", /Limit 1,000\/s/);
+    await shows("Records written", /AWS limit 1,000\/s/);
     await shows("Throttles", /Put records [1-9]/);
     await page.getByRole("button", { name: "1 min" }).click();
     await chart("Throttles").getByRole("group").press("ArrowRight");

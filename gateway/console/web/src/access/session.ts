@@ -11,6 +11,7 @@ export interface Session {
   region: string;
   version: string;
   unrestricted: boolean;
+  clusterId: string;
 }
 
 export const SessionContext = createContext<Session | null>(null);

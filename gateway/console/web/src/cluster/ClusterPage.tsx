@@ -1,6 +1,7 @@
 import { BreakIt } from "../faults/BreakIt";
 import { capitalize, formatBytes, formatDuration, formatNumber } from "../lib/format";
 import { Age, Badge, Card, Lead, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
+import { Gateways } from "./Gateways";
 import { useCluster } from "./HealthBadge";
 import { healthLabel, remediesFirst, shortenShardIds, verdict, type Finding, type Move } from "./model";
 import { Nodes } from "./Nodes";
@@ -31,6 +32,7 @@ export function ClusterPage() {
             <BreakIt />
             {cluster.findings.length > 0 && <Findings findings={cluster.findings} />}
             <Nodes nodes={cluster.nodes} />
+            {!!cluster.gateways?.length && <Gateways gateways={cluster.gateways} />}
             {cluster.moves.length > 0 && <Moves moves={cluster.moves} />}
             <Placements cluster={cluster} />
           </>

@@ -7,6 +7,14 @@ export interface Finding {
   do?: string;
   consumer?: { kind?: string; name?: string; reason: string };
   lowDisk?: boolean;
+  /** Set on other notes that need attention. */
+  topic?: "backup" | "gateway";
+}
+
+export interface Gateway {
+  name: string;
+  version: string;
+  cannotReach: { node: string; relay?: string }[];
 }
 
 export interface ClusterNode {
@@ -40,6 +48,7 @@ export interface Cluster {
   healthy: boolean;
   ageMs: number;
   nodes: ClusterNode[];
+  gateways?: Gateway[] | null;
   shards: { total: number; offline: number; belowMinInSync: number; underReplicated: number };
   findings: Finding[];
   moves: Move[];
@@ -58,7 +67,7 @@ const isConsumerProblem = (f: Finding) =>
   f.consumer && !["filters-all", "unknown"].includes(f.consumer.reason);
 
 export function healthLabel(cluster: Cluster): Label {
-  if (cluster.healthy && cluster.findings.some((f) => f.lowDisk || isConsumerProblem(f)))
+  if (cluster.healthy && cluster.findings.some((f) => f.lowDisk || f.topic || isConsumerProblem(f)))
     return { text: "Attention", tone: "warn" };
   if (cluster.healthy) return { text: "Healthy", tone: "good" };
   return isCritical(cluster) ? { text: "Critical", tone: "bad" } : { text: "Warning", tone: "warn" };
@@ -78,7 +87,10 @@ export function verdict(cluster: Cluster): Answer {
   if (silent.length === nodes.length)
     return { headline: "This gateway reaches no broker", rest: ", so its puts and reads fail." };
   const inTrouble = cluster.findings.filter(isConsumerProblem);
-  const who = new Set(inTrouble.map((f) => (f.consumer!.kind === "mirror" ? "mirrors" : "consumers")));
+  const who = new Set<string>(
+    inTrouble.map((f) => (f.consumer!.kind === "mirror" ? "mirrors" : "consumers")),
+  );
+  for (const { topic } of cluster.findings) if (topic) who.add(`${topic}s`);
   if (cluster.healthy && who.size > 0)
     return { headline: "The cluster is healthy", rest: `, but ${[...who].join(" and ")} need attention.` };
   if (cluster.healthy)

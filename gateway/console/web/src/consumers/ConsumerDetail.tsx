@@ -6,7 +6,7 @@ import { DeadLettersButton } from "../manage/DeadLetters";
 import { Age, Badge, Card, Lead, Loaded, Meter, Pager, Stat, Table, type Column } from "../ui";
 import { FailingBatches } from "./FailingBatches";
 import { LagChart } from "./LagChart";
-import { MappingDetail } from "./MappingDetail";
+import { LastError, MappingDetail } from "./MappingDetail";
 import {
   describe,
   formatBehind,
@@ -61,6 +61,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
               )}
             </div>
           </div>
+          {!!consumer.mapping?.progress?.failingShards && <LastError progress={consumer.mapping.progress} />}
           <Advice consumer={consumer} />
           <FailingBatches consumer={consumer} onChange={poll.refresh} />
           <Totals consumer={consumer} />
@@ -92,7 +93,7 @@ export function ConsumerDetail({ id }: { id: ConsumerId }) {
 
 /** Replaces the server's advice where that names a command for something that this page offers. */
 const adviceOnPage: Record<string, string> = {
-  "mapping failing": "see the last error below, and fix its cause before the records expire",
+  "mapping failing": "fix the cause of the error above before the records expire",
   "mapping discarded":
     "the failure records below name them. To deliver them again, fix the cause, then pause, rewind and resume the mapping",
   "queue failing":
@@ -100,13 +101,15 @@ const adviceOnPage: Record<string, string> = {
   "queue discarded": "fix the cause, then open the dead letters and restore them before they expire",
 };
 
-function Advice({ consumer: { kind, troubles } }: { consumer: Consumer }) {
+function Advice({ consumer: { kind, troubles, lag } }: { consumer: Consumer }) {
   if (!troubles) return null;
+  const inHeadline = kind === "mapping" && lag && troubles.length === 1;
   return (
     <Card title="What to do">
       {troubles.map((t) => (
         <p key={t.reason}>
-          It {t.what}. {capitalize(adviceOnPage[`${kind} ${t.reason}`] ?? t.do)}.
+          {!inHeadline && `It ${t.what}. `}
+          {capitalize(adviceOnPage[`${kind} ${t.reason}`] ?? t.do)}.
         </p>
       ))}
     </Card>

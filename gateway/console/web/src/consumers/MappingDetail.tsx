@@ -2,10 +2,18 @@ import { formatDateTime, formatNumber } from "../lib/format";
 import { Card, Code, Stat } from "../ui";
 import type { MappingProgress } from "./model";
 
-/** A mapping's totals, last error and last failure records. A function can choose these texts. */
+export function LastError({ progress: { error, errorMs } }: { progress: MappingProgress }) {
+  if (!error) return null;
+  return (
+    <Card title="Last error">
+      <Code label={formatDateTime(errorMs ?? 0)}>{error}</Code>
+    </Card>
+  );
+}
+
+/** A mapping's totals, past error and last failure records. A function can choose these texts. */
 export function MappingDetail({ progress }: { progress: MappingProgress }) {
-  const { handled, filtered, notJson, discarded, expired, skipped, error, errorMs, failureRecords } =
-    progress;
+  const { handled, filtered, notJson, discarded, expired, skipped, failureRecords } = progress;
   return (
     <>
       <div class="stats">
@@ -29,11 +37,7 @@ export function MappingDetail({ progress }: { progress: MappingProgress }) {
         />
         {skipped > 0 && <Stat label="Skipped" value={formatNumber(skipped)} hint="by rewinds" />}
       </div>
-      {error && (
-        <Card title="Last error">
-          <Code label={formatDateTime(errorMs ?? 0)}>{error}</Code>
-        </Card>
-      )}
+      {!progress.failingShards && <LastError progress={progress} />}
       {failureRecords && (
         <Card title="Last failure records">
           {failureRecords.map(({ shard, atMs, record }) => (

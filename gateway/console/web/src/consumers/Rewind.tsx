@@ -17,7 +17,7 @@ interface Step {
 
 /** The confirmation repeats the request, so that a relative time stays the time of the plan. */
 interface Plan {
-  request: { name: string; stream: string; to: string; atMs?: number; idleMs: number };
+  request: { name: string; stream: string; to: string; atMs?: number; sequence?: string; idleMs: number };
   steps: Step[];
   applied?: boolean;
 }
@@ -26,6 +26,7 @@ const targets = {
   time: "A time",
   "trim-horizon": "The oldest record",
   latest: "Latest: skip all waiting records",
+  sequence: "A sequence number: move only its shard",
 };
 
 const columns: Column<Step>[] = [
@@ -57,7 +58,7 @@ interface Props {
 
 function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Props) {
   const isMapping = kind === "mapping";
-  const [values, setValues] = useState({ stream, to: "time", time: "", idle: "30" });
+  const [values, setValues] = useState({ stream, to: "time", time: "", sequence: "", idle: "30" });
   const [timeError, setTimeError] = useState<string>();
   const [plan, setPlan] = useState<Plan>();
   const action = useAction();
@@ -80,8 +81,16 @@ function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Pro
     const invalid = values.to === "time" && atMs === undefined;
     setTimeError(invalid ? timeHelp : undefined);
     if (invalid || action.busy) return;
+    const sequence = values.to === "sequence" ? values.sequence.trim() : undefined;
     call(
-      { name, stream: values.stream.trim(), to: values.to, atMs, idleMs: Number(values.idle) * 1000 },
+      {
+        name,
+        stream: values.stream.trim(),
+        to: values.to,
+        atMs,
+        sequence,
+        idleMs: Number(values.idle) * 1000,
+      },
       true,
     );
   }
@@ -135,6 +144,11 @@ function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Pro
               <input type="text" spellcheck={false} placeholder="15m" {...bind("time")} />
             </Field>
           )}
+          {values.to === "sequence" && (
+            <Field label="Sequence number" hint="To skip the record itself, write after: before its number.">
+              <input type="text" spellcheck={false} {...bind("sequence")} />
+            </Field>
+          )}
           {!isMapping && (
             <Field
               label="Idle seconds"
@@ -157,12 +171,13 @@ function RewindDialog({ consumer: { name, stream, kind }, onDone, onClose }: Pro
 }
 
 function PlanView({ plan: { request, steps, applied }, isMapping }: { plan: Plan; isMapping: boolean }) {
-  const { name, stream, to, atMs, idleMs } = request;
+  const { name, stream, to, atMs, sequence, idleMs } = request;
   const after = steps.reduce((sum, step) => sum + step.after, 0);
   const skipped = steps.reduce((sum, step) => sum + Math.max(0, (step.before ?? 0) - step.after), 0);
+  const scope = sequence && ` in shard ${steps[0].shard}`;
   const flags = {
     stream,
-    to: atMs === undefined ? to : new Date(atMs).toISOString(),
+    to: atMs === undefined ? (sequence ?? to) : new Date(atMs).toISOString(),
     idle: !isMapping && `${idleMs / 1000}s`,
   };
   if (applied) {
@@ -170,7 +185,7 @@ function PlanView({ plan: { request, steps, applied }, isMapping }: { plan: Plan
       <div role="status">
         <Notice tone="good" title={`Set ${plural(steps.length, "checkpoint")}`}>
           {isMapping ? "You can resume the mapping. It has" : "You can start the workers. They have"}{" "}
-          {plural(after, "record")} to read.
+          {plural(after, "record")} to read{scope}.
         </Notice>
         {isMapping && <Code label="Shell">{shardstreamCommand("mapping resume", [name])}</Code>}
       </div>
@@ -181,7 +196,7 @@ function PlanView({ plan: { request, steps, applied }, isMapping }: { plan: Plan
       <p role="status">
         After the rewind{atMs !== undefined && ` to ${formatDateTime(atMs)}`},{" "}
         {isMapping ? "the mapping has" : "the workers have"} <strong>{plural(after, "record")}</strong> of{" "}
-        {stream} to read.
+        {stream} to read{scope}.
       </p>
       {skipped > 0 && (
         <Notice tone="warn">

@@ -1,5 +1,6 @@
 import { useEffect } from "preact/hooks";
 import { SignedInUser } from "../access/Access";
+import { useSession } from "../access/session";
 import { HealthBadge } from "../cluster/HealthBadge";
 import { WithFaults } from "../faults/FaultBanner";
 import { formatBytes, plural } from "../lib/format";
@@ -21,9 +22,10 @@ export function App() {
   const [section, name = "", tab] = useRoute().path;
   const stream = section === "streams" && /^[\w.-]+$/.test(name) ? name : undefined;
   const page = pages.find(({ path }) => path === (section === "streams" ? "" : section));
+  const { clusterId } = useSession();
   const View = page?.view ?? NotFound;
   useEffect(() => {
-    document.title = `${stream ?? page?.title ?? "Not found"} · Shardstream`;
+    document.title = `${stream ?? page?.title ?? "Not found"} · ${location.host} · Shardstream`;
   }, [stream, page]);
   return (
     <>
@@ -40,6 +42,11 @@ export function App() {
           ))}
         </nav>
         <div class="row topbar-tools">
+          {clusterId && (
+            <small class="muted" title={`Cluster ${clusterId} at ${location.host}`}>
+              Cluster <code>{clusterId.slice(0, 8)}</code>
+            </small>
+          )}
           <ThemeSwitch />
           <SignedInUser />
         </div>

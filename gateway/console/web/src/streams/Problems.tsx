@@ -60,16 +60,17 @@ function ofMirror({ stream, problem, troubles }: Mirror): Problem[] {
 }
 
 /** The list of consumers has only those problems of a channel that need no measurement. Findings have all. */
-function ofFinding({ severity, what, consumer, lowDisk }: Finding): Problem[] {
+function ofFinding({ severity, what, consumer, lowDisk, topic }: Finding): Problem[] {
   if (consumer?.kind === "channel") {
     const href = `#/channels/${consumer.name ?? ""}`;
     return [
       { kind: "Channel", text: what.replace(/^channel /, ""), href, urgent: isUrgent(consumer.reason) },
     ];
   }
-  if (severity === "note" && !lowDisk) return [];
+  if (severity === "note" && !lowDisk && !topic) return [];
   const text = capitalize(shortenShardIds(what));
-  return [{ kind: lowDisk ? "Disk" : "Cluster", text, href: "#/cluster", urgent: severity === "critical" }];
+  const kind = lowDisk ? "Disk" : capitalize(topic ?? "cluster");
+  return [{ kind, text, href: "#/cluster", urgent: severity === "critical" }];
 }
 
 /** Lists what needs attention, the urgent problems first. It shows nothing while all is well. */

@@ -57,7 +57,9 @@ export function Chart(props: PlotProps & { label: string }) {
             value={values[index] == null ? "–" : unit.format(values[index])}
           />
         ))}
-        {!!limit && <LegendItem label="Limit" tone="neutral" dash={limitDash} value={unit.format(limit)} />}
+        {!!limit && (
+          <LegendItem label="AWS limit" tone="neutral" dash={limitDash} value={unit.format(limit)} />
+        )}
       </figcaption>
       <div
         ref={area}

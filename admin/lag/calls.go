@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"shardstream/internal/leasestore"
 	"shardstream/internal/parallel"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
@@ -78,17 +79,28 @@ func (c Cluster) lease(ctx context.Context, request *pb.LeaseRequest) (*pb.Lease
 // tablesAtOnce lets the scans of several tables share the store's commits.
 const tablesAtOnce = 4
 
-// applications returns the selected applications. After an error, some may be missing.
-func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, error) {
+// listTables returns the lease tables of clients, or only the one with a name.
+func (c Cluster) listTables(ctx context.Context, only string) ([]*pb.Table, error) {
 	if c.NoTables || c.Meta.StreamByName(metadata.LeaseLedger) == nil {
 		return nil, nil
 	}
 	r, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_ListTables{ListTables: true}})
+	return slices.DeleteFunc(slices.Clone(r.GetTables()), func(t *pb.Table) bool {
+		return strings.HasPrefix(t.Name, leasestore.OwnPrefix) || only != "" && only != t.Name
+	}), err
+}
+
+// applications returns the selected applications of known libraries. After an error, some may be missing.
+func (c Cluster) applications(ctx context.Context, f Filter) ([]*application, error) {
+	only, _, _ := strings.Cut(f.Name, "/")
+	tables, err := c.listTables(ctx, only)
 	if err != nil {
 		return nil, err
 	}
-	only, _, _ := strings.Cut(f.Name, "/")
-	tables := slices.DeleteFunc(slices.Clone(r.Tables), func(t *pb.Table) bool { return layoutOf(t) == nil || only != "" && only != t.Name })
+	return c.readTables(ctx, slices.DeleteFunc(tables, func(t *pb.Table) bool { return layoutOf(t) == nil }), f)
+}
+
+func (c Cluster) readTables(ctx context.Context, tables []*pb.Table, f Filter) ([]*application, error) {
 	var apps []*application
 	leases := 0
 	for some := range slices.Chunk(tables, tablesAtOnce) {
@@ -123,7 +135,7 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 	if f.Name != "" {
 		streamName = cmp.Or(streamName, f.Stream)
 	}
-	layout, bySource, total := layoutOf(t), make(map[source]*application), 0
+	layout, bySource, total := cmp.Or(layoutOf(t), otherLayout), make(map[source]*application), 0
 	for page := (*pb.LeaseResponse)(nil); page == nil || page.LastKey != nil; {
 		page, err = c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_Search{Search: &pb.SearchItems{Table: t.Name, After: page.GetLastKey()}}})
 		if err != nil {
@@ -140,10 +152,14 @@ func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*
 					a = &application{source: from, layout: layout}
 					bySource[from], apps = a, append(apps, a)
 				}
+				if layout == otherLayout && len(a.leases) == samplesPerCandidate { // it may have an item for each record
+					break
+				}
+				total++
 				l.writtenMs, l.readMs = page.WrittenMs[i], page.NowMs
 				a.leases = append(a.leases, l)
 			}
-			if total += len(leases); total > maxTableLeases || len(apps) > maxTableApplications {
+			if total > maxTableLeases || len(apps) > maxTableApplications {
 				problem := fmt.Sprintf("its table has more than %d consumers or %d leases: select one by name and stream", maxTableApplications, maxTableLeases)
 				return []*application{{source: source{name: t.Name}, layout: layout, problem: problem}}, nil
 			}

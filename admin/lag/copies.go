@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -52,10 +53,7 @@ func (p PreparedLeases) Trimmed(v *metadata.Stream) (records uint64) {
 // place. It fails if a checkpoint for the source is older than its shard. created returns 0 for an unknown shard.
 func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created func(shard uint32) int64) (PreparedLeases, error) {
 	items = slices.DeleteFunc(items, describesWorker)
-	l := layoutOf(t)
-	if l == nil {
-		return PreparedLeases{Items: items}, nil
-	}
+	l := cmp.Or(layoutOf(t), otherLayout)
 	others := make(map[string]bool)
 	checkpoints := make(map[uint32]stream.SequenceNumber)
 	var unread []uint32
@@ -67,8 +65,14 @@ func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created fun
 			others[from.streamName] = true
 			continue
 		}
+		if l == otherLayout && from.streamName == "" { // its sequence numbers need not be checkpoints of this stream
+			continue
+		}
 		for _, lease := range leases {
 			if lease.hasSequence() && lease.sequence.Created < created(lease.shard) {
+				if l == otherLayout { // all Spring applications share one table, so one stale item must not stop its copy
+					continue
+				}
 				return PreparedLeases{}, fmt.Errorf("its checkpoint for %s belongs to another stream", stream.ShardName(lease.shard))
 			}
 			if lease.checkpoint == trimHorizon {

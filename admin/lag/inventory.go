@@ -2,6 +2,7 @@ package lag
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -58,15 +59,25 @@ type LeaseTables struct {
 	Of map[string][]string
 	// Ambiguous has the tables whose checkpoints fit several streams, under each of those streams.
 	Ambiguous map[string][]string
+	// Unassigned has the other tables, unless they are empty.
+	Unassigned []string
 }
 
-// LeaseTables scans the lease tables. It omits a table that neither names its stream nor has a checkpoint.
-// After an error, some tables may be missing.
+// LeaseTables scans the lease tables of all libraries. After an error, some tables may be missing.
 func (c Cluster) LeaseTables(ctx context.Context) (LeaseTables, error) {
-	apps, err := c.applications(ctx, Filter{})
+	all, err := c.listTables(ctx, "")
+	if err != nil {
+		return LeaseTables{}, err
+	}
+	// Known libraries come first, so that other large tables can't use up the time for them.
+	others := slices.DeleteFunc(slices.Clone(all), func(t *pb.Table) bool { return layoutOf(t) != nil })
+	known := slices.DeleteFunc(slices.Clone(all), func(t *pb.Table) bool { return layoutOf(t) == nil })
+	apps, err := c.readTables(ctx, slices.Concat(known, others), Filter{})
+	assigned := make(map[string]bool)
 	tables := LeaseTables{Of: make(map[string][]string), Ambiguous: make(map[string][]string)}
 	for _, a := range apps {
 		table, _, _ := strings.Cut(a.name, "/")
+		assigned[table] = assigned[table] || a.stream != nil || len(a.candidates) > 0
 		if a.stream != nil {
 			tables.Of[a.stream.Name] = insertName(tables.Of[a.stream.Name], table)
 		}
@@ -77,12 +88,38 @@ func (c Cluster) LeaseTables(ctx context.Context) (LeaseTables, error) {
 			err = errTooMany
 		}
 	}
+	for _, t := range all {
+		if !assigned[t.Name] && err == nil {
+			err = c.assignByTag(ctx, t.Name, &tables)
+		}
+	}
 	return tables, err
+}
+
+// assignByTag adds a table whose items identify no stream.
+func (c Cluster) assignByTag(ctx context.Context, table string, tables *LeaseTables) error {
+	described, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: table}})
+	if errors.Is(err, errNoTable) {
+		return nil
+	}
+	if err != nil || described.Tables[0].Items == 0 {
+		return err
+	}
+	if name := described.Tables[0].Tags[StreamTag]; c.Meta.StreamByName(name) != nil {
+		tables.Of[name] = insertName(tables.Of[name], table)
+	} else {
+		tables.Unassigned = insertName(tables.Unassigned, table)
+	}
+	return nil
 }
 
 // StreamsOf returns the streams to which the checkpoints of a lease table belong, as far as that is known.
 func (c Cluster) StreamsOf(ctx context.Context, table string) (streams []*metadata.Stream, _ error) {
-	apps, err := c.applications(ctx, Filter{Name: table})
+	tables, err := c.listTables(ctx, table)
+	if err != nil {
+		return nil, err
+	}
+	apps, err := c.readTables(ctx, tables, Filter{})
 	for _, a := range apps {
 		if a.stream != nil {
 			streams = append(streams, a.stream)

@@ -17,7 +17,7 @@ func TestLeaseTablesOfStreams(t *testing.T) {
 	w.put("twin", KCL, "", kcl(0, twin))
 	w.put("unstarted", KCL, "", kcl(0, trimHorizon))
 	tables, err := w.LeaseTables(t.Context())
-	if got := fmt.Sprint(tables); err != nil || got != "{map[left:[both] orders:[billing both]] map[left:[twin] right:[twin]]}" {
+	if got := fmt.Sprint(tables); err != nil || got != "{map[left:[both] orders:[billing both]] map[left:[twin] right:[twin]] [unstarted]}" {
 		t.Errorf("got %s, %v", got, err)
 	}
 }

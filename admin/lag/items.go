@@ -91,6 +91,9 @@ type application struct {
 
 // parse returns the leases in an encoded item. Other items, such as the lock of KCL 3, have none.
 func (l *layout) parse(table string, item []byte) (source, []shardLease) {
+	if l == otherLayout {
+		return parseOther(table, item)
+	}
 	var one shardLease
 	var hashKey, rangeKey string
 	for name, value := range scalars(item) {

@@ -1,0 +1,39 @@
+package lag
+
+import (
+	"strconv"
+
+	"shardstream/internal/lazy"
+	"shardstream/stream"
+)
+
+// otherLayout stands for the tables of all libraries without a layout. Their lag is not measured, but a mirror must
+// still find the streams to which they belong.
+var otherLayout = &layout{}
+
+var (
+	sequenceNumber = lazy.Regexp(`\d{56,}`)
+	// springKey matches GROUP:STREAM:SHARD, the key under which Spring's binder saves a checkpoint.
+	springKey = lazy.Regexp(`:([\w.-]{1,128}):shardId-\d{12}$`)
+)
+
+// parseOther treats the sequence numbers in an encoded item as checkpoints.
+func parseOther(table string, item []byte) (from source, leases []shardLease) {
+	from.name = table
+	for _, value := range scalars(item) {
+		if match := springKey().FindSubmatch(value); match != nil {
+			from.streamName = string(match[1])
+		}
+	}
+	for _, digits := range sequenceNumber().FindAll(item, -1) {
+		// The encoding puts a string's length before it, and 56 is the code of the digit 8.
+		checkpoint := string(digits[len(digits)-56:])
+		if n, err := stream.ParseSequence(checkpoint); err == nil {
+			leases = append(leases, shardLease{shard: n.Shard, checkpoint: checkpoint, sequence: n.SequenceNumber})
+		}
+	}
+	if from.streamName == "" && len(leases) > 0 { // shards of different ages may belong to different streams
+		from.keyPrefix = strconv.FormatInt(leases[0].sequence.Created, 10)
+	}
+	return from, leases
+}

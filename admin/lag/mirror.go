@@ -77,6 +77,13 @@ type Mirror struct {
 	// LacksUnknown says why Lacks may be incomplete.
 	LacksUnknown string          `json:"lacksUnknown,omitempty"`
 	Coverage     *MirrorCoverage `json:"coverage,omitempty"` // only one mirror of a role has it
+
+	Differences []MirrorDifference `json:"differences,omitempty"` // those that are critical come first
+	// SettingsUnknown says why Differences may be incomplete, apart from the reason in LacksUnknown.
+	SettingsUnknown string `json:"settingsUnknown,omitempty"`
+	TagsUnknown     bool   `json:"tagsUnknown,omitempty"`
+	// UnassignedTables lists the source's uncopied lease tables that belong to no known stream. Only one mirror of a role has it.
+	UnassignedTables []string `json:"unassignedTables,omitempty"`
 }
 
 // MirrorStandby is a mapping, a queue or a channel that begins at the promotion.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/admin/definition"
 	"shardstream/internal/ownstore/mirrorstate"
 	words "shardstream/internal/text"
 	"shardstream/metadata"
@@ -17,7 +18,7 @@ import (
 
 // These are the kinds of a MirrorLack, besides those of metadata.Delivery.
 const (
-	LackFanOut = "fan-out consumer"
+	LackFanOut = definition.KindFanOut
 	LackTable  = "lease table"
 	LackPolicy = "policy"
 )
@@ -42,9 +43,11 @@ func MirrorWithStandbys(s *metadata.Stream, deliveries []metadata.Delivery, save
 	inventory := saved.GetInventory()
 	m.addConsumers(s, deliveries, inventory)
 	for _, lack := range inventory.GetLacks() {
-		m.Lacks = append(m.Lacks, MirrorLack{Kind: lack.Kind, Name: lack.Name, Fix: m.fixFor(lack)})
+		m.Lacks = append(m.Lacks, MirrorLack{Kind: lack.Kind, Name: lack.Name, Fix: m.fixFor(lack, inventory.Settings != nil)})
 	}
 	m.LacksUnknown = m.whyLacksUnknown(inventory)
+	m.UnassignedTables = inventory.GetUnassignedTables()
+	m.addSettings(inventory)
 	if c := saved.GetCoverage(); c != nil && m.CoversRole && m.Gateway != "" {
 		m.Coverage = &MirrorCoverage{AtMs: c.AtMs, Count: c.Count, Streams: c.Streams, Error: c.Error.GetText()}
 		if c.Count > 0 {
@@ -100,7 +103,10 @@ func (m *Mirror) standbyOf(d metadata.Delivery, inventory *pb.MirrorInventory) M
 }
 
 // fixFor returns the command that gives the mirror what it lacks. Words in capitals stand for values that only the source has.
-func (m *Mirror) fixFor(lack *pb.MirrorLack) string {
+func (m *Mirror) fixFor(lack *pb.MirrorLack, sourceReportsSettings bool) string {
+	if sourceReportsSettings && lack.Kind != LackTable {
+		return m.copySettingsCommand()
+	}
 	name := cmp.Or(lack.Name, "NAME")
 	switch lack.Kind {
 	case metadata.KindMapping:
@@ -172,6 +178,8 @@ func (m *Mirror) findIncomplete(e *pb.MirrorError) {
 		m.addTrouble(Incomplete, m.Lacks[0].Fix, "lacks the source's %s", m.Lacks[0].Title())
 	case len(m.Lacks) > 1:
 		m.addTrouble(Incomplete, "run the commands that "+status+" shows", "lacks the source's %s, and %d more", m.Lacks[0].Title(), len(m.Lacks)-1)
+	case len(m.Differences) > 0 && m.Differences[0].Critical:
+		m.addTrouble(Incomplete, m.Differences[0].Fix, "differs from its source in %s", m.Differences[0].Title())
 	case m.Error == "" && m.hasLasted(e) && m.LacksUnknown == e.Text:
 		m.addTrouble(Incomplete, "fix the cause, and see "+status, "can't list the source's consumers: %s", e.Text)
 	}

@@ -56,6 +56,7 @@ func (m *Mirror) Risks() []Risk {
 	for _, lack := range m.Lacks {
 		risks = append(risks, Risk{Effect: RiskLoses, What: strings.TrimSpace("the source's "+lack.Kind+" "+lack.Name) + ", which the mirror lacks"})
 	}
+	risks = append(risks, m.settingsRisks()...)
 	if m.LacksUnknown != "" {
 		risks = append(risks, Risk{Effect: RiskUnknown, What: "the source's consumers and policy: " + m.LacksUnknown, Routine: !m.CoversRole})
 	}

@@ -9,3 +9,11 @@ import (
 func (s *Console) getInventory(c *operation.Call, r Request) (any, *kinesis.Error) {
 	return mirrors.Inventory(c, s.survey, r.Path["stream"])
 }
+
+func (s *Console) getMirrorSettings(c *operation.Call, r Request) (any, *kinesis.Error) {
+	var in mirrors.Request
+	if failure := r.Decode(&in); failure != nil {
+		return nil, failure
+	}
+	return mirrors.Settings(c, s.Roles(), r.Path["stream"], in)
+}

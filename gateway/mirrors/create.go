@@ -19,7 +19,6 @@ import (
 	"shardstream/gateway/operation"
 	"shardstream/internal/foreign"
 	"shardstream/internal/lazy"
-	"shardstream/internal/text"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
@@ -29,8 +28,6 @@ const (
 	minPollMs, defaultPollMs, maxPollMs = 200, 1000, 60_000
 	// examineTimeout ends the calls to the source in time for a command, which waits for 30 s.
 	examineTimeout = 20 * time.Second
-	// sizeLimitTimeout is short, because the mirror exists by then, and only a warning depends on the response.
-	sizeLimitTimeout = 3 * time.Second
 
 	createTable kinesis.Op = "dynamodb:CreateTable"
 )
@@ -121,11 +118,12 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		}
 	}
 
-	command, tables, err := examine(c.Client, from, mirror, in.CoversRole || replaced != nil)
+	found, err := examine(c.Client, from, mirror, in.CoversRole || replaced != nil)
 	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
+	command, tables := found.command, found.tables
 	if failure := c.Quotas.CheckRetention(c.Op, name, int32(command.RetentionHours)); failure != nil {
 		return nil, failure
 	}
@@ -151,22 +149,7 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 	if failure != nil {
 		return nil, failure
 	}
-	return &Updated{status, sizeLimitWarnings(c.Client, from, name, replace.stream.GetMaxBytes())}, nil
-}
-
-// sizeLimitWarnings returns a warning if only the source has a size limit, because the mirror then outgrows its source.
-func sizeLimitWarnings(ctx context.Context, from *source.Stream, name string, maxBytes int64) []string {
-	if maxBytes > 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, sizeLimitTimeout)
-	defer cancel()
-	inventory, err := from.Inventory(ctx)
-	if err != nil || inventory.MaxBytes == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("the source of %s has a size limit of %s, and the mirror has none: set one with 'shardstream stream retention %[1]s --max-size SIZE'",
-		name, text.Bytes(inventory.MaxBytes))}
+	return &Updated{status, settingsWarnings(c, from, name, found.isEncrypted)}, nil
 }
 
 // check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
@@ -218,18 +201,24 @@ func cannotMirror(c *operation.Call, status int, err error) *kinesis.Error {
 	return &kinesis.Error{Status: status, Code: "CannotMirror", Message: "Nothing was created: " + text + "."}
 }
 
-// examine returns the command for a mirror of the source, without a name, and the definitions of its tables.
-// With allTables, the mirror also gets the tables that the source reports.
-func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTables bool) (*pb.CreateStream, []*pb.Table, error) {
+// examined is what a new mirror needs to know about its source.
+type examined struct {
+	command     *pb.CreateStream // without a name
+	tables      []*pb.Table
+	isEncrypted bool
+}
+
+// examine makes each kind of call that a mirror needs. With allTables, the mirror also gets the tables that the source reports.
+func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTables bool) (*examined, error) {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	described, err := from.Describe(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	listed, err := from.Shards(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	first := copier.FirstShards(listed, mirror.FromMs)
 	iterator, err := from.Iterator(ctx, first[0].Number, source.Position{})
@@ -237,22 +226,23 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTab
 		_, err = from.Records(ctx, iterator, 1, nil)
 	}
 	if err != nil && !source.IsThrottle(err) {
-		return nil, nil, err
+		return nil, err
 	}
 	if allTables {
 		if err := addSourceTables(ctx, from, mirror); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	tables, err := examineTables(ctx, from, mirror.Tables, listed)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	s := described.Settings
-	return &pb.CreateStream{
+	command := &pb.CreateStream{
 		ShardCount: uint32(len(first)), Mode: s.Mode, AutoDistribution: s.AutoDistribution, MaxRecordKib: s.MaxRecordKib, RetentionHours: s.RetentionHours,
 		NewMirror: &pb.NewMirror{Mirror: mirror, SourceCreatedMs: described.CreatedMs, Shards: first},
-	}, tables, nil
+	}
+	return &examined{command, tables, described.IsEncrypted}, nil
 }
 
 // addSourceTables adds the lease tables that a Shardstream source reports for its stream. The status lists those beyond the limit.

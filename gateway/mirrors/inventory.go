@@ -63,6 +63,8 @@ func Inventory(c *operation.Call, survey Survey, name string) (*source.Inventory
 		return slices.DeleteFunc(append([]string{}, shared...), func(table string) bool { return !w.seesTable(table) })
 	}
 	inventory.LeaseTables, inventory.AmbiguousTables = visible(tables.Of[name]), visible(tables.Ambiguous[name])
+	inventory.UnassignedTables = visible(tables.Unassigned)
+	inventory.Definitions = new(w.definitions())
 	return inventory, nil
 }
 

@@ -3,6 +3,7 @@ package mirrors
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"shardstream/gateway/deliveryroles"
@@ -18,6 +19,13 @@ func roleARN(role, account string) string {
 		return role
 	}
 	return "arn:aws:iam::" + account + ":role/" + role
+}
+
+// streamsToCover returns the source's streams that should have a mirror. It omits the name of this site's audit stream,
+// because the gateways could not write their audit log to a mirror.
+func streamsToCover(ctx context.Context, s *operation.Service, roles *deliveryroles.Set, role string) ([]string, error) {
+	names, err := roles.SourceStreams(ctx, role)
+	return slices.DeleteFunc(names, func(name string) bool { return name == s.Config.AuditStream }), err
 }
 
 // RoleStream is a stream of a role's source, and what this cluster has for it.
@@ -41,7 +49,7 @@ func CoverRole(c *operation.Call, roles *deliveryroles.Set, role string, dryRun 
 	c.AuditResources("role", []string{role})
 	ctx, cancel := context.WithTimeout(c.Client, examineTimeout)
 	defer cancel()
-	names, err := roles.SourceStreams(ctx, arn)
+	names, err := streamsToCover(ctx, c.Service, roles, arn)
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}

@@ -20,7 +20,7 @@ func inventoryConfig(s *operation.Service, roles func() *deliveryroles.Set) *cop
 	reads := make(chan struct{}, recordReads)
 	return &copier.InventoryConfig{
 		Open:    func(role, name string) (copier.InventorySource, error) { return roles().Source(role, name) },
-		Streams: func(ctx context.Context, role string) ([]string, error) { return roles().SourceStreams(ctx, role) },
+		Streams: func(ctx context.Context, role string) ([]string, error) { return streamsToCover(ctx, s, roles(), role) },
 		OffsetAfter: func(ctx context.Context, id stream.ShardID, number string) (offset uint64, err error) {
 			err = onShard(ctx, s, id, func(c *operation.Call, t leaders.Target) (err error) {
 				offset, err = offsetAfter(c, t, number)

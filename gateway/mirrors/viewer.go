@@ -3,6 +3,7 @@ package mirrors
 import (
 	"slices"
 
+	"shardstream/admin/definition"
 	"shardstream/admin/lag"
 	"shardstream/gateway/access/permission"
 	"shardstream/gateway/kinesis"
@@ -19,19 +20,66 @@ type viewer struct {
 	stream *metadata.Stream
 }
 
-// seesDelivery reports whether the caller may see a mapping, a queue or a channel. The id can be permission.AnyID.
-func (w viewer) seesDelivery(kind, id string) bool {
+const listMappingTags kinesis.Op = "lambda:ListTags"
+
+// ref returns the stream or one of its consumers, by the kind and the id of a definition.Resource.
+func (w viewer) ref(kind, id string) permission.ResourceRef {
 	ref := permission.Stream(w.stream.Name)
 	switch kind {
 	case metadata.KindQueue:
 		ref.Queue = id
-		return w.call.Allows(kinesis.DescribeQueue, ref, w.view)
 	case metadata.KindChannel:
 		ref.Channel = id
-		return w.call.Allows(kinesis.DescribeChannel, ref, w.view)
+	case metadata.KindMapping:
+		consumer := metadata.MappingByID(w.stream.Stream, id).GetSettings().GetConsumer()
+		ref = permission.Mapping(w.stream.Name, consumer, id)
+	case definition.KindFanOut:
+		ref.Consumer = permission.Mapping(w.stream.Name, id, "").Consumer
 	}
-	consumer := metadata.MappingByID(w.stream.Stream, id).GetSettings().GetConsumer()
-	return w.call.Allows(permission.GetMapping, permission.Mapping(w.stream.Name, consumer, id), w.view)
+	return ref
+}
+
+// seesDelivery reports whether the caller may see a mapping, a queue or a channel. The id can be permission.AnyID.
+func (w viewer) seesDelivery(kind, id string) bool {
+	describe := permission.GetMapping
+	switch kind {
+	case metadata.KindQueue:
+		describe = kinesis.DescribeQueue
+	case metadata.KindChannel:
+		describe = kinesis.DescribeChannel
+	}
+	return w.call.Allows(describe, w.ref(kind, id), w.view)
+}
+
+func (w viewer) seesResource(r definition.Resource) bool {
+	switch r.Kind {
+	case definition.KindStream: // the route has checked it
+		return true
+	case definition.KindFanOut:
+		return w.seesAll(lag.LackFanOut)
+	}
+	return w.seesDelivery(r.Kind, r.ID)
+}
+
+// definitions returns the definitions that the caller could also read through the ordinary API.
+func (w viewer) definitions() definition.Set {
+	set := definition.Of(w.view, w.stream)
+	set.Resources = slices.DeleteFunc(set.Resources, func(r definition.Resource) bool { return !w.seesResource(r) })
+	for i := range set.Resources {
+		r := &set.Resources[i]
+		ref, listTags := w.ref(r.Kind, r.ID), kinesis.ListTagsForResource
+		if r.Kind == metadata.KindMapping {
+			listTags = listMappingTags
+		}
+		if !w.call.Allows(listTags, ref, w.view) {
+			r.Tags, r.Hidden = nil, append(r.Hidden, definition.Tags)
+		}
+		canHavePolicy := r.Kind != metadata.KindMapping && r.Kind != metadata.KindChannel
+		if canHavePolicy && !w.call.Allows(kinesis.GetResourcePolicy, ref, w.view) {
+			r.Policy, r.Hidden = "", append(r.Hidden, definition.Policy)
+		}
+	}
+	return set
 }
 
 func (w viewer) seesTable(name string) bool {
@@ -63,6 +111,17 @@ func (w viewer) redactNames(status *pb.MirrorStatus, deliveries []metadata.Deliv
 		isVisible := w.seesAll(lack.Kind) || lack.Kind == lag.LackTable && w.seesTable(lack.Name)
 		if !isVisible {
 			lack.Name = ""
+		}
+	}
+	if inventory := status.GetInventory(); inventory != nil {
+		inventory.UnassignedTables = slices.DeleteFunc(inventory.UnassignedTables, func(name string) bool { return !w.seesTable(name) })
+	}
+	if differences := status.GetInventory().GetSettings().GetDifferences(); len(differences) > 0 {
+		visible := w.definitions()
+		for _, d := range differences {
+			if _, found := visible.Find(d.Kind, d.Name); !found {
+				d.Name = ""
+			}
 		}
 	}
 	isHidden := func(name string) bool { return !w.call.May(kinesis.DescribeStreamSummary, name) }

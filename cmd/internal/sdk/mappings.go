@@ -220,6 +220,11 @@ func (m *Mapping) call(ctx context.Context, method string, in any) error {
 // callLambda calls a path below Lambda's mappings, with the client's endpoint, credentials and trusted certificates.
 // Each of the headers gets the value true.
 func callLambda(ctx context.Context, client *kinesis.Client, method, path string, in, out any, headers ...string) error {
+	return callLambdaPath(ctx, client, method, "/2015-03-31/event-source-mappings"+path, in, out, headers...)
+}
+
+// callLambdaPath is like callLambda for any path of Lambda's API. With a nil out, it ignores the response's body.
+func callLambdaPath(ctx context.Context, client *kinesis.Client, method, path string, in, out any, headers ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	o := client.Options()
@@ -230,7 +235,7 @@ func callLambda(ctx context.Context, client *kinesis.Client, method, path string
 		}
 		o.BaseEndpoint = new(strings.Replace(resolved.URI.String(), "//kinesis", "//lambda", 1))
 	}
-	request, err := signedRequest(ctx, o, "lambda", method, "/2015-03-31/event-source-mappings"+path, in)
+	request, err := signedRequest(ctx, o, "lambda", method, path, in)
 	if err != nil {
 		return err
 	}
@@ -244,6 +249,9 @@ func callLambda(ctx context.Context, client *kinesis.Client, method, path string
 	defer response.Body.Close()
 	answer := json.NewDecoder(io.LimitReader(response.Body, maxDescriptionBytes))
 	if response.StatusCode/100 == 2 {
+		if out == nil {
+			return nil
+		}
 		return answer.Decode(out)
 	}
 	var failure struct{ Message string }

@@ -48,8 +48,13 @@ func deleteActive(ctx context.Context, consumer string, remove func(context.Cont
 // CreateStandbyMapping is like CreateMapping for a standby. It enables the mapping only when the gateway has confirmed that,
 // so the function gets no call otherwise.
 func CreateStandbyMapping(ctx context.Context, client *kinesis.Client, function string, enabled bool, settings MappingSettings) (*Mapping, error) {
+	return createStandbyMapping(ctx, client, newMapping{settings, function, false}, enabled)
+}
+
+// createStandbyMapping takes the input of CreateEventSourceMapping for a disabled mapping.
+func createStandbyMapping(ctx context.Context, client *kinesis.Client, in any, enabled bool) (*Mapping, error) {
 	m := &Mapping{client: client}
-	if err := callLambda(ctx, client, http.MethodPost, "", newMapping{settings, function, false}, m, standbyHeader); err != nil {
+	if err := callLambda(ctx, client, http.MethodPost, "", in, m, standbyHeader); err != nil {
 		return nil, err
 	}
 	if !m.ShardstreamStandby {

@@ -24,8 +24,9 @@ type mirrorCreateCmd struct {
 	Rate    string        `default:"default" env:"-" placeholder:"SIZE" help:"Bytes per second to read from each shard of the source: a size, unlimited, or default, which leaves room for other consumers."`
 	Replace bool          `env:"-" help:"Replace a fenced stream of the same name. The mirror keeps its tags, policy and consumers."`
 	Discard uint64        `env:"-" placeholder:"COUNT" help:"With --replace, discard up to this many records that the source lacks, without a prompt."`
-	DryRun  bool          `env:"-" help:"With --all or --replace, change nothing, and show what the command would create and discard."`
+	DryRun  bool          `env:"-" help:"With --all, --replace or --with-settings, change nothing, and show what the command would create and discard."`
 
+	WithSettings bool   `env:"-" help:"Copy the settings of a Shardstream source, and create its consumers as standbys. Also updates existing mirrors."`
 	SaveDiverged string `env:"-" placeholder:"DIR" help:"With --replace, save the records that the source lacks in this directory instead of asking. Also replaces protected streams, whose mirrors stay protected."`
 }
 
@@ -42,8 +43,8 @@ Until the mirror has caught up, and for --keep-deleted, 'stream undelete --undo-
 Examples:
   shardstream mirror create orders --role aws-prod --leases billing,shipping
   shardstream mirror create trial --role aws-prod --source orders --from 1h
-  shardstream mirror create --all --role site-a
-  shardstream mirror create --all --role site-b --replace --save-diverged diverged`
+  shardstream mirror create --all --role site-a --with-settings
+  shardstream mirror create --all --role site-b --with-settings --replace --save-diverged diverged`
 }
 
 func (c *mirrorCreateCmd) Run(e *cli.Env) error {
@@ -51,7 +52,7 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if c.All {
+	if c.All || c.WithSettings {
 		return c.createAll(e, settings)
 	}
 	m, err := c.find(e)
@@ -132,8 +133,8 @@ func (c *mirrorCreateCmd) checkFlags() error {
 		return cli.Usagef("--save-diverged needs --replace")
 	case c.SaveDiverged != "" && c.Discard > 0:
 		return cli.Usagef("--save-diverged saves any number of records, so it takes no --discard")
-	case c.DryRun && !c.All && !c.Replace:
-		return cli.Usagef("--dry-run needs --all or --replace")
+	case c.DryRun && !c.All && !c.Replace && !c.WithSettings:
+		return cli.Usagef("--dry-run needs --all, --replace or --with-settings")
 	}
 	return nil
 }

@@ -38,17 +38,20 @@ type plannedMirror struct {
 
 	Saved   []diverged.File `json:"saved,omitempty"`
 	Expired uint64          `json:"expired,omitempty"` // records that were gone before they could be saved
+
+	settings *sdk.SettingsCopy // nil without --with-settings
+	Copied   []string          `json:"copied,omitempty"` // the settings and consumers
 }
 
 var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. After a failover, fence the stream and add --replace")
 
-// createAll is `mirror create --all`. A stream that fails does not stop the others.
+// createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
 func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) error {
 	client, err := c.Gateway(e, cli.ByDefault)
 	if err != nil {
 		return err
 	}
-	streams, err := sdk.CoverRole(e.Ctx, client, c.Role, c.DryRun)
+	streams, err := c.selectStreams(e, client)
 	if err != nil {
 		return err
 	}
@@ -59,8 +62,15 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 	for i, s := range streams {
 		names[i] = cmp.Or(s.Mirror, s.Source)
 	}
+	setProtected := c.protector(e, client)
 	failures := c.eachMirror(e, client, names, createWidth, "checked", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
 		plan[i] = plannedMirror{Stream: m.Name, Action: creates}
+		if c.WithSettings {
+			plan[i].settings = &sdk.SettingsCopy{Mirror: m, Role: c.Role, Source: c.Source, KMSKey: c.KMSKey, SetProtected: setProtected}
+			if err := plan[i].settings.Load(ctx); err != nil {
+				return err
+			}
+		}
 		switch {
 		case streams[i].Mirror != "":
 			plan[i].Action = exists
@@ -87,10 +97,15 @@ func (c *mirrorCreateCmd) createAll(e *cli.Env, settings sdk.MirrorSettings) err
 		})...)
 		plan = withoutFailed(plan, failures)
 	}
+	goal := "mirrored"
+	if c.WithSettings {
+		goal = "mirrored with all their settings"
+		failures = append(failures, c.copySettings(e, client, plan)...)
+	}
 	for _, p := range plan {
 		printMirrorWarnings(e, p.warnings)
 	}
-	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), "mirrored"))
+	return cmp.Or(c.printPlan(e, plan, failures), reportFailures(e, failures, len(streams), goal))
 }
 
 func withoutFailed(plan []plannedMirror, failures []mirrorFailure) []plannedMirror {
@@ -107,7 +122,11 @@ func (p *plannedMirror) carryOut(ctx context.Context, m sdk.Mirror, settings sdk
 	if settings.Replace {
 		settings = p.accepting(settings)
 	}
-	made, warnings, err := m.Create(ctx, settings)
+	create := m.Create
+	if p.settings != nil {
+		p.settings.Mirror, create = m, p.settings.Create
+	}
+	made, warnings, err := create(ctx, settings)
 	if err != nil {
 		return err
 	}
@@ -162,6 +181,7 @@ func (c *mirrorCreateCmd) printPlan(e *cli.Env, plan []plannedMirror, failures [
 			}
 			fmt.Fprintf(w, "%s\t%s\n", p.Stream, result)
 		}
+		c.printCopied(w, plan)
 		if c.DryRun {
 			printDiverged(w, plan)
 		}

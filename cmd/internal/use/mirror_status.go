@@ -144,6 +144,7 @@ func (r mirrorRow) print(w io.Writer) {
 	}
 	r.printStandbys(line)
 	r.printLacks(line)
+	r.printDifferences(line)
 	r.printCoverage(line)
 }
 

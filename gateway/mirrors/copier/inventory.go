@@ -95,6 +95,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 	c.mu.Unlock()
 	next := &pb.MirrorInventory{
 		AtMs: previous.GetAtMs(), Lacks: previous.GetLacks(), Unknown: previous.GetUnknown(),
+		Settings: previous.GetSettings(), UnassignedTables: previous.GetUnassignedTables(),
 		FollowedMs: previous.GetFollowedMs(), WithoutCounterpart: previous.GetWithoutCounterpart(),
 		Work: previous.GetWork(), NonStandbys: previous.GetNonStandbys(),
 		ConsumersStopped: previous.GetConsumersStopped(),
@@ -119,6 +120,7 @@ func (c *comparer) compare(ctx context.Context, v *metadata.Stream) {
 		next.NonStandbys, next.SourceIsStalled = findNonStandbys(view.Deliveries(v), inventory), inventory.Stalled
 		next.AtMs = beganMs
 		next.Lacks, next.Unknown = findLacks(view, v, inventory)
+		next.Settings, next.UnassignedTables = compareSettings(view, v, inventory), c.unassignedTables(view, inventory)
 	}
 	next.Error = c.noteError("cannot compare a mirror's consumers with those of its source", err, previous.GetError(), beganMs)
 	c.mu.Lock()
@@ -143,12 +145,8 @@ func (c *comparer) fetch(ctx context.Context, v *metadata.Stream, hasFollowed bo
 		c.pause = wait.Backoff{First: inventoryEvery, Max: rarely}.Next(c.pause)
 	case err != nil: // the source may return at any time
 		c.pause = 0
-	case inventory.CreatedMs/1000 != v.CreatedMs/1000:
-		c.pause, err = 0, errors.New("the source is a new stream with the same name")
-	case inventory.MirrorID == c.stored.Id:
-		c.pause, err = 0, errors.New("the role's endpoint leads to this mirror itself")
 	default:
-		c.pause = 0
+		c.pause, err = 0, inventory.CheckSourceOf(c.stored.Id, v.CreatedMs)
 	}
 	c.refusal, c.retryAt = redact.Public(err), time.Now().Add(c.pause)
 	return inventory, c.refusal

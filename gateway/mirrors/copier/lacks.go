@@ -32,10 +32,8 @@ func findLacks(view *metadata.View, v *metadata.Stream, inventory source.Invento
 			add(d.Kind, d.Name)
 		}
 	}
-	for _, table := range inventory.LeaseTables {
-		if !hasTable(view, table) {
-			add(lag.LackTable, table)
-		}
+	for _, table := range UncopiedTables(view, inventory.LeaseTables) {
+		add(lag.LackTable, table)
 	}
 	if slices.ContainsFunc(inventory.AmbiguousTables, func(table string) bool { return !hasTable(view, table) }) {
 		incomplete = append(incomplete, lag.LackTable)
@@ -46,6 +44,20 @@ func findLacks(view *metadata.View, v *metadata.Stream, inventory source.Invento
 		}
 	}
 	return lacks, slices.DeleteFunc(lag.LackKinds(), func(kind string) bool { return !slices.Contains(incomplete, kind) })
+}
+
+// unassignedTables returns the first uncopied tables that belong to no stream. Only one mirror of a role reports them.
+func (m *mirror) unassignedTables(view *metadata.View, inventory source.Inventory) []string {
+	if !m.reportsCoverage(view) {
+		return nil
+	}
+	names := slices.DeleteFunc(UncopiedTables(view, inventory.UnassignedTables), func(name string) bool { return len(name) > maxLackName })
+	return names[:min(len(names), maxLacks)]
+}
+
+// UncopiedTables returns the lease tables that no mirror copies or has released.
+func UncopiedTables(view *metadata.View, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return hasTable(view, name) })
 }
 
 // hasTable reports whether any mirror copies a lease table, or has released it.

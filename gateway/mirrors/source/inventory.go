@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"shardstream/admin/definition"
 	"shardstream/admin/lag"
 	"shardstream/gateway/outcall"
 	"shardstream/internal/foreign"
@@ -40,6 +41,22 @@ type Inventory struct {
 	Hidden []string `json:"hidden"`
 	// Unreadable lists the kinds whose list may be incomplete because of a failure.
 	Unreadable []string `json:"unreadable,omitempty"`
+
+	// UnassignedTables lists the cluster's lease tables that have items, but belong to no known stream.
+	UnassignedTables []string `json:"unassignedTables,omitempty"`
+	// Definitions is nil before release 1.3.0.
+	Definitions *definition.Set `json:"definitions,omitempty"`
+}
+
+// CheckSourceOf returns an error unless the inventory describes the stream that a mirror has copied.
+func (i Inventory) CheckSourceOf(mirrorID string, createdMs int64) error {
+	switch {
+	case i.CreatedMs/1000 != createdMs/1000:
+		return errors.New("the source is a new stream with the same name")
+	case i.MirrorID == mirrorID:
+		return errors.New("the role's endpoint leads to this mirror itself")
+	}
+	return nil
 }
 
 // Delivery is a mapping, a queue or a channel. Kind and Name are those of metadata.Delivery.

@@ -60,6 +60,7 @@ type Summary struct {
 	IsShardstream, IsMirror, IsFenced bool
 	// HasShardLimits means that the source is known to limit the reads of a shard.
 	HasShardLimits bool
+	IsEncrypted    bool
 }
 
 func millis(seconds float64) int64 { return int64(math.Round(seconds * 1000)) }
@@ -69,6 +70,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	var out struct {
 		StreamDescriptionSummary struct {
 			StreamStatus, RecordDistributionStrategy string
+			EncryptionType                           string
 			StreamCreationTimestamp                  float64
 			RetentionPeriodHours, MaxRecordSizeInKiB uint32
 			StreamModeDetails                        struct{ StreamMode string }
@@ -93,7 +95,7 @@ func (s *Stream) Describe(ctx context.Context) (Summary, error) {
 	if d.StreamModeDetails.StreamMode == "ON_DEMAND" {
 		settings.Mode = pb.StreamMode_STREAM_MODE_ON_DEMAND
 	}
-	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.isAWS()}
+	summary := Summary{CreatedMs: millis(d.StreamCreationTimestamp), Settings: settings, HasShardLimits: s.isAWS(), IsEncrypted: d.EncryptionType == "KMS"}
 	if facts := out.ShardstreamSource; facts != nil {
 		summary.IsShardstream = true
 		summary.IsMirror, summary.IsFenced, summary.HasShardLimits = facts.IsMirror, facts.IsFenced, facts.HasShardLimits

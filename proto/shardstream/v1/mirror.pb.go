@@ -599,6 +599,8 @@ type MirrorInventory struct {
 	Unknown            []string                `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`                                                                                                    // the kinds that the source does not report, or does not show to the role's key
 	FollowedMs         map[string]int64        `protobuf:"bytes,5,rep,name=followed_ms,json=followedMs,proto3" json:"followed_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of a standby consumer: when it last got its counterpart's position
 	WithoutCounterpart []string                `protobuf:"bytes,6,rep,name=without_counterpart,json=withoutCounterpart,proto3" json:"without_counterpart,omitempty"`                                                    // the ids of the standby consumers whose counterpart the source lacks
+	Settings           *MirrorSettings         `protobuf:"bytes,7,opt,name=settings,proto3" json:"settings,omitempty"`                                                                                                  // absent if the source does not report its settings
+	UnassignedTables   []string                `protobuf:"bytes,8,rep,name=unassigned_tables,json=unassignedTables,proto3" json:"unassigned_tables,omitempty"`                                                          // the first uncopied lease tables of the source that belong to no known stream
 	Work               map[string]*StandbyWork `protobuf:"bytes,10,rep,name=work,proto3" json:"work,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                               // by the id of a standby consumer that has a counterpart
 	NonStandbys        []string                `protobuf:"bytes,11,rep,name=non_standbys,json=nonStandbys,proto3" json:"non_standbys,omitempty"`                                                                        // the ids of the consumers that the source has too, but that are not standbys
 	SourceIsStalled    bool                    `protobuf:"varint,12,opt,name=source_is_stalled,json=sourceIsStalled,proto3" json:"source_is_stalled,omitempty"`                                                         // the source is a mirror that does not keep up with the original stream
@@ -675,6 +677,20 @@ func (x *MirrorInventory) GetFollowedMs() map[string]int64 {
 func (x *MirrorInventory) GetWithoutCounterpart() []string {
 	if x != nil {
 		return x.WithoutCounterpart
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetSettings() *MirrorSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *MirrorInventory) GetUnassignedTables() []string {
+	if x != nil {
+		return x.UnassignedTables
 	}
 	return nil
 }
@@ -959,6 +975,152 @@ func (x *OutOfOrder) GetFailed() bool {
 	return false
 }
 
+// MirrorSettings compares the settings of a mirror and its consumers with those at the source.
+type MirrorSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Differences   []*MirrorDifference    `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`                             // the first ones, starting with those that are critical
+	TagsHidden    bool                   `protobuf:"varint,2,opt,name=tags_hidden,json=tagsHidden,proto3" json:"tags_hidden,omitempty"`            // the role's key may not read some tags
+	PolicyHidden  bool                   `protobuf:"varint,3,opt,name=policy_hidden,json=policyHidden,proto3" json:"policy_hidden,omitempty"`      // the role's key may not read some policies
+	SourceIsNewer bool                   `protobuf:"varint,4,opt,name=source_is_newer,json=sourceIsNewer,proto3" json:"source_is_newer,omitempty"` // the source has settings that this release does not know
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorSettings) Reset() {
+	*x = MirrorSettings{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorSettings) ProtoMessage() {}
+
+func (x *MirrorSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorSettings.ProtoReflect.Descriptor instead.
+func (*MirrorSettings) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MirrorSettings) GetDifferences() []*MirrorDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+func (x *MirrorSettings) GetTagsHidden() bool {
+	if x != nil {
+		return x.TagsHidden
+	}
+	return false
+}
+
+func (x *MirrorSettings) GetPolicyHidden() bool {
+	if x != nil {
+		return x.PolicyHidden
+	}
+	return false
+}
+
+func (x *MirrorSettings) GetSourceIsNewer() bool {
+	if x != nil {
+		return x.SourceIsNewer
+	}
+	return false
+}
+
+// MirrorDifference names differing settings of a stream or a consumer, without their values.
+type MirrorDifference struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // empty for the stream
+	Settings      []string               `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty"`
+	Critical      bool                   `protobuf:"varint,4,opt,name=critical,proto3" json:"critical,omitempty"` // see definition.Class
+	Copyable      bool                   `protobuf:"varint,5,opt,name=copyable,proto3" json:"copyable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorDifference) Reset() {
+	*x = MirrorDifference{}
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorDifference) ProtoMessage() {}
+
+func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_shardstream_v1_mirror_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
+func (*MirrorDifference) Descriptor() ([]byte, []int) {
+	return file_shardstream_v1_mirror_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MirrorDifference) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *MirrorDifference) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MirrorDifference) GetSettings() []string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *MirrorDifference) GetCritical() bool {
+	if x != nil {
+		return x.Critical
+	}
+	return false
+}
+
+func (x *MirrorDifference) GetCopyable() bool {
+	if x != nil {
+		return x.Copyable
+	}
+	return false
+}
+
 var File_shardstream_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_shardstream_v1_mirror_proto_rawDesc = "" +
@@ -1034,7 +1196,7 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"comparedMs\x12\x19\n" +
 	"\badded_ms\x18\a \x01(\x03R\aaddedMs\x12\x18\n" +
 	"\atrimmed\x18\b \x01(\x04R\atrimmed\x12!\n" +
-	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xf8\x04\n" +
+	"\fbefore_start\x18\x14 \x01(\bR\vbeforeStart\"\xe1\x05\n" +
 	"\x0fMirrorInventory\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x121\n" +
 	"\x05error\x18\x02 \x01(\v2\x1b.shardstream.v1.MirrorErrorR\x05error\x120\n" +
@@ -1042,7 +1204,9 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x03(\tR\aunknown\x12P\n" +
 	"\vfollowed_ms\x18\x05 \x03(\v2/.shardstream.v1.MirrorInventory.FollowedMsEntryR\n" +
 	"followedMs\x12/\n" +
-	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x12=\n" +
+	"\x13without_counterpart\x18\x06 \x03(\tR\x12withoutCounterpart\x12:\n" +
+	"\bsettings\x18\a \x01(\v2\x1e.shardstream.v1.MirrorSettingsR\bsettings\x12+\n" +
+	"\x11unassigned_tables\x18\b \x03(\tR\x10unassignedTables\x12=\n" +
 	"\x04work\x18\n" +
 	" \x03(\v2).shardstream.v1.MirrorInventory.WorkEntryR\x04work\x12!\n" +
 	"\fnon_standbys\x18\v \x03(\tR\vnonStandbys\x12*\n" +
@@ -1073,7 +1237,19 @@ const file_shardstream_v1_mirror_proto_rawDesc = "" +
 	"OutOfOrder\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12\x16\n" +
-	"\x06failed\x18\x03 \x01(\bR\x06failedB\xaa\x01\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed\"\xc2\x01\n" +
+	"\x0eMirrorSettings\x12B\n" +
+	"\vdifferences\x18\x01 \x03(\v2 .shardstream.v1.MirrorDifferenceR\vdifferences\x12\x1f\n" +
+	"\vtags_hidden\x18\x02 \x01(\bR\n" +
+	"tagsHidden\x12#\n" +
+	"\rpolicy_hidden\x18\x03 \x01(\bR\fpolicyHidden\x12&\n" +
+	"\x0fsource_is_newer\x18\x04 \x01(\bR\rsourceIsNewer\"\x8e\x01\n" +
+	"\x10MirrorDifference\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\bsettings\x18\x03 \x03(\tR\bsettings\x12\x1a\n" +
+	"\bcritical\x18\x04 \x01(\bR\bcritical\x12\x1a\n" +
+	"\bcopyable\x18\x05 \x01(\bR\bcopyableB\xaa\x01\n" +
 	"\x12com.shardstream.v1B\vMirrorProtoP\x01Z.shardstream/proto/shardstream/v1;shardstreamv1\xa2\x02\x03SXX\xaa\x02\x0eShardstream.V1\xca\x02\x0eShardstream\\V1\xe2\x02\x1aShardstream\\V1\\GPBMetadata\xea\x02\x0fShardstream::V1b\x06proto3"
 
 var (
@@ -1088,44 +1264,48 @@ func file_shardstream_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_shardstream_v1_mirror_proto_rawDescData
 }
 
-var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_shardstream_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_shardstream_v1_mirror_proto_goTypes = []any{
-	(*Mirror)(nil),          // 0: shardstream.v1.Mirror
-	(*MirrorStatus)(nil),    // 1: shardstream.v1.MirrorStatus
-	(*MirrorError)(nil),     // 2: shardstream.v1.MirrorError
-	(*MirrorGap)(nil),       // 3: shardstream.v1.MirrorGap
-	(*MirrorTable)(nil),     // 4: shardstream.v1.MirrorTable
-	(*MirrorInventory)(nil), // 5: shardstream.v1.MirrorInventory
-	(*MirrorLack)(nil),      // 6: shardstream.v1.MirrorLack
-	(*MirrorCoverage)(nil),  // 7: shardstream.v1.MirrorCoverage
-	(*StandbyWork)(nil),     // 8: shardstream.v1.StandbyWork
-	(*OutOfOrder)(nil),      // 9: shardstream.v1.OutOfOrder
-	nil,                     // 10: shardstream.v1.Mirror.AddedMsEntry
-	nil,                     // 11: shardstream.v1.MirrorStatus.TablesEntry
-	nil,                     // 12: shardstream.v1.MirrorInventory.FollowedMsEntry
-	nil,                     // 13: shardstream.v1.MirrorInventory.WorkEntry
+	(*Mirror)(nil),           // 0: shardstream.v1.Mirror
+	(*MirrorStatus)(nil),     // 1: shardstream.v1.MirrorStatus
+	(*MirrorError)(nil),      // 2: shardstream.v1.MirrorError
+	(*MirrorGap)(nil),        // 3: shardstream.v1.MirrorGap
+	(*MirrorTable)(nil),      // 4: shardstream.v1.MirrorTable
+	(*MirrorInventory)(nil),  // 5: shardstream.v1.MirrorInventory
+	(*MirrorLack)(nil),       // 6: shardstream.v1.MirrorLack
+	(*MirrorCoverage)(nil),   // 7: shardstream.v1.MirrorCoverage
+	(*StandbyWork)(nil),      // 8: shardstream.v1.StandbyWork
+	(*OutOfOrder)(nil),       // 9: shardstream.v1.OutOfOrder
+	(*MirrorSettings)(nil),   // 10: shardstream.v1.MirrorSettings
+	(*MirrorDifference)(nil), // 11: shardstream.v1.MirrorDifference
+	nil,                      // 12: shardstream.v1.Mirror.AddedMsEntry
+	nil,                      // 13: shardstream.v1.MirrorStatus.TablesEntry
+	nil,                      // 14: shardstream.v1.MirrorInventory.FollowedMsEntry
+	nil,                      // 15: shardstream.v1.MirrorInventory.WorkEntry
 }
 var file_shardstream_v1_mirror_proto_depIdxs = []int32{
-	10, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
+	12, // 0: shardstream.v1.Mirror.added_ms:type_name -> shardstream.v1.Mirror.AddedMsEntry
 	2,  // 1: shardstream.v1.MirrorStatus.error:type_name -> shardstream.v1.MirrorError
 	3,  // 2: shardstream.v1.MirrorStatus.last_gaps:type_name -> shardstream.v1.MirrorGap
-	11, // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
+	13, // 3: shardstream.v1.MirrorStatus.tables:type_name -> shardstream.v1.MirrorStatus.TablesEntry
 	5,  // 4: shardstream.v1.MirrorStatus.inventory:type_name -> shardstream.v1.MirrorInventory
 	7,  // 5: shardstream.v1.MirrorStatus.coverage:type_name -> shardstream.v1.MirrorCoverage
 	2,  // 6: shardstream.v1.MirrorTable.error:type_name -> shardstream.v1.MirrorError
 	2,  // 7: shardstream.v1.MirrorInventory.error:type_name -> shardstream.v1.MirrorError
 	6,  // 8: shardstream.v1.MirrorInventory.lacks:type_name -> shardstream.v1.MirrorLack
-	12, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
-	13, // 10: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
-	2,  // 11: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
-	9,  // 12: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
-	4,  // 13: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
-	8,  // 14: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 9: shardstream.v1.MirrorInventory.followed_ms:type_name -> shardstream.v1.MirrorInventory.FollowedMsEntry
+	10, // 10: shardstream.v1.MirrorInventory.settings:type_name -> shardstream.v1.MirrorSettings
+	15, // 11: shardstream.v1.MirrorInventory.work:type_name -> shardstream.v1.MirrorInventory.WorkEntry
+	2,  // 12: shardstream.v1.MirrorCoverage.error:type_name -> shardstream.v1.MirrorError
+	9,  // 13: shardstream.v1.StandbyWork.out_of_order:type_name -> shardstream.v1.OutOfOrder
+	11, // 14: shardstream.v1.MirrorSettings.differences:type_name -> shardstream.v1.MirrorDifference
+	4,  // 15: shardstream.v1.MirrorStatus.TablesEntry.value:type_name -> shardstream.v1.MirrorTable
+	8,  // 16: shardstream.v1.MirrorInventory.WorkEntry.value:type_name -> shardstream.v1.StandbyWork
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_shardstream_v1_mirror_proto_init() }
@@ -1139,7 +1319,7 @@ func file_shardstream_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardstream_v1_mirror_proto_rawDesc), len(file_shardstream_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

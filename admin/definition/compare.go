@@ -1,0 +1,202 @@
+package definition
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"shardstream/internal/lazy"
+	"shardstream/metadata"
+)
+
+// These are the names of the settings that have an API call of their own.
+const (
+	Tags         = "tags"
+	Policy       = "policy"
+	Encryption   = "encryption"
+	SizeLimit    = "size limit"
+	Protection   = "deletion protection"
+	Compression  = "compression"
+	ShardMetrics = "shard-level metrics"
+)
+
+// Class says how much a difference matters, and whether a copy of the settings removes it.
+type Class struct {
+	// Critical means that a failover would change how records are kept or processed, or who can read them.
+	Critical bool
+	Copyable bool
+}
+
+var (
+	critical = Class{Critical: true, Copyable: true}
+	minor    = Class{Copyable: true}
+	// manual is for a critical setting that no update can copy.
+	manual = Class{Critical: true}
+	// kept is for a setting that may be specific to the mirror's site, or whose removal could expose or delete records.
+	kept = Class{}
+)
+
+// Difference is a setting in which a mirror's resource differs from its counterpart.
+type Difference struct {
+	Setting string
+	Class
+}
+
+// Pair is a resource of the source with its counterpart at the mirror.
+type Pair struct {
+	// Source has a policy that refers to the mirror's consumers.
+	Source      Resource
+	Local       Resource
+	Missing     bool // the mirror has no counterpart
+	Differences []Difference
+	Hidden      []string // the settings that could not be compared
+}
+
+// Compare returns a pair for each resource of the source. It does not compare a mirror's active consumers, which a
+// promotion does not affect.
+func Compare(source, local Set) []Pair {
+	type key struct{ kind, name string }
+	counterparts := make(map[key]Resource)
+	for _, r := range slices.Backward(local.Resources) {
+		counterparts[key{r.Kind, r.Name}] = r
+	}
+	var pairs []Pair
+	var ids []string
+	for _, r := range source.Resources {
+		counterpart, found := counterparts[key{r.Kind, r.Name}]
+		pairs = append(pairs, Pair{Source: r, Local: counterpart, Missing: !found, Hidden: slices.Concat(r.Hidden, counterpart.Hidden)})
+		if found && r.ID != "" {
+			ids = append(ids, r.ID, counterpart.ID)
+		}
+	}
+	toLocalIDs := strings.NewReplacer(ids...)
+	sameARN := source.Account == local.Account && source.Stream == local.Stream
+	for i := range pairs {
+		p := &pairs[i]
+		if p.Missing || p.Local.Active {
+			continue
+		}
+		p.Source.Policy = toLocalIDs.Replace(p.Source.Policy)
+		p.compareTags()
+		p.compareStream(p.Source.Stream, p.Local.Stream)
+		p.compareMapping(p.Source.Mapping, p.Local.Mapping)
+		p.compareQueue(p.Source.Queue, p.Local.Queue)
+		p.compareChannel(p.Source.Channel, p.Local.Channel)
+		p.comparePolicy(sameARN, local.CoversRole)
+	}
+	return pairs
+}
+
+// Copyable returns the names of the differences that a copy removes, in the order in which to copy them.
+func (p Pair) Copyable() (settings []string) {
+	for _, d := range p.Differences {
+		if d.Copyable {
+			settings = append(settings, d.Setting)
+		}
+	}
+	return settings
+}
+
+func (p *Pair) note(setting string, class Class, differs bool) {
+	if differs && !slices.Contains(p.Hidden, setting) {
+		p.Differences = append(p.Differences, Difference{setting, class})
+	}
+}
+
+// compareTags allows the mirror to have additional tags.
+func (p *Pair) compareTags() {
+	differs := false
+	for key, want := range p.Source.Tags {
+		got, found := p.Local.Tags[key]
+		differs = differs || !found || got != want
+	}
+	p.note(Tags, minor, differs)
+}
+
+// comparePolicy treats a policy as copyable only between streams with the same ARN. Otherwise a Deny might no longer match.
+func (p *Pair) comparePolicy(sameARN, coversRole bool) {
+	source, local := p.Source.Policy, p.Local.Policy
+	switch {
+	case source == "" && sameARN && coversRole: // it may grant revoked access, but deleting it could remove a Deny
+		p.note(Policy, manual, local != "")
+	case source == "":
+		p.note(Policy, kept, local != "")
+	case sameARN:
+		p.note(Policy, critical, withoutRegions(canonicalJSON(source)) != withoutRegions(canonicalJSON(local)))
+	case local == "":
+		p.note(Policy, manual, true)
+	default:
+		p.note(Policy, kept, true)
+	}
+}
+
+func (p *Pair) compareStream(source, local Stream) {
+	p.note(Encryption, critical, source.KMSKey != "" && local.KMSKey == "")
+	p.note("encryption key", kept, source.KMSKey != local.KMSKey && local.KMSKey != "")
+	// The size limit comes before the protection, which prevents a lower limit.
+	p.note(SizeLimit, Class{Critical: metadata.Tightens(source.MaxBytes, local.MaxBytes), Copyable: true}, source.MaxBytes != local.MaxBytes)
+	p.note(Protection, minor, source.Protected && !local.Protected)
+	p.note(Protection, kept, !source.Protected && local.Protected)
+	p.note(Compression, minor, source.Compression != local.Compression)
+	p.note(ShardMetrics, minor, !slices.Equal(source.ShardMetrics, local.ShardMetrics))
+	p.note("retention", kept, source.RetentionHours < local.RetentionHours) // the copier adopts a longer one
+	p.note("warm throughput", kept, source.WarmMiBps != local.WarmMiBps)    // a mirror rejects it
+}
+
+func (p *Pair) compareMapping(source, local Mapping) {
+	p.note("filters", critical, !slices.Equal(canonicalFilters(source.Filters), canonicalFilters(local.Filters)))
+	p.note("batch size", critical, source.BatchSize != local.BatchSize)
+	p.note("batch window", critical, source.BatchWindowSeconds != local.BatchWindowSeconds)
+	p.note("tumbling window", critical, source.TumblingWindowSeconds != local.TumblingWindowSeconds)
+	p.note("parallelization factor", critical, source.Parallel != local.Parallel)
+	p.note("retries", critical, source.Retries != local.Retries)
+	p.note("maximum record age", critical, source.MaxAgeSeconds != local.MaxAgeSeconds)
+	p.note("bisection", critical, source.Bisect != local.Bisect)
+	p.note("partial failures", critical, source.PartialFailures != local.PartialFailures)
+	p.note("failure destination", critical, withoutRegions(source.OnFailure) != withoutRegions(local.OnFailure))
+	p.note("deaggregation", manual, source.Deaggregates != local.Deaggregates)
+	p.note("paused state", minor, source.Enabled != local.Enabled) // a paused standby is a risk of its own
+	p.note("metrics", minor, !slices.Equal(source.Metrics, local.Metrics))
+}
+
+func (p *Pair) compareQueue(source, local Queue) {
+	p.note("visibility timeout", critical, source.VisibilitySeconds != local.VisibilitySeconds)
+	p.note("maximum receives", critical, source.MaxReceives != local.MaxReceives)
+}
+
+func (p *Pair) compareChannel(source, local Channel) {
+	source.Output.Schema, local.Output.Schema = withoutRegions(source.Output.Schema), withoutRegions(local.Output.Schema)
+	source.Logging.Group = cmp.Or(source.Logging.Group, local.Logging.Group) // no update restores the default
+	p.note("freshness", minor, source.FreshnessSeconds != local.FreshnessSeconds)
+	p.note("logging", minor, source.Logging != local.Logging)
+	p.note("output format", manual, source.Output != local.Output)
+	p.note("destination", kept, source.Destination != local.Destination)
+	p.note("CREATING status", critical, p.Local.Creating && !p.Source.Creating) // a copy waits for its end
+	p.note("FAILED status", manual, p.Local.Failed && !p.Source.Failed)
+}
+
+var arnRegion = lazy.Regexp(`arn:aws[-a-z]*:([a-z0-9]+):[-a-z0-9]*:`)
+
+// withoutRegions removes the partitions and regions from the ARNs in a text, because a cluster ignores them.
+func withoutRegions(text string) string { return arnRegion().ReplaceAllString(text, "arn::$1::") }
+
+// canonicalJSON removes white space, and sorts the fields.
+func canonicalJSON(text string) string {
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	var value any
+	if decoder.Decode(&value) != nil {
+		return text
+	}
+	encoded, _ := json.Marshal(value) // decoded JSON always encodes
+	return string(encoded)
+}
+
+func canonicalFilters(patterns []string) (sorted []string) {
+	for _, pattern := range patterns {
+		sorted = append(sorted, canonicalJSON(pattern))
+	}
+	slices.Sort(sorted)
+	return sorted
+}

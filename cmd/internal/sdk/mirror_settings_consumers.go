@@ -1,0 +1,199 @@
+package sdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/admin/definition"
+	"shardstream/metadata"
+)
+
+// This file has the calls that create and update a mirror's consumers from their definitions.
+
+func (c *SettingsCopy) registerConsumer(ctx context.Context, r definition.Resource) error {
+	client := c.Mirror.Client
+	in := &kinesis.RegisterStreamConsumerInput{StreamARN: c.streamARN(), ConsumerName: &r.Name, Tags: r.Tags}
+	registered, err := Call(ctx, client.RegisterStreamConsumer, in)
+	if err != nil {
+		return err
+	}
+	return Await(ctx, "the consumer is still CREATING", func() (bool, error) {
+		out, err := Call(ctx, client.DescribeStreamConsumer, &kinesis.DescribeStreamConsumerInput{ConsumerARN: registered.Consumer.ConsumerARN})
+		return err == nil && out.ConsumerDescription.ConsumerStatus != types.ConsumerStatusCreating, err
+	})
+}
+
+// createStandby passes all settings in the creating call, so that no crash leaves a standby with default settings.
+func (c *SettingsCopy) createStandby(ctx context.Context, r definition.Resource) error {
+	switch r.Kind {
+	case metadata.KindMapping:
+		return c.createMapping(ctx, r)
+	case metadata.KindChannel:
+		return c.createChannel(ctx, r)
+	case metadata.KindQueue:
+		_, err := CreateQueue(ctx, c.Mirror.Client, &kinesis.CreateQueueInput{
+			QueueName: &r.Name, Tags: r.Tags, QueueAttributes: queueAttributes(r.Queue),
+			StreamConfigurationList: []types.QueueStreamConfiguration{{StreamARN: c.streamARN()}},
+		}, true)
+		return err
+	}
+	return errors.New("this release does not know that kind of consumer")
+}
+
+func (c *SettingsCopy) updateStandby(ctx context.Context, p definition.Pair) error {
+	client := c.Mirror.Client
+	switch p.Local.Kind {
+	case metadata.KindMapping:
+		mapping := &Mapping{UUID: p.Local.ID, client: client}
+		return mapping.Update(ctx, mappingFields(p.Source.Mapping))
+	case metadata.KindQueue:
+		_, err := Call(ctx, client.UpdateQueue, &kinesis.UpdateQueueInput{QueueARN: c.arnOf(p.Local), QueueAttributes: queueAttributes(p.Source.Queue)})
+		return err
+	}
+	channel := &Channel{ChannelDescription: types.ChannelDescription{ChannelARN: c.arnOf(p.Local)}, client: client}
+	if err := channel.awaitEnd(ctx, types.ChannelStatusCreating, c.noteUnchecked); err != nil {
+		return err
+	}
+	return channel.Update(ctx, channelUpdate(p.Source.Channel, p.Local.Channel))
+}
+
+func (c *SettingsCopy) createMapping(ctx context.Context, r definition.Resource) error {
+	sourceARN := c.streamARN()
+	if name := r.Mapping.Consumer; name != "" {
+		consumer, found := c.Sites.Local.Find(definition.KindFanOut, name)
+		if !found {
+			return fmt.Errorf("the mirror has no fan-out consumer %s", name)
+		}
+		sourceARN = c.arnOf(consumer)
+	}
+	in := mappingFields(r.Mapping)
+	in["FunctionName"] = r.Mapping.Function
+	in["EventSourceArn"] = sourceARN
+	in["StartingPosition"] = types.ShardIteratorTypeTrimHorizon
+	in["Tags"] = r.Tags
+	in["Enabled"] = false
+	_, err := createStandbyMapping(ctx, c.Mirror.Client, in, r.Mapping.Enabled)
+	return err
+}
+
+// mappingFields returns the input of UpdateEventSourceMapping. It includes empty values, because they remove a setting.
+func mappingFields(m definition.Mapping) map[string]any {
+	filters := []map[string]string{}
+	for _, pattern := range m.Filters {
+		filters = append(filters, map[string]string{"Pattern": pattern})
+	}
+	responseTypes := []string{}
+	if m.PartialFailures {
+		responseTypes = append(responseTypes, "ReportBatchItemFailures")
+	}
+	return map[string]any{
+		"Enabled":                        m.Enabled,
+		"FilterCriteria":                 map[string]any{"Filters": filters},
+		"BatchSize":                      m.BatchSize,
+		"MaximumBatchingWindowInSeconds": m.BatchWindowSeconds,
+		"TumblingWindowInSeconds":        m.TumblingWindowSeconds,
+		"ParallelizationFactor":          m.Parallel,
+		"MaximumRetryAttempts":           m.Retries,
+		"MaximumRecordAgeInSeconds":      m.MaxAgeSeconds,
+		"BisectBatchOnFunctionError":     m.Bisect,
+		"FunctionResponseTypes":          responseTypes,
+		"DestinationConfig":              map[string]any{"OnFailure": map[string]string{"Destination": m.OnFailure}},
+		"MetricsConfig":                  map[string]any{"Metrics": m.Metrics},
+	}
+}
+
+func queueAttributes(q definition.Queue) *types.QueueAttributes {
+	deadLetters := &types.DeadLetterConfiguration{TargetType: types.TargetTypeNone}
+	if q.MaxReceives > 0 {
+		deadLetters = &types.DeadLetterConfiguration{TargetType: types.TargetTypeBuiltIn, MaxReceiveCount: new(int32(q.MaxReceives))}
+	}
+	return &types.QueueAttributes{VisibilityTimeoutSeconds: new(int32(q.VisibilitySeconds)), DeadLetterConfiguration: deadLetters}
+}
+
+// createChannel deletes the new channel if it fails its initial check, so that it does not pass for a standby.
+func (c *SettingsCopy) createChannel(ctx context.Context, r definition.Resource) error {
+	channel, err := CreateChannel(ctx, c.Mirror.Client, channelInput(r, c.streamARN()), true, c.noteUnchecked)
+	if err != nil {
+		return err
+	}
+	if channel.ChannelStatus == types.ChannelStatusFailed {
+		err := fmt.Errorf("%s (to give it another destination, use 'shardstream channel create --standby')", aws.ToString(channel.ChannelStatusReason))
+		return errors.Join(err, channel.Delete(ctx))
+	}
+	if r.Channel.Destination.Table != "" {
+		c.warn("has %s with the same Iceberg table name as the source: if the sites share a catalog, recreate it with its own table", r.Title())
+	}
+	return nil
+}
+
+func (c *SettingsCopy) noteUnchecked(channel *Channel) {
+	c.Mirror.WaitsFor("the destination of channel " + *channel.ChannelName + " has not passed its check")
+}
+
+func channelInput(r definition.Resource, streamARN *string) *kinesis.CreateChannelInput {
+	const bucketPrefix = "arn:aws:s3:::"
+	output, to := r.Channel.Output, r.Channel.Destination
+	in := &kinesis.CreateChannelInput{
+		ChannelName: &r.Name, Tags: r.Tags, ServiceExecutionRoleARN: &to.Role,
+		LoggingConfiguration: &types.ChannelLoggingConfiguration{CloudWatchLogs: channelLogs(r.Channel.Logging)},
+		StreamConfigurationList: []types.ChannelStreamConfiguration{{
+			StreamARN:           streamARN,
+			RecordConfiguration: &types.RecordConfiguration{RecordFormatType: types.RecordFormatType(output.Format), GSRSchemaARN: nilIfEmpty(output.Schema)},
+		}},
+	}
+	if to.KMSKey != "" {
+		in.EncryptionConfiguration = &types.ChannelEncryptionConfiguration{EncryptionType: types.ChannelEncryptionTypeKms, KeyId: &to.KMSKey}
+	}
+	freshness := new(int32(r.Channel.FreshnessSeconds))
+	deadLetters := &types.DeadLetterQueueS3Configuration{
+		BucketARN: new(bucketPrefix + to.DeadLetterBucket), ExpectedBucketOwner: &to.DeadLetterOwner, ErrorOutputPrefix: nilIfEmpty(to.DeadLetterPrefix),
+	}
+	if to.Table == "" {
+		in.S3DestinationConfiguration = &types.S3DestinationConfiguration{
+			DataFreshnessInSeconds: freshness, DeadLetterQueueS3Configuration: deadLetters,
+			StorageConfiguration: &types.S3StorageConfiguration{
+				BucketARN: new(bucketPrefix + to.Bucket), ExpectedBucketOwner: &to.BucketOwner, OutputKeyTemplate: &to.KeyTemplate,
+				StorageClass: types.S3StorageClass(to.StorageClass), CompressionType: types.S3CompressionType(output.Compression),
+			},
+		}
+		return in
+	}
+	partition := types.PartitionField{Transform: types.PartitionTransformTimeHour, SourceName: &output.PartitionColumn}
+	in.S3TablesDestinationConfiguration = &types.S3TablesDestinationConfiguration{
+		DataFreshnessInSeconds: freshness, DeadLetterQueueS3Configuration: deadLetters,
+		S3TablesConfigurationList: []types.S3TablesConfiguration{{
+			TableBucketARN: &to.TableBucket, Namespace: &to.Namespace, TableName: &to.Table,
+			CompressionType: types.S3TablesCompressionType(output.Compression),
+			PartitionSpec:   &types.PartitionSpec{PartitionFields: []types.PartitionField{partition}},
+		}},
+	}
+	return in
+}
+
+func channelUpdate(source, local definition.Channel) *kinesis.UpdateChannelInput {
+	logs := types.CloudWatchLogsUpdateInput(*channelLogs(source.Logging))
+	in := &kinesis.UpdateChannelInput{LoggingConfiguration: &types.ChannelLoggingUpdateInput{CloudWatchLogs: &logs}}
+	freshness := new(int32(source.FreshnessSeconds))
+	if local.Destination.Table == "" {
+		in.S3DestinationConfiguration = &types.S3DestinationUpdateInput{DataFreshnessInSeconds: freshness}
+	} else {
+		in.S3TablesDestinationConfiguration = &types.S3TablesDestinationUpdateInput{DataFreshnessInSeconds: freshness}
+	}
+	return in
+}
+
+func channelLogs(l definition.Logging) *types.CloudWatchLogs {
+	return &types.CloudWatchLogs{Enabled: &l.Enabled, LogGroupName: nilIfEmpty(l.Group), LogStreamName: nilIfEmpty(l.Stream)}
+}
+
+func nilIfEmpty(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}

@@ -1,0 +1,129 @@
+package sdk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis/types"
+
+	"shardstream/admin/definition"
+	"shardstream/metadata"
+	"shardstream/stream"
+)
+
+// This file has the calls that copy tags, policies, and the settings of a stream.
+
+// arnOf returns the ARN of one of the mirror's resources.
+func (c *SettingsCopy) arnOf(r definition.Resource) *string {
+	service, path := "kinesis", "stream/"+c.Mirror.Name
+	switch r.Kind {
+	case definition.KindFanOut:
+		path += "/consumer/" + r.ID
+	case metadata.KindQueue:
+		path = "queue/" + r.ID
+	case metadata.KindChannel:
+		path = "channel/" + r.ID
+	case metadata.KindMapping:
+		service, path = "lambda", "event-source-mapping:"+r.ID
+	}
+	return new(stream.ARN(service, c.Mirror.Client.Options().Region, c.Sites.Local.Account, path))
+}
+
+func (c *SettingsCopy) streamARN() *string {
+	return c.arnOf(definition.Resource{Kind: definition.KindStream})
+}
+
+func (c *SettingsCopy) copyTags(ctx context.Context, p definition.Pair) error {
+	client, arn := c.Mirror.Client, c.arnOf(p.Local)
+	if p.Local.Kind == metadata.KindMapping {
+		return callLambdaPath(ctx, client, http.MethodPost, "/2017-03-31/tags/"+url.PathEscape(*arn), map[string]any{"Tags": p.Source.Tags}, nil)
+	}
+	_, err := Call(ctx, client.TagResource, &kinesis.TagResourceInput{ResourceARN: arn, Tags: p.Source.Tags})
+	return err
+}
+
+func (c *SettingsCopy) copyPolicy(ctx context.Context, p definition.Pair) error {
+	_, err := Call(ctx, c.Mirror.Client.PutResourcePolicy, &kinesis.PutResourcePolicyInput{ResourceARN: c.arnOf(p.Local), Policy: &p.Source.Policy})
+	return err
+}
+
+func (c *SettingsCopy) copyStreamSetting(ctx context.Context, setting string, source, local definition.Stream) error {
+	switch setting {
+	case definition.Encryption:
+		return c.startEncryption(ctx, cmp.Or(c.KMSKey, source.KMSKey))
+	case definition.SizeLimit:
+		return c.copySizeLimit(ctx, source, local)
+	case definition.Protection:
+		return c.SetProtected(ctx, c.Mirror.Name, true)
+	case definition.Compression:
+		return c.putSetting(ctx, "compression", map[string]any{"compression": cmp.Or(source.Compression, "default")})
+	case definition.ShardMetrics:
+		return c.copyShardMetrics(ctx, source.ShardMetrics, local.ShardMetrics)
+	}
+	return fmt.Errorf("no call changes the %s", setting)
+}
+
+func (c *SettingsCopy) putSetting(ctx context.Context, route string, in map[string]any) error {
+	return CallConsole(ctx, c.Mirror.Client, http.MethodPut, "streams/"+url.PathEscape(c.Mirror.Name)+"/"+route, in, new(struct{}))
+}
+
+func (c *SettingsCopy) startEncryption(ctx context.Context, keyID string) error {
+	s, err := FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
+	if err != nil {
+		return err
+	}
+	if err := s.Encrypt(ctx, keyID); err != nil {
+		return err
+	}
+	c.warn("encrypts only the records that it copies from now on: earlier records stay in plain text until they expire")
+	return nil
+}
+
+// copySizeLimit lifts the deletion protection to lower a limit, as an operator has done at the source. It does so only
+// if the source is protected too, because a repeated copy then restores the protection after a crash.
+func (c *SettingsCopy) copySizeLimit(ctx context.Context, source, local definition.Stream) error {
+	set := func() error { return c.putSetting(ctx, "max-size", map[string]any{"maxBytes": source.MaxBytes}) }
+	if !local.Protected || !source.Protected || !metadata.Tightens(local.MaxBytes, source.MaxBytes) {
+		return set()
+	}
+	if err := c.SetProtected(ctx, c.Mirror.Name, false); err != nil {
+		return err
+	}
+	err := set()
+	restoring, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	defer cancel()
+	return errors.Join(err, c.SetProtected(restoring, c.Mirror.Name, true))
+}
+
+func (c *SettingsCopy) copyShardMetrics(ctx context.Context, source, local []string) error {
+	s, err := FindStream(ctx, c.Mirror.Client, c.Mirror.Name)
+	if err != nil {
+		return err
+	}
+	if metrics := metricsExcept(source, local); len(metrics) > 0 {
+		in := &kinesis.EnableEnhancedMonitoringInput{StreamName: s.StreamName, ShardLevelMetrics: metrics}
+		if err := changeStream(ctx, s, s.client.EnableEnhancedMonitoring, in); err != nil {
+			return err
+		}
+	}
+	if metrics := metricsExcept(local, source); len(metrics) > 0 {
+		in := &kinesis.DisableEnhancedMonitoringInput{StreamName: s.StreamName, ShardLevelMetrics: metrics}
+		return changeStream(ctx, s, s.client.DisableEnhancedMonitoring, in)
+	}
+	return nil
+}
+
+func metricsExcept(names, excluded []string) (metrics []types.MetricsName) {
+	for _, name := range names {
+		if !slices.Contains(excluded, name) {
+			metrics = append(metrics, types.MetricsName(name))
+		}
+	}
+	return metrics
+}

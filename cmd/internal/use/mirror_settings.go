@@ -1,0 +1,108 @@
+package use
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/kinesis"
+
+	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/sdk"
+	pb "shardstream/proto/shardstream/v1"
+)
+
+// This file has the steps that --with-settings adds to `mirror create`.
+
+// selectStreams returns the streams for which to make a plan: those of the role, or the one that the command names.
+func (c *mirrorCreateCmd) selectStreams(e *cli.Env, client *kinesis.Client) ([]sdk.RoleStream, error) {
+	if c.All {
+		return sdk.CoverRole(e.Ctx, client, c.Role, c.DryRun)
+	}
+	named := sdk.RoleStream{Source: c.Name}
+	switch local, err := sdk.FindStream(e.Ctx, client, c.Name); {
+	case errors.Is(err, sdk.ErrNoStream):
+	case err != nil:
+		return nil, err
+	case aws.ToBool(local.IsMirror):
+		named.Mirror = c.Name
+	default:
+		named.Taken = true
+	}
+	return []sdk.RoleStream{named}, nil
+}
+
+// protector returns a function that changes deletion protection with the same access as `stream protect`.
+func (c *mirrorCreateCmd) protector(e *cli.Env, client *kinesis.Client) func(context.Context, string, bool) error {
+	reachesBrokers := sync.OnceValues(func() (bool, error) {
+		view, _, err := c.Reach(e, connect.ToChange)
+		return view != nil, err
+	})
+	var mu sync.Mutex // the flags are not safe for concurrent use
+	return func(ctx context.Context, name string, protected bool) error {
+		mu.Lock()
+		defer mu.Unlock()
+		viaBrokers, err := reachesBrokers()
+		if err != nil {
+			return err
+		}
+		if !viaBrokers {
+			return adviseBrokers(sdk.Protect(ctx, client, name, protected))
+		}
+		_, err = c.Brokers().Propose(ctx, &pb.Command{Op: &pb.Command_ProtectStream{ProtectStream: &pb.ProtectStream{Name: name, Protected: protected}}})
+		return err
+	}
+}
+
+// copySettings runs once all mirrors exist, because a mapping can send its failure records to any of them.
+func (c *mirrorCreateCmd) copySettings(e *cli.Env, client *kinesis.Client, plan []plannedMirror) []mirrorFailure {
+	var names []string
+	for _, p := range plan {
+		names = append(names, p.Stream)
+	}
+	return c.eachMirror(e, client, names, createWidth, "configured", func(ctx context.Context, i int, m sdk.Mirror) (err error) {
+		p := &plan[i]
+		p.settings.Mirror = m
+		if c.DryRun {
+			err = p.settings.Preview()
+		} else {
+			err = p.settings.CopyAll(ctx)
+		}
+		p.Copied, p.warnings = p.settings.Copied, append(p.warnings, p.settings.Warnings...)
+		return err
+	})
+}
+
+func (c *mirrorCreateCmd) printCopied(w io.Writer, plan []plannedMirror) {
+	header := "\nMIRROR\tCOPIED\n"
+	if c.DryRun {
+		header = "\nMIRROR\tWOULD COPY\n"
+	}
+	for _, p := range plan {
+		for _, item := range p.Copied {
+			fmt.Fprintf(w, "%s%s\t%s\n", header, p.Stream, cell(item))
+			header = ""
+		}
+	}
+}
+
+func (r mirrorRow) printDifferences(line func(name, value string)) {
+	for _, d := range r.Differences {
+		line("differs", d.Title())
+		line("do", d.Fix)
+	}
+	if r.SettingsUnknown != "" {
+		line("settings", "unknown: "+r.SettingsUnknown)
+	}
+	if r.TagsUnknown {
+		line("tags", "unknown: the role's key needs the permissions ListTagsForResource and lambda:ListTags")
+	}
+	if len(r.UnassignedTables) > 0 {
+		line("not copied", "tables without a checkpoint of any stream: "+strings.Join(r.UnassignedTables, ", "))
+	}
+}

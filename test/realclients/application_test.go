@@ -45,7 +45,7 @@ func newApplication() *application {
 func (a *application) startWorker(t *testing.T, worker, module string, env []string, options ...string) {
 	t.Helper()
 	env = append(env, "APPLICATION="+a.name, "WORKER="+worker)
-	a.workers[worker] = launch(t, worker, env, func(line string) { a.recordEvent(worker, line) }, java(module, "Worker", options...)...)
+	a.workers[worker] = launch(t, worker, env, func(line string) { a.recordEvent(worker, line) }, proctest.Java(module, "Worker", options...)...)
 }
 
 func (a *application) recordEvent(worker, line string) {

@@ -23,8 +23,8 @@ func TestKCLFailover(t *testing.T) {
 		version                  func(*testing.T) string
 		firstAlone               bool // whether workers fail if they set up a new table at the same time
 	}{
-		{"kcl2", "KCL 2 (Java)", http2, java("kcl2", "Worker"), jar("kcl2"), false},
-		{"kcl3", "KCL 3 (Java)", http2, java("kcl3", "Worker"), jar("kcl3"), true},
+		{"kcl2", "KCL 2 (Java)", http2, proctest.Java("kcl2", "Worker"), jar("kcl2"), false},
+		{"kcl3", "KCL 3 (Java)", http2, proctest.Java("kcl3", "Worker"), jar("kcl3"), true},
 		{"multilang node", "aws-kcl (Node.js, MultiLangDaemon)", http2, []string{"node", proctest.Repository("test/clients/node/daemon.js")}, packageVersion("node", "aws-kcl"), false},
 		{"vmware", "vmware-go-kcl-v2", "JSON, HTTP/1.1", []string{proctest.Repository("test/clients/go/bin/vmware")}, moduleVersion("github.com/vmware/vmware-go-kcl-v2"), true},
 	} {

@@ -94,7 +94,7 @@ func TestSpark(t *testing.T) {
 		client: "Spark Streaming", wire: "CBOR, HTTP/1.1, TLS", module: "spark", library: "spark-streaming-kinesis-asl_2.12", class: "Job",
 		retrieval: "polling", order: anyOrder, serverFlags: []string{"--tls"},
 		options: func(t *testing.T, s *server) []string {
-			options := append(opens("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch"), trustStore(t, s.trust)...)
+			options := append(opens("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch"), proctest.TrustStore(t, s.trust)...)
 			return append(options, "-Xbootclasspath/a:"+writeEndpoints(t, s))
 		},
 	}.run(t)
@@ -153,7 +153,7 @@ func (f framework) run(t *testing.T) {
 		"COPY="+copyStream, "RETRIEVAL="+f.retrieval, "APPLICATION="+a.name)
 	env = append(env, f.env...)
 	start := func() {
-		a.workers["w1"] = launch(t, f.module, env, func(line string) { a.recordEvent("w1", line) }, java(f.module, f.class, options...)...)
+		a.workers["w1"] = launch(t, f.module, env, func(line string) { a.recordEvent("w1", line) }, proctest.Java(f.module, f.class, options...)...)
 	}
 	var l *history.Load
 	if f.fromLatest {

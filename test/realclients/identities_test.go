@@ -46,7 +46,7 @@ func TestIdentityOfSDKs(t *testing.T) {
 			r := trial(t, "Java SDK v2, "+client, stsWire, tokenUse)
 			r.needs(t, "sdk2")
 			r.version = jarVersion(t, "sdk2", "kinesis")
-			run(t, append(java("sdk2", "Operations"), client)...)
+			run(t, append(proctest.Java("sdk2", "Operations"), client)...)
 		})
 	}
 }
@@ -94,9 +94,9 @@ func TestIdentityOfKPL(t *testing.T) {
 	ro := newRole(t, "streams: [kpl]")
 	s := startServer(t, append(ro.flags, "--tls")...)
 	proctest.CreateStream(t, s.client(t), "kpl", 1)
-	options := append(trustStore(t, s.trust), "-Djava.io.tmpdir="+t.TempDir())
+	options := append(proctest.TrustStore(t, s.trust), "-Djava.io.tmpdir="+t.TempDir())
 	// Producer fails unless it has put every record.
-	launch(t, "kpl", ro.podEnv(s, "STREAM=kpl", "TRUST="+s.trust, "COUNT=200"), func(string) {}, java("kpl", "Producer", options...)...).await(t)
+	launch(t, "kpl", ro.podEnv(s, "STREAM=kpl", "TRUST="+s.trust, "COUNT=200"), func(string) {}, proctest.Java("kpl", "Producer", options...)...).await(t)
 	ro.checkSession(t, byToken, "ListShards")
 }
 

@@ -1,21 +1,12 @@
 package realclients
 
 import (
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"shardstream/test/harness/proctest"
 )
-
-// java returns the command line that runs a class of a module of test/clients/java.
-// Its options save memory and CPU time, because several JVMs run at the same time.
-func java(module, class string, options ...string) []string {
-	target := proctest.Repository("test", "clients", "java", module, "target")
-	args := append([]string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}, options...)
-	return append(args, "-cp", filepath.Join(target, module+".jar")+":"+filepath.Join(target, "lib", "*"), class)
-}
 
 // jarVersion returns the version of a library that a module was built with.
 func jarVersion(t *testing.T, module, library string) string {
@@ -25,19 +16,6 @@ func jarVersion(t *testing.T, module, library string) string {
 		t.Fatalf("module %s should have one jar of %s, and has %v", module, library, found)
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(found[0]), library+"-"), ".jar")
-}
-
-// trustStore puts a certificate into a Java trust store, and returns the options
-// that make a JVM trust the certificate.
-func trustStore(t *testing.T, certificate string) []string {
-	t.Helper()
-	store := filepath.Join(t.TempDir(), "trust.p12")
-	out, err := exec.CommandContext(t.Context(), "keytool", "-importcert", "-noprompt", "-alias", "shardstream",
-		"-file", certificate, "-keystore", store, "-storepass", "changeit").CombinedOutput()
-	if err != nil {
-		t.Fatalf("keytool: %v\n%s", err, out)
-	}
-	return []string{"-Djavax.net.ssl.trustStore=" + store, "-Djavax.net.ssl.trustStorePassword=changeit"}
 }
 
 // TestJavaSDK calls the API with the SDK's blocking and asynchronous clients, in CBOR and in JSON,
@@ -72,12 +50,12 @@ func TestJavaSDK(t *testing.T) {
 			for _, s := range []*server{startServer(t), startServer(t, "--tls")} {
 				var options []string
 				if s.trust != "" {
-					options = trustStore(t, s.trust)
+					options = proctest.TrustStore(t, s.trust)
 				}
 				for _, run := range c.runs {
 					printed := ""
 					p := launch(t, "java", clientEnv("ENDPOINT="+s.endpoint), func(line string) { printed += line },
-						append(java("sdk2", c.program[0], append(options, run[0])...), c.program[1:]...)...)
+						append(proctest.Java("sdk2", c.program[0], append(options, run[0])...), c.program[1:]...)...)
 					p.await(t)
 					if printed != run[1] {
 						t.Errorf("%s, %s: the program printed %q, want %q", s.endpoint, run[0], printed, run[1])

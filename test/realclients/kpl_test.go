@@ -53,7 +53,7 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 			put = append(put, history.Read{Place: at, Key: f[3], Value: f[4]})
 			packed[at] = true
 		}
-	}, java("kpl", "Producer", "-Djava.io.tmpdir="+t.TempDir())...) // the KPL unpacks a native program there
+	}, proctest.Java("kpl", "Producer", "-Djava.io.tmpdir="+t.TempDir())...) // the KPL unpacks a native program there
 	p.await(t)
 	if len(put) != count || !auto && len(packed) > count/10 {
 		t.Fatalf("%d user records were put, in %d records of the stream; want %d, in at most %d", len(put), len(packed), count, count/10)
@@ -61,7 +61,7 @@ func runKPL(t *testing.T, r *row, auto bool, kcl, retrieval string) {
 
 	a := newApplication()
 	env := clientEnv("ENDPOINT="+s.endpoint, "DYNAMODB="+s.endpoint, "STREAM="+stream, "RETRIEVAL="+retrieval)
-	a.startWorker(t, "w1", kcl, env, trustStore(t, s.trust)...)
+	a.startWorker(t, "w1", kcl, env, proctest.TrustStore(t, s.trust)...)
 	proctest.Eventually(t, func() error {
 		a.checkAlive(t)
 		if n := len(a.processed()); n < count+1 { // Producer.java puts one extra record first

@@ -65,13 +65,13 @@ func (m *migration) check(t *testing.T) {
 
 func TestMigrationFromKCL2(t *testing.T) {
 	m := startMigration(t, "a rolling update from KCL 2 in three phases", "kcl2", "kcl3")
-	m.deploy(t, "kcl2", java("kcl2", "Worker"))
-	m.deploy(t, "phase1", java("kcl3", "Worker", "-DclientVersion=COMPATIBLE_WITH_2X_PHASE1"))
-	m.deploy(t, "phase2", java("kcl3", "Worker", "-DclientVersion=COMPATIBLE_WITH_2X"))
+	m.deploy(t, "kcl2", proctest.Java("kcl2", "Worker"))
+	m.deploy(t, "phase1", proctest.Java("kcl3", "Worker", "-DclientVersion=COMPATIBLE_WITH_2X_PHASE1"))
+	m.deploy(t, "phase2", proctest.Java("kcl3", "Worker", "-DclientVersion=COMPATIBLE_WITH_2X"))
 	state := m.awaitState(t, m.name, "cv", "CLIENT_VERSION_UPGRADE_FROM_2X")
 	state["cv"]["S"] = "CLIENT_VERSION_3X_WITH_ROLLBACK" // the KCL would take this step after ten minutes
 	m.call(t, "PutItem", map[string]any{"TableName": m.name, "Item": state}, nil)
-	m.deploy(t, "phase3", java("kcl3", "Worker"))
+	m.deploy(t, "phase3", proctest.Java("kcl3", "Worker"))
 	m.awaitState(t, m.name, "cv", "CLIENT_VERSION_3X")
 	m.check(t)
 }
@@ -87,14 +87,14 @@ func TestMigrationToOneTable(t *testing.T) {
 		state["mts"]["N"] = "1"
 		m.call(t, "PutItem", map[string]any{"TableName": old, "Item": state}, nil)
 	}
-	argv := java("kcl3", "Worker")
+	argv := proctest.Java("kcl3", "Worker")
 	classPath := &argv[len(argv)-2]
 	*classPath = proctest.Repository("test/clients/java/kcl3/target/previous/*") + ":" + *classPath
 	m.deploy(t, "kcl3.4", argv)
-	m.deploy(t, "phase1", java("kcl3", "Worker"))
+	m.deploy(t, "phase1", proctest.Java("kcl3", "Worker"))
 	skip("INIT")
 	m.awaitState(t, old, "tm", status+"DEPLOYED")
-	m.deploy(t, "phase2", java("kcl3", "Worker", "-DoneTable=true"))
+	m.deploy(t, "phase2", proctest.Java("kcl3", "Worker", "-DoneTable=true"))
 	skip("PENDING")
 	m.awaitState(t, m.name, "leaseKey", "Migration3.0") // from the first transaction
 	m.awaitState(t, m.name, "tm", status+"COMPLETE")    // from the second transaction

@@ -52,7 +52,7 @@ func moveKCL(t *testing.T, r *row, module, retrieval string) {
 				t.Errorf("before the release, the mirror's worker printed: %s", line)
 			}
 			m.recordEvent(worker, line)
-		}, java(module, "Worker", "-DdisableWorkerMetrics=true", showRefusals, showMessages)...)
+		}, proctest.Java(module, "Worker", "-DdisableWorkerMetrics=true", showRefusals, showMessages)...)
 	}
 	m.workers["old"] = work("old", m.source)
 	m.awaitProgress(t)

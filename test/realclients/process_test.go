@@ -28,7 +28,7 @@ func launch(t *testing.T, name string, env []string, line func(string), argv ...
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = env
 	if line != nil {
-		cmd.Stdout = &lineWriter{line: line}
+		cmd.Stdout = proctest.EachLine(line)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a client may have children
 	}
 	stdin, err := cmd.StdinPipe()
@@ -43,21 +43,6 @@ func launch(t *testing.T, name string, env []string, line func(string), argv ...
 		}
 	})
 	return p
-}
-
-// lineWriter calls line for each complete line that is written to it.
-type lineWriter struct {
-	line func(string)
-	rest string
-}
-
-func (w *lineWriter) Write(b []byte) (int, error) {
-	lines := strings.Split(w.rest+string(b), "\n")
-	w.rest = lines[len(lines)-1]
-	for _, line := range lines[:len(lines)-1] {
-		w.line(line)
-	}
-	return len(b), nil
 }
 
 // finish closes the standard input of the process, which makes the programs in

@@ -50,9 +50,9 @@ func TestQueues(t *testing.T) {
 			withStream(t, func(s *server, env []string) {
 				var options []string
 				if s.trust != "" {
-					options = trustStore(t, s.trust)
+					options = proctest.TrustStore(t, s.trust)
 				}
-				launch(t, "java", env, nil, append(java("queues", "Queues", options...), client)...).await(t)
+				launch(t, "java", env, nil, append(proctest.Java("queues", "Queues", options...), client)...).await(t)
 			})
 		})
 	}

@@ -53,7 +53,7 @@ func TestTutorialKCL(t *testing.T) {
 		if !slices.Contains(printed, line) { // a worker that loses its lease repeats records
 			printed = append(printed, line)
 		}
-	}, java("kcl3", source)...)
+	}, proctest.Java("kcl3", source)...)
 	proctest.Eventually(t, func() error {
 		must(t, p.Err())
 		mu.Lock()

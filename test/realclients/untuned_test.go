@@ -39,7 +39,7 @@ func untunedConsumers() []untuned {
 		module := "kcl" + version
 		return untuned{
 			name: module, client: "KCL " + version + " (Java)", wire: "CBOR", components: []string{module}, version: jar(module, "amazon-kinesis-client"),
-			argv: java(module, "Worker", "-DdisableWorkerMetrics=true", showStartErrors, showMessages), tables: own, dropsLowerNumbers: true,
+			argv: proctest.Java(module, "Worker", "-DdisableWorkerMetrics=true", showStartErrors, showMessages), tables: own, dropsLowerNumbers: true,
 		}
 	}
 	multiStream := kcl("3")
@@ -48,7 +48,7 @@ func untunedConsumers() []untuned {
 	copier := func(name, client, module, library, class string, options ...string) untuned {
 		return untuned{
 			name: name, client: client, wire: "CBOR", components: []string{module}, version: jar(module, library),
-			argv: java(module, class, append(options, "-Xmx512m")...),
+			argv: proctest.Java(module, class, append(options, "-Xmx512m")...),
 		}
 	}
 	flink := func(source string) untuned {
@@ -67,10 +67,10 @@ func untunedConsumers() []untuned {
 		{
 			name: "spark", client: "Spark Streaming", wire: "CBOR, HTTP/1.1, TLS", components: []string{"spark"},
 			version: jar("spark", "spark-streaming-kinesis-asl_2.12"), tables: own, dropsLowerNumbers: true, checkpointsEarly: true,
-			argv: java("spark", "Job", append(opens("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch"), "-Xmx512m")...),
+			argv: proctest.Java("spark", "Job", append(opens("java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch"), "-Xmx512m")...),
 			options: func(t *testing.T, s *server) []string {
 				proxy := s.behindTLS(t)
-				return append(trustStore(t, proxy.trust), "-Xbootclasspath/a:"+writeEndpoints(t, proxy), "-Djava.io.tmpdir="+t.TempDir())
+				return append(proctest.TrustStore(t, proxy.trust), "-Xbootclasspath/a:"+writeEndpoints(t, proxy), "-Djava.io.tmpdir="+t.TempDir())
 			},
 		},
 		{
@@ -100,7 +100,7 @@ func untunedConsumers() []untuned {
 		},
 		{
 			name: "spring", client: "Spring Cloud Stream", wire: "CBOR, HTTP/2 (h2c)", components: []string{"spring"},
-			version: jar("spring", "spring-cloud-stream-binder-kinesis"), argv: java("spring", "copier.Application"),
+			version: jar("spring", "spring-cloud-stream-binder-kinesis"), argv: proctest.Java("spring", "copier.Application"),
 			tables:            []string{"SpringIntegrationMetadataStore", "SpringIntegrationLockRegistry"},
 			dropsLowerNumbers: true,
 		},

@@ -1,0 +1,28 @@
+package proctest
+
+import (
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// Java returns the command line that runs a class of a module of test/clients/java.
+// Its options save memory and CPU time, because several JVMs run at the same time.
+func Java(module, class string, options ...string) []string {
+	target := Repository("test", "clients", "java", module, "target")
+	args := append([]string{"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}, options...)
+	return append(args, "-cp", filepath.Join(target, module+".jar")+":"+filepath.Join(target, "lib", "*"), class)
+}
+
+// TrustStore puts a certificate into a Java trust store, and returns the options
+// that make a JVM trust the certificate.
+func TrustStore(t *testing.T, certificate string) []string {
+	t.Helper()
+	store := filepath.Join(t.TempDir(), "trust.p12")
+	out, err := exec.CommandContext(t.Context(), "keytool", "-importcert", "-noprompt", "-alias", "shardstream",
+		"-file", certificate, "-keystore", store, "-storepass", "changeit").CombinedOutput()
+	if err != nil {
+		t.Fatalf("keytool: %v\n%s", err, out)
+	}
+	return []string{"-Djavax.net.ssl.trustStore=" + store, "-Djavax.net.ssl.trustStorePassword=changeit"}
+}

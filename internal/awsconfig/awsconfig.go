@@ -3,7 +3,6 @@
 package awsconfig
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -21,12 +19,6 @@ import (
 
 // rotationWindow is how long after a rotation a request with the previous key can still be in flight.
 const rotationWindow = time.Minute
-
-// Files returns the paths of AWS's config file and credentials file.
-func Files() (configFile, credentialsFile string) {
-	return cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename()),
-		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())
-}
 
 // Load is like config.LoadDefaultConfig, and the result's provider is a *Credentials. Each reload applies the options again.
 func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
@@ -37,9 +29,9 @@ func Load(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.
 	c := &Credentials{options: append(slices.Concat(defaults, options), early)}
 	c.paths[0], c.paths[1] = Files()
 	c.versions = c.stat()
-	cfg, err := config.LoadDefaultConfig(ctx, c.options...)
+	cfg, err := c.load(ctx)
 	if err != nil {
-		return cfg, c.withEncoding(err)
+		return cfg, err
 	}
 	c.current = cfg.Credentials
 	cfg.Credentials = c
@@ -61,11 +53,7 @@ type Credentials struct {
 
 // Retrieve returns the credentials of the latest usable configuration.
 func (c *Credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	keys, err := c.refresh().Retrieve(ctx)
-	if err != nil {
-		return keys, c.withEncoding(err)
-	}
-	return keys, nil
+	return c.refresh().Retrieve(ctx)
 }
 
 // JustRotated reports whether a request that a server refuses now may have had the previous key.
@@ -92,13 +80,13 @@ func (c *Credentials) refresh() aws.CredentialsProvider {
 		return c.current
 	}
 	c.versions, c.loadedAt = versions, time.Now()
-	cfg, err := config.LoadDefaultConfig(context.Background(), c.options...)
+	cfg, err := c.load(context.Background())
 	// A file that is half written or deleted must not give the process another identity.
 	if err == nil && isMachineRole(cfg.Credentials) && !isMachineRole(c.current) {
 		err = errors.New("the profile has no key")
 	}
 	if err != nil {
-		c.problem = fmt.Errorf("AWS's credentials or config file has changed, but the previous key stays in use: %w", c.withEncoding(err))
+		c.problem = fmt.Errorf("AWS's credentials or config file has changed, but the previous key stays in use: %w", err)
 		return c.current
 	}
 	c.current, c.rotatedAt, c.problem = cfg.Credentials, time.Now(), nil
@@ -128,29 +116,3 @@ func isMachineRole(provider aws.CredentialsProvider) bool {
 	sources := described.ProviderSources()
 	return len(sources) == 1 && (sources[0] == aws.CredentialSourceIMDS || sources[0] == aws.CredentialSourceHTTP)
 }
-
-// withEncoding adds the likely cause to an error if a file begins with a byte order mark, which hides a profile from the SDK.
-func (c *Credentials) withEncoding(err error) error {
-	for _, path := range c.paths {
-		text, _ := os.ReadFile(path) // a missing file has no mark
-		if len(text) > 0 && text[0] >= utf8.RuneSelf {
-			return &EncodingError{path, err}
-		}
-	}
-	return err
-}
-
-// EncodingError means that the SDK has failed, and can't read the encoding of one of its files.
-type EncodingError struct {
-	Path string
-	Err  error
-}
-
-// Remedy returns what the user must do.
-func (e *EncodingError) Remedy() string {
-	return "save " + e.Path + " as UTF-8 without a byte order mark"
-}
-
-func (e *EncodingError) Error() string { return fmt.Sprintf("%v (%s)", e.Err, e.Remedy()) }
-
-func (e *EncodingError) Unwrap() error { return e.Err }

@@ -17,7 +17,6 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
 
-	"shardstream/internal/awsconfig"
 	"shardstream/internal/foreign"
 )
 
@@ -82,8 +81,6 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 			r.status, r.region = answer.HTTPStatusCode(), answer.Response.Header.Get("X-Amz-Bucket-Region")
 		}
 		err = r
-	} else if file, ok := errors.AsType[*awsconfig.EncodingError](err); ok {
-		err = fmt.Errorf("found no AWS credentials: %s", file.Remedy())
 	} else if unsigned {
 		err = fmt.Errorf("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile (%w)", foreign.Quote(cause))
 	} else if stall, ok := errors.AsType[stallError](err); ok {

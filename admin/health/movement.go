@@ -181,7 +181,7 @@ func (x *examiner) regrouping() {
 		return
 	}
 	m := Regroup(x.v)
-	do := "nothing: they move a few at a time, once all brokers have been up for some minutes, as far as the disks stay below their high-water mark; shardstream cluster rebalance starts at once"
+	do := "nothing: they move a few at a time, once all brokers have been up for some minutes, as far as the disks stay below their high-water mark; to start at once: shardstream cluster rebalance"
 	for _, b := range x.v.Meta.Brokers {
 		if b.State != pb.BrokerState_BROKER_STATE_GONE && (b.State != pb.BrokerState_BROKER_STATE_LIVE || b.Maintenance) {
 			do = fmt.Sprintf("they wait until broker %s is back in service, or removed", b.NodeId)

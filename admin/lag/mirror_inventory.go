@@ -140,7 +140,7 @@ func (m *Mirror) whyLacksUnknown(inventory *pb.MirrorInventory) string {
 		return fmt.Sprintf("the last comparison with the source is %v old", age.Round(time.Second))
 	case slices.Equal(inventory.Unknown, []string{LackTable}):
 		return "the source can't tell whether a lease table belongs to this stream, or does not show all tables to the role's key. " +
-			"If 'shardstream consumers list' there shows an unknown stream, give that table the tag " + StreamTag
+			"If 'shardstream consumers list --endpoint SOURCE_URL' shows an unknown stream, give that table the tag " + StreamTag
 	case len(inventory.Unknown) > 0:
 		return "the source does not report all items of these kinds to the role's key: " + strings.Join(inventory.Unknown, ", ")
 	}

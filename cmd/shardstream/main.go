@@ -24,6 +24,7 @@ import (
 	"shardstream/broker"
 	"shardstream/broker/recordlog/vfs"
 	"shardstream/cmd/internal/cli"
+	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/operate"
 	"shardstream/cmd/internal/serve"
 	"shardstream/cmd/internal/use"
@@ -140,12 +141,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		life, end := context.WithCancel(ctx)
 		e := &cli.Env{
 			Ctx: life, Stdin: stdin, Stdout: out.stdout, Stderr: out.stderr, DirectStdout: stdout,
-			Log: logger, Build: build, JSON: printsJSON(command),
+			Log: logger, Build: build, JSON: hasFlag(command, "json"),
 		}
 		e.Metrics, e.Tracer = newMetrics(build), tracer
 		e.Metrics.MustRegister(out.metrics...)
 		e.Support = &support.Source{Version: build, Settings: settingsOf(command), Log: recent, Metrics: e.Metrics}
-		err = command.Run(e)
+		parser.Env = e
+		err = connect.Run(command, e)
 		end()
 		e.Wait()
 	}
@@ -153,8 +155,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return parser.Finish(ctx, command, vfs.ExplainFull(vfs.Disk{}, err))
 }
 
-func printsJSON(command *kong.Context) bool {
-	return slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == "json" && !f.Target.IsZero() })
+// hasFlag reports whether a flag has a value other than zero.
+func hasFlag(command *kong.Context, name string) bool {
+	return slices.ContainsFunc(command.Flags(), func(f *kong.Flag) bool { return f.Name == name && !f.Target.IsZero() })
 }
 
 // BeforeReset makes the command ignore AWS's variables if they are empty, as AWS's tools do. kong calls it.

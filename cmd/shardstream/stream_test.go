@@ -121,6 +121,7 @@ func TestListsNeedOnlyAKey(t *testing.T) {
 	useKey(t, "ADMIN")
 	for _, command := range []string{"stream list --json", "consumers describe billing"} {
 		_, viaBroker, hints := runCLI(t, "", append(strings.Fields(command), "--broker", n.broker)...)
+		hints = strings.ReplaceAll(hints, "GATEWAY_URL", n.endpoint)
 		cli(command, exitOK, "^"+regexp.MustCompile(`\d+s *`).ReplaceAllString(regexp.QuoteMeta(viaBroker+hints), `\d+s *`)+"$")
 	}
 	useKey(t, "APP")

@@ -92,6 +92,9 @@ func Progress(w io.Writer, line func(since time.Duration) string) (stop func()) 
 // IsTerminal reports whether an input or an output is a terminal. The null device, which cron, xargs and
 // container runtimes pass to their commands, is a character device too, but has no window size.
 func IsTerminal(stream any) bool {
+	if wrapper, ok := stream.(interface{ Unwrap() io.Writer }); ok {
+		stream = wrapper.Unwrap()
+	}
 	f, ok := stream.(*os.File)
 	if !ok {
 		return false

@@ -43,7 +43,7 @@ func TestQueueWithOnlyDeadLettersSaysSo(t *testing.T) {
 	j.expect(0, "queue q: "+problem, "queue list")
 	j.expect(0, "PROBLEM "+problem, "queue status q")
 	j.expect(0, `"problem": "`+problem, "queue describe q --json")
-	j.expectFinding(1, "'shardstream queue restore q --all'")
+	j.expectFinding(1, "'shardstream queue restore q --all --endpoint GATEWAY_URL'")
 	j.expect(0, `{ "restored": 1 }`, "queue restore q --all --json")
 	j.expectFinding(0, "healthy\n")
 	if out := j.queue("describe", "q"); strings.Contains(out, "PROBLEM") {
@@ -73,7 +73,7 @@ func TestFormsOfQueueCreate(t *testing.T) {
 	j.expect(0, `"from": "at-timestamp"`, "queue create q --stream s --create-stream --from 10m --json")
 	j.expect(2, "name the stream", "queue create r")
 	j.expect(2, "but --stream names fixed", "queue create r s --stream fixed")
-	j.expect(1, "run 'shardstream stream mode fixed on-demand'", "queue create r arn:aws:kinesis:us-east-1:000000000000:stream/fixed")
+	j.expect(1, "run 'shardstream stream mode fixed on-demand --endpoint ", "queue create r arn:aws:kinesis:us-east-1:000000000000:stream/fixed")
 }
 
 func TestQueuesAndChannelsOnATerminal(t *testing.T) {

@@ -321,7 +321,7 @@ func TestSiteFailoverAndFailback(t *testing.T) {
 	_, err := a.k.PutResourcePolicy(t.Context(), &kinesis.PutResourcePolicyInput{ResourceARN: arn, Policy: &policy})
 	must(t, err)
 	a.run("stream tags " + streams[0] + " team=shop")
-	a.fails(createAll+" --replace", "first run 'shardstream stream fence s0'")
+	a.fails(createAll+" --replace", "first run 'shardstream stream fence s0 ")
 	a.run("stream fence " + strings.Join(streams, " "))
 	newCaller(t, a.Endpoint()).expect("PutRecord", `{"StreamName":"s0","PartitionKey":"k","Data":""}`, "is fenced")
 	diverged := a.countRecords(streams) - copied

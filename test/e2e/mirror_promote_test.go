@@ -157,7 +157,7 @@ func TestMirrorTablesAndPlannedMove_M5_M9(t *testing.T) {
 		t.Helper()
 		must(t, lacks(text, parts...))
 	}
-	const locked = "read-only until an operator runs 'shardstream mirror release'"
+	const locked = "read-only until an operator runs 'shardstream mirror release"
 	first := *source.put("orders", "a", 5)[4].SequenceNumber
 	for _, table := range []string{"billing", "shipping", "trial"} {
 		source.createLeaseTables(table)

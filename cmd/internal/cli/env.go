@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"shardstream/admin/support"
+	"shardstream/cmd/internal/advice"
 	"shardstream/internal/foreign"
 	"shardstream/internal/text"
 	"shardstream/internal/tracing"
@@ -29,7 +30,8 @@ type Env struct {
 
 	Metrics *prometheus.Registry
 	Support *support.Source
-	Tracer  *tracing.Tracer // nil if traces are off
+	Tracer  *tracing.Tracer      // nil if traces are off
+	target  func() advice.Target // nil if the command calls no cluster
 	running sync.WaitGroup
 }
 

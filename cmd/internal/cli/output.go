@@ -28,13 +28,13 @@ func (f JSONFlag) Print(e *Env, result any, show func(w io.Writer)) error {
 		return PrintJSON(e.Stdout, result)
 	}
 	table := NewTable(e.Stdout)
-	show(table)
+	show(report{table, e})
 	return table.Flush()
 }
 
-// Printf is Print for a result whose text is one line.
+// Printf is Print for a result whose text is a short message, which may suggest commands.
 func (f JSONFlag) Printf(e *Env, result any, format string, args ...any) error {
-	return f.Print(e, result, func(w io.Writer) { fmt.Fprintf(w, format+"\n", args...) })
+	return f.Print(e, result, func(w io.Writer) { fmt.Fprintln(w, e.Advice(fmt.Sprintf(format, args...))) })
 }
 
 // PrintDone prints the result of a change that has only a message.
@@ -42,7 +42,7 @@ func (f JSONFlag) PrintDone(e *Env, message string) error {
 	if f.JSON {
 		return PrintLine(e.Stdout, map[string]any{"done": true, "message": message, "said": message}) // "said" is the first release's name
 	}
-	_, err := fmt.Fprintln(e.Stdout, message)
+	_, err := fmt.Fprintln(e.Stdout, e.Advice(message))
 	return err
 }
 

@@ -23,13 +23,15 @@ var ErrSaid = errors.New("not healthy")
 // Parser takes a command's settings from flags, variables and the file of --config. It serves one command line.
 type Parser struct {
 	*kong.Kong
+	Env *Env // of the command that has run, for the advice in its error
+
 	file   configFile
 	helped bool // --help or --version has printed its answer
 }
 
 // NewParser returns a parser that fills grammar, a pointer to a struct with kong's tags.
 func NewParser(grammar any, help HelpGroups, options ...kong.Option) (p *Parser, err error) {
-	p = new(Parser)
+	p = &Parser{Env: new(Env)}
 	p.Kong, err = kong.New(grammar, append(
 		options,
 		kong.Name("shardstream"),
@@ -71,13 +73,13 @@ func (p *Parser) Finish(ctx context.Context, command *kong.Context, err error) (
 	case err == nil:
 		return ExitOK
 	case errors.As(err, new(usageError)):
-		return failUsage(p.Stderr, p.file.addOrigin(command, err), path)
+		return failUsage(adviceWriter{p.Stderr, p.Env}, p.file.addOrigin(command, err), path)
 	case errors.Is(err, ErrSaid):
 		return ExitFailure
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return ExitOK // asked to stop
 	}
-	fmt.Fprintf(p.Stderr, "shardstream %s: %s\n", path, foreign.Reveal(err))
+	fmt.Fprintf(p.Stderr, "shardstream %s: %s\n", path, p.Env.Advice(foreign.Reveal(err)))
 	if errors.As(err, new(settingError)) {
 		return statusOf(err, ExitFailure)
 	}

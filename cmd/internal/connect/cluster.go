@@ -25,8 +25,18 @@ type ClusterFlags struct {
 	Broker []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"For operators: gRPC addresses of the cluster's brokers, repeatable or comma-separated (${default})."`
 	Certs  string   `placeholder:"DIR" help:"For operators: your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
 
-	brokers BrokerFlags
+	brokers     BrokerFlags
+	usesBrokers bool       // the result of Reach is from the brokers
+	clusters    comparison // of the endpoint with the brokers
 }
+
+type comparison int
+
+const (
+	notCompared comparison = iota
+	sameCluster
+	differentClusters
+)
 
 // AfterApply is called by kong.
 func (f *ClusterFlags) AfterApply(command *kong.Context) error {
@@ -71,12 +81,14 @@ const (
 func (f *ClusterFlags) Reach(e *cli.Env, n Need) (*health.View, *kinesis.Client, error) {
 	endpoint, brokers := f.strengths()
 	viaEndpoint := func() (*health.View, *kinesis.Client, error) {
+		f.usesBrokers = false
 		client, err := f.Client(e.Ctx)
 		return nil, client, err
 	}
 	if endpoint >= cli.ByProfile && brokers < endpoint && n != ToOperate {
 		return viaEndpoint()
 	}
+	f.usesBrokers = true
 	v, err := f.brokers.Look(e.Ctx)
 	if err != nil && n == ToOperate && endpoint > brokers {
 		err = fmt.Errorf("this command needs the brokers, because gateways give no access to deleted streams: %w", err)
@@ -147,7 +159,13 @@ func (f *ClusterFlags) compare(ctx context.Context, v *health.View) (same bool, 
 	if err != nil {
 		return false, err
 	}
-	return sdk.ServesCluster(ctx, client, v.Meta)
+	same, doubt = sdk.ServesCluster(ctx, client, v.Meta)
+	if same {
+		f.clusters = sameCluster
+	} else if doubt == nil {
+		f.clusters = differentClusters
+	}
+	return same, doubt
 }
 
 // resolveEndpoint waits for the lookup of an endpoint's host, or of its proxy. The call that follows reports any error.

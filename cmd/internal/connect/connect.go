@@ -34,10 +34,12 @@ type EndpointFlags struct {
 	Region   string `default:"us-east-1" env:"SHARDSTREAM_REGION,AWS_REGION,AWS_DEFAULT_REGION" help:"AWS region to sign requests for (${default})."`
 	Profile  string `placeholder:"NAME" help:"Take the access key, the region and the endpoint from this profile of ~/.aws/config."`
 
-	from      cli.Origin // of Endpoint
-	invalid   error      // why the variable with the endpoint is unusable
-	alsoTried error      // why the command does not use the brokers
-	stderr    io.Writer
+	profile    profile
+	from       cli.Origin // of Endpoint
+	regionFrom cli.Origin
+	invalid    error // why the variable with the endpoint is unusable
+	alsoTried  error // why the command does not use the brokers
+	stderr     io.Writer
 }
 
 // AfterApply is called by kong.
@@ -47,11 +49,11 @@ func (f *EndpointFlags) AfterApply(command *kong.Context) error {
 }
 
 func (f *EndpointFlags) apply(p profile) (err error) {
-	f.stderr = p.command.Stderr
-	if _, replaces := p.overrides("region", p.Region); replaces {
+	f.profile, f.stderr = p, p.command.Stderr
+	var replaces bool
+	if f.regionFrom, replaces = p.overrides("region", p.Region); replaces {
 		f.Region = p.Region
 	}
-	var replaces bool
 	if f.from, replaces = p.overrides("endpoint", p.Endpoint); replaces {
 		if f.Endpoint, err = values.URL(p.Endpoint); err != nil {
 			return fmt.Errorf("profile %s: endpoint_url %s: %w", p.name, p.Endpoint, err)
@@ -63,7 +65,12 @@ func (f *EndpointFlags) apply(p profile) (err error) {
 }
 
 func (f EndpointFlags) title() string {
-	return fmt.Sprintf("endpoint %s (%s)", f.Endpoint, f.from.Text)
+	shown := f.Endpoint
+	if u, err := url.Parse(shown); err == nil {
+		u.User, u.RawQuery = nil, "" // they may have a secret
+		shown = u.String()
+	}
+	return fmt.Sprintf("endpoint %s (%s)", shown, f.from.Text)
 }
 
 // IsDefault reports whether the endpoint has the address of a gateway on this machine with default flags.
@@ -139,6 +146,7 @@ type BrokerFlags struct {
 	Certs   string   `placeholder:"DIR" help:"Your certificate directory from 'shardstream certs issue operator', if the cluster uses TLS."`
 	Profile string   `placeholder:"NAME" help:"Take the brokers and the certificate directory from this profile of ~/.aws/config."`
 
+	profile         profile
 	from, certsFrom cli.Origin // of Broker and Certs
 }
 
@@ -148,20 +156,18 @@ func (f *BrokerFlags) AfterApply(command *kong.Context) error {
 	if err := cmp.Or(err, f.apply(p)); err != nil {
 		return err
 	}
-	if f.from.Rank == cli.ByDefault && cli.OriginOf(command, "profile").Rank == cli.ByFlag && f.Profile != "" {
+	if f.from.Rank == cli.ByDefault && cli.OriginOf(command, "profile").Rank == cli.ByFlag && f.Profile != "" && p.BrokerErr == nil {
 		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/streams.md shows", f.Profile)
 	}
 	return nil
 }
 
 func (f *BrokerFlags) apply(p profile) (err error) {
+	f.profile = p
 	var replaces bool
 	if f.from, replaces = p.overrides("broker", p.Broker); replaces {
-		f.Broker = strings.Split(p.Broker, ",")
-		for i, address := range f.Broker {
-			if f.Broker[i], err = values.Address(strings.TrimSpace(address), "7070"); err != nil {
-				return fmt.Errorf("profile %s: broker %s: %w", p.name, address, err)
-			}
+		if f.Broker, err = parseBrokers(p.Broker); err != nil {
+			return fmt.Errorf("profile %s: %w", p.name, err)
 		}
 	}
 	if f.certsFrom, replaces = p.overrides("certs", p.Certs); replaces {

@@ -2,11 +2,13 @@ package connect
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/alecthomas/kong"
 
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/sdk"
+	"shardstream/internal/values"
 )
 
 // profile is the profile of --profile. It is empty without that flag.
@@ -26,14 +28,36 @@ func loadProfile(command *kong.Context, name string) (p profile, err error) {
 }
 
 // overrides returns the origin of a flag, and whether the profile's value replaces the flag's value.
-// A profile that only the config file names counts as much as that file.
 func (p profile) overrides(flag, value string) (_ cli.Origin, replaces bool) {
-	own, named := cli.OriginOf(p.command, flag), cli.OriginOf(p.command, "profile").Rank
-	if named > cli.ByFile {
-		named = cli.ByProfile
-	}
-	if value == "" || own.Rank > named {
+	own := cli.OriginOf(p.command, flag)
+	if value == "" || own.Rank > p.rank() {
 		return own, false
 	}
-	return cli.Origin{Rank: named, Text: "from profile " + p.name}, true
+	return p.origin(), true
+}
+
+// rank returns the rank of the profile's values. A profile that only the config file names counts as much as that file.
+func (p profile) rank() cli.Rank {
+	if named := cli.OriginOf(p.command, "profile").Rank; named <= cli.ByFile {
+		return named
+	}
+	return cli.ByProfile
+}
+
+func (p profile) origin() cli.Origin {
+	return cli.Origin{Rank: p.rank(), Text: "from profile " + p.name}
+}
+
+func (p profile) isOrigin(o cli.Origin) bool { return p.name != "" && o == p.origin() }
+
+// parseBrokers reads a profile's comma-separated addresses.
+func parseBrokers(list string) (brokers []string, _ error) {
+	for word := range strings.SplitSeq(list, ",") {
+		address, err := values.BrokerAddress(word)
+		if err != nil {
+			return nil, fmt.Errorf("broker %s: %w", word, err)
+		}
+		brokers = append(brokers, address)
+	}
+	return brokers, nil
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"shardstream/broker/backup"
+	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/internal/bucket"
@@ -63,6 +65,8 @@ type BackupCmd struct {
 	DropCluster []string      `env:"-" placeholder:"ID" help:"After a complete backup, delete all backups that this other cluster has in the location. It asks first."`
 	Yes         bool          `short:"y" env:"-" help:"With --drop-cluster: do not ask for confirmation."`
 	Forget      bool          `env:"-" help:"Make no backup. The cluster forgets the location, and raises no more alerts for it. The backups stay."`
+
+	resolved connect.BrokerFlags
 }
 
 func (BackupCmd) Help() string {
@@ -94,11 +98,17 @@ const listAdvice = "To list backups, run 'shardstream restore LOCATION --list'"
 
 // AfterApply is called by kong.
 func (c *BackupCmd) AfterApply(command *kong.Context) error {
-	f := connect.BrokerFlags{Broker: c.Broker, Certs: c.Certs, Profile: c.Profile}
-	err := f.AfterApply(command)
-	c.Broker, c.Certs = f.Broker, f.Certs
+	c.resolved = connect.BrokerFlags{Broker: c.Broker, Certs: c.Certs, Profile: c.Profile}
+	err := c.resolved.AfterApply(command)
+	c.Broker, c.Certs = c.resolved.Broker, c.resolved.Certs
 	return err
 }
+
+// CheckProfile implements connect.Command.
+func (c *BackupCmd) CheckProfile(warnings io.Writer) error { return c.resolved.CheckProfile(warnings) }
+
+// AdviceTarget implements connect.Command.
+func (c *BackupCmd) AdviceTarget() advice.Target { return c.resolved.AdviceTarget() }
 
 type backupReport struct {
 	backup.Result

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/deployment"
 	"shardstream/internal/mtls"
@@ -113,7 +114,7 @@ func (c *CertsCmd) copyAdvice() string {
 	step := "Copy each folder to its machine again"
 	parent := filepath.Join(c.Dir, "..")
 	if _, err := os.Stat(filepath.Join(parent, deployment.PlanFile)); err == nil {
-		step = fmt.Sprintf("Update the bundles with\n  shardstream cluster init --dir %s\nand install them again", shellQuote(parent))
+		step = fmt.Sprintf("Update the bundles with\n  shardstream cluster init --dir %s\nand install them again", advice.Quote(parent))
 	}
 	return "\n" + step + ". Brokers and gateways use new files within a second, without a restart.\n"
 }

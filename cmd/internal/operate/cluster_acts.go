@@ -184,7 +184,7 @@ func (f *actFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, 
 // printNews prints a line of progress unless it is the same as the last one, because a log needs no repeated lines.
 func (f *actFlags) printNews(e *cli.Env, line string) (err error) {
 	if line != f.shown {
-		_, err = fmt.Fprintln(cli.JSONFlag{JSON: f.JSON}.Notes(e), line)
+		_, err = fmt.Fprintln(cli.JSONFlag{JSON: f.JSON}.Notes(e), e.Advice(line))
 	}
 	f.shown = line
 	return err
@@ -242,6 +242,6 @@ func (w *moveWatch) show(e *cli.Env, m health.Movement, redraw bool) error {
 	} else if m.Done {
 		line += "\n"
 	}
-	_, err := fmt.Fprint(e.Stdout, "\r\x1b[K", line)
+	_, err := fmt.Fprint(e.Stdout, "\r\x1b[K", e.Advice(line))
 	return err
 }

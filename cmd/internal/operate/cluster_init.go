@@ -5,11 +5,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 
 	"github.com/alecthomas/kong"
 
+	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/deployment"
 )
@@ -100,15 +99,8 @@ func (r initReport) show(w io.Writer, dir string) {
 	}
 	fmt.Fprintln(w, "\nInstall each bundle on its machine, which needs the deb or rpm package:")
 	for _, m := range r.Machines {
-		fmt.Fprintf(w, "  ssh %s sudo shardstream cluster install - < %s\n", m.Host, shellQuote(m.Bundle))
+		fmt.Fprintf(w, "  ssh %s sudo shardstream cluster install - < %s\n", m.Host, advice.Quote(m.Bundle))
 	}
 	fmt.Fprintf(w, "\nThen check the cluster:\n  export AWS_CONFIG_FILE=%s\n  shardstream cluster status --profile %s\n",
-		shellQuote(r.ProfileFile), r.Profile)
-}
-
-func shellQuote(word string) string {
-	if regexp.MustCompile(`^[\w./-]+$`).MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		advice.Quote(r.ProfileFile), r.Profile)
 }

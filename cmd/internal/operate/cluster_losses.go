@@ -28,7 +28,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 		}
 		_, err := fmt.Fprintf(w, "The recovery waits for %s, whose disks may have records. Start them. "+
 			"Only if the disks are permanently lost, run: %s\n",
-			strings.Join(l.Waits, " and "), health.RecoverCommand(report.Silent))
+			strings.Join(l.Waits, " and "), cli.Advice(w, health.RecoverCommand(report.Silent)))
 		return err
 	}
 	complete, alone := 0, 0

@@ -96,6 +96,6 @@ func (p rebalancePreview) print(w io.Writer) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d %%\t%d %%\n", d.Node, cli.Dash(d.Zone), text.Bytes(d.Capacity), d.Percent(d.Used), d.Percent(d.After))
 	}
 	for _, line := range p.Blocked {
-		fmt.Fprintln(w, "warning:", line)
+		fmt.Fprintln(w, "warning:", cli.Advice(w, line))
 	}
 }

@@ -264,7 +264,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		}
 	}
 	if !c.JSON && (len(report.Shards) > 0 || unrecovered(v, 0) == nil) {
-		if err := printLosses(e.Stdout, &report); err != nil {
+		if err := printLosses(e.Report(), &report); err != nil {
 			return err
 		}
 	}

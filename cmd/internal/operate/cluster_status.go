@@ -62,12 +62,12 @@ func (c *clusterStatusCmd) Run(e *cli.Env) error {
 				},
 			})
 		case err != nil:
-			_, err = fmt.Fprintf(e.Stdout, "%s  %v\n", time.Now().Format(time.TimeOnly), err)
+			_, err = fmt.Fprintf(e.Stdout, "%s  %v\n", time.Now().Format(time.TimeOnly), e.Advice(err.Error()))
 		case c.JSON:
 			err = cli.PrintLine(e.Stdout, health.StatusOf(v, health.Examine(v)))
 		default:
 			fmt.Fprintln(e.Stdout, time.Now().Format(time.TimeOnly))
-			err = printStatus(e.Stdout, v, health.Examine(v))
+			err = printStatus(e.Report(), v, health.Examine(v))
 		}
 		if err != nil {
 			return err // stdout is gone
@@ -102,7 +102,7 @@ func (c *clusterStatusCmd) once(e *cli.Env) error {
 	if c.JSON {
 		err = cli.PrintJSON(e.Stdout, health.StatusOf(v, h))
 	} else {
-		err = printStatus(e.Stdout, v, h)
+		err = printStatus(e.Report(), v, h)
 	}
 	if err == nil && (!h.Healthy() || c.Consumers && (h.ConsumersInTrouble() || h.ConsumersUnknown())) {
 		err = cli.ErrSaid
@@ -122,9 +122,12 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		fmt.Fprintln(w, "healthy, but CONSUMERS NEED ATTENTION")
 	}
 	for _, f := range r.Findings {
+		if f.Consumer == nil { // a consumer's finding can quote a function
+			f.What = cli.Advice(w, f.What)
+		}
 		fmt.Fprintf(w, "\n  %-8s  %s\n", f.Severity, f.What)
 		if f.Do != "" {
-			fmt.Fprintf(w, "  %-8s  %s\n", "  do", f.Do)
+			fmt.Fprintf(w, "  %-8s  %s\n", "  do", cli.Advice(w, f.Do))
 		}
 	}
 	fmt.Fprintf(w, "\nmetadata: leader %s, term %d, voters %s%s\n",

@@ -58,7 +58,7 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 	return c.Print(e, u, func(w io.Writer) {
 		list := func(title string, lines []string) {
 			if len(lines) > 0 {
-				fmt.Fprintf(w, "\n%s:\n  %s\n", title, strings.Join(lines, "\n  "))
+				fmt.Fprintf(w, "\n%s:\n  %s\n", title, e.Advice(strings.Join(lines, "\n  ")))
 			}
 		}
 		fmt.Fprintf(w, "update: %s\n", u.Summary())
@@ -78,7 +78,7 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 		list("Before the upgrade can be finished", u.Blockers)
 		list(fmt.Sprint("These have not shown that they support level ", u.TargetLevel), u.OlderPrograms())
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
-			fmt.Fprintln(w, "\nTo finalize the upgrade, after which you can't roll back: shardstream cluster upgrade finish")
+			fmt.Fprintln(w, e.Advice("\nTo finalize the upgrade, after which you can't roll back: shardstream cluster upgrade finish"))
 		}
 	})
 }
@@ -106,7 +106,7 @@ Examples:
 
 func (c *upgradeFinishCmd) Run(e *cli.Env) (err error) {
 	defer func() {
-		if err != nil && e.Ctx.Err() != nil { // Ctrl-C would otherwise have status 0
+		if err != nil && e.Ctx.Err() != nil {
 			err = errors.New("interrupted; 'shardstream cluster upgrade status' shows whether the upgrade is finished")
 		}
 	}()

@@ -180,7 +180,7 @@ func (c *Config) banner(out io.Writer, nodes []*child.Process) {
 	fmt.Fprintln(out)
 	endpointFlag, brokerFlag := " --endpoint "+c.Endpoint, " --broker "+c.ports(0)
 	if c.Operator != nil {
-		endpointFlag, brokerFlag = "", ""
+		brokerFlag = " --broker " + c.Operator.Addr().String()
 	}
 	if c.GatewayListen != "" {
 		fmt.Fprintf(out, "endpoint: %s\nconsole:  %s\n\n", c.Endpoint, c.Console)

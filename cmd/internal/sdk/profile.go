@@ -21,17 +21,16 @@ type Profile struct {
 	Endpoint, Region, CABundle string
 	// Broker and Certs are in the block "shardstream" of the profile's services section, which AWS's tools ignore.
 	Broker, Certs string
+	// EndpointErr and BrokerErr are the mistakes that hide these addresses. They matter only if no flag replaces the address.
+	EndpointErr, BrokerErr error
 }
 
 // LoadProfile reads a profile from AWS's files. It makes no calls.
 func LoadProfile(name string) (Profile, error) {
-	file, credentials := awsconfig.Files()
-	shared, err := config.LoadSharedConfigProfile(context.Background(), name, func(o *config.LoadSharedConfigOptions) {
-		o.ConfigFiles = []string{file}
-		o.CredentialsFiles = []string{credentials}
-	})
+	file, _ := awsconfig.Files()
+	shared, err := awsconfig.LoadProfile(context.Background(), name)
 	if _, missing := errors.AsType[config.SharedConfigProfileNotExistError](err); missing {
-		return Profile{}, fmt.Errorf("%s has no section [profile %s]", file, name)
+		return Profile{}, cmp.Or(findSkippedLine(file, name), fmt.Errorf("%s has no section [profile %s]", file, name))
 	} else if err != nil {
 		return Profile{}, err
 	}
@@ -39,6 +38,7 @@ func LoadProfile(name string) (Profile, error) {
 	return Profile{
 		Endpoint: cmp.Or(services["kinesis"]["endpoint_url"], shared.BaseEndpoint), Region: shared.Region, CABundle: shared.CustomCABundle,
 		Broker: services["shardstream"]["broker"], Certs: services["shardstream"]["certs"],
+		EndpointErr: findMistake(file, shared, "kinesis", "endpoint_url"), BrokerErr: findMistake(file, shared, "shardstream", "broker"),
 	}, nil
 }
 

@@ -89,7 +89,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env) error {
 	defer stopGuard()
 	cfg.Guard = guard
 	// Only the playground at the default endpoint takes the brokers' default address too, so that both
-	// defaults lead to one cluster. If the port is in use, the banner shows the flags.
+	// defaults lead to one cluster.
 	if (connect.EndpointFlags{Endpoint: cfg.Endpoint}).IsDefault() {
 		if cfg.Operator, err = net.Listen("tcp", "127.0.0.1:7070"); err == nil {
 			defer cfg.Operator.Close()

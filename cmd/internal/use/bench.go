@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/alecthomas/kong"
 
+	"shardstream/cmd/internal/advice"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
 	"shardstream/cmd/internal/discard"
@@ -79,6 +81,14 @@ func (f *benchTarget) AfterApply(command *kong.Context) error {
 	f.Endpoint, f.Region = f.resolved.Endpoint, f.resolved.Region
 	return err
 }
+
+// CheckProfile implements connect.Command.
+func (f *benchTarget) CheckProfile(warnings io.Writer) error {
+	return f.resolved.CheckProfile(warnings)
+}
+
+// AdviceTarget implements connect.Command.
+func (f *benchTarget) AdviceTarget() advice.Target { return f.resolved.AdviceTarget() }
 
 // confirmPuts asks before bench puts into a stream that others may use. Without a terminal, it only warns.
 func (f *benchTarget) confirmPuts(e *cli.Env, s *bench.Stream) error {

@@ -64,16 +64,16 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 		dead := d.DeadLetterQueueS3Configuration
 		r.Freshness, r.DeadLetters = *d.DataFreshnessInSeconds, url(dead.BucketARN)+"/"+aws.ToString(dead.ErrorOutputPrefix)
 	}
-	r.Problem = r.problem()
+	r.Problem = r.problem(io.Discard)
 	return r
 }
 
-// problem returns why the destination gets no records or has recently missed some, or "".
-func (r *channelRow) problem() string {
+// problem returns why the destination gets no records or has recently missed some, or "". w is as for cli.Advice.
+func (r *channelRow) problem(w io.Writer) string {
 	if r.Progress == nil {
 		return r.obstacle()
 	}
-	return cmp.Or(r.obstacle(), r.onlyDeadLetters(), troublesLine(r.Progress.Troubles))
+	return cmp.Or(r.obstacle(), r.onlyDeadLetters(), cli.Advice(w, troublesLine(r.Progress.Troubles)))
 }
 
 // onlyDeadLetters returns why all records, or all of the last delivery, became dead letters, or "".
@@ -168,7 +168,7 @@ func (c *channelListCmd) Run(e *cli.Env) error {
 				text.Count(p.Records), text.Count(p.DeadLetters), text.Count(p.Lag.Records), ageOf(p.Lag.Seconds))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			r.Name, withStandby(r.Status, r.Standby), r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(), r.warning(), "none"))))
+			r.Name, withStandby(r.Status, r.Standby), r.Stream, cli.Dash(r.Destination), figures, text.Printable([]byte(cmp.Or(r.problem(w), r.warning(), "none"))))
 	})
 }
 
@@ -215,9 +215,9 @@ const shownShards = 5
 func (r *channelRow) print(table io.Writer) {
 	line := detailLines(table)
 	fmt.Fprintf(table, "channel %s: %s, created %s\n", r.Name, withStandby(r.Status, r.Standby), r.Created)
-	line("PROBLEM", strings.ReplaceAll(r.problem(), "'shardstream channel status "+r.Name+"'", "the output below"))
+	line("PROBLEM", strings.ReplaceAll(r.problem(table), cli.Advice(table, "'shardstream channel status "+r.Name+"'"), "the output below"))
 	if line("WARNING", r.warning()); r.warning() != "" {
-		line("", "Then run: shardstream channel update "+r.Name+" --clear-warning")
+		line("", cli.Advice(table, "Then run: shardstream channel update "+r.Name+" --clear-warning"))
 	}
 	line("ARN", r.ARN)
 	line("stream", fmt.Sprintf("%s, format %s", r.Stream, r.Format))

@@ -75,7 +75,7 @@ func (c *FunctionCmd) Run(e *cli.Env) error {
 	defer stopGuard()
 	r := &function.Runner{
 		Args: c.Command, Processes: c.Concurrency, Timeout: c.Timeout, StartTimeout: max(c.Timeout, 30*time.Second), Patience: time.Second,
-		Name: c.Name, Account: c.AccountID, Stdout: e.Stdout, Stderr: e.Stderr, Guard: guard, Log: e.Log,
+		Name: c.Name, Account: c.AccountID, Stdout: e.Stdout, Stderr: e.RawStderr(), Guard: guard, Log: e.Log,
 	}
 	if text.IsTerminal(e.Stdout) {
 		r.Stdout = function.Terminal{Out: e.Stdout}

@@ -70,7 +70,7 @@ func (c *mappingCreateCmd) dryRun(e *cli.Env, client *kinesis.Client, source str
 		for _, cause := range causes {
 			if reasons[cause] == nil {
 				reasons[cause] = &filterReason{filterCause: cause}
-				warnOfStringField(e.Stderr, filters[cause.Filter-1].Fields, cause, r.Data)
+				warnOfStringField(e.RawStderr(), filters[cause.Filter-1].Fields, cause, r.Data)
 			}
 			reasons[cause].Records++
 			reasons[cause].Example = sequence
@@ -119,7 +119,7 @@ func (t filterTrial) show(w io.Writer) {
 
 func printWarnings(w io.Writer, warnings []string) {
 	for _, warning := range warnings {
-		fmt.Fprintln(w, "warning:", warning)
+		fmt.Fprintln(w, "warning:", cli.Advice(w, warning))
 	}
 }
 

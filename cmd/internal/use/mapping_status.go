@@ -151,9 +151,15 @@ func (c *mappingDescribeCmd) Run(e *cli.Env) error {
 	return c.Print(e, r, r.print)
 }
 
+// adviceLabels lists the names under which detailLines prints suggested commands.
+var adviceLabels = []string{"do", "read it", "skip it", "narrow it", "read oldest", "more batches"}
+
 // detailLines returns a function that prints a name and a value, unless the value is empty. Functions choose some values.
 func detailLines(w io.Writer) func(name, value string) {
 	return func(name, value string) {
+		if slices.Contains(adviceLabels, strings.TrimSpace(name)) {
+			value = cli.Advice(w, value)
+		}
 		if value != "" {
 			fmt.Fprintf(w, "  %s\t%s\n", name, text.Printable([]byte(value)))
 		}

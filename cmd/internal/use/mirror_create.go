@@ -92,7 +92,7 @@ func (c *mirrorCreateCmd) Run(e *cli.Env) error {
 		fmt.Fprintln(e.Stderr, "warning: the gateway is of an earlier release, and has ignored --rate")
 	}
 	return c.Print(e, made, func(w io.Writer) {
-		fmt.Fprintf(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
+		cli.Advisef(w, "created mirror %s of %s, with %s; to wait for the copy: shardstream mirror status %[1]s --wait\n",
 			m.Name, cell(made.Source), text.Plural(len(made.Tables), "lease table"))
 		made.printTroubles(detailLines(w))
 	})

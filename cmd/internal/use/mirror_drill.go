@@ -53,7 +53,7 @@ func (c *mirrorPromoteCmd) drill(e *cli.Env) error {
 			if r.Routine {
 				usual = "yes"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, cell(r.What))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmp.Or(r.Stream, "-"), usual, r.Effect, e.Advice(cell(r.What)))
 		}
 	})
 	if err == nil && unusual > 0 {

@@ -58,7 +58,7 @@ func (c *mirrorUpdateCmd) Run(e *cli.Env) error {
 	}
 	printMirrorWarnings(e, warnings)
 	return c.Print(e, updated, func(w io.Writer) {
-		fmt.Fprintf(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
+		cli.Advisef(w, "updated mirror %s; to wait for the copy: shardstream mirror status %[1]s --wait\n", m.Name)
 	})
 }
 

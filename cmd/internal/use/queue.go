@@ -184,7 +184,7 @@ func (d queueDetails) print(w io.Writer) {
 	}
 	line := detailLines(w)
 	fmt.Fprintf(w, "queue %s: %s, created %s\n", d.Name, withStandby(d.Status, d.Standby), d.Created)
-	line("PROBLEM", d.Problem)
+	line("PROBLEM", cli.Advice(w, d.Problem))
 	line("ARN", d.ARN)
 	line("stream", fmt.Sprintf("%s, from %s (%s)", d.Stream, d.From, cli.Dash(d.Start)))
 	line("visibility", ageOf(d.Visibility).String())

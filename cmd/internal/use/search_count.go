@@ -132,6 +132,6 @@ func (h *histogram) warn(e *cli.Env) {
 		return
 	}
 	for _, sentence := range hasField.Explain(e.Ctx, &h.sample, true) {
-		fmt.Fprintln(e.Stderr, text.Printable([]byte(sentence)))
+		fmt.Fprintln(e.RawStderr(), text.Printable([]byte(sentence)))
 	}
 }

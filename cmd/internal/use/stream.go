@@ -346,16 +346,16 @@ func printStreamHead(w io.Writer, s streamRow, limits streamLimits) {
 	}
 	fmt.Fprintln(w)
 	if s.Protected != nil && *s.Protected {
-		fmt.Fprintf(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
+		cli.Advisef(w, "protected: DeleteStream fails until you run 'shardstream stream unprotect %s'\n\n", s.Name)
 	}
 	if s.FencedMs != 0 {
-		fmt.Fprintf(w, "fenced since %s: puts fail until you run 'shardstream stream unfence %s'\n\n", text.Time(s.FencedMs), s.Name)
+		cli.Advisef(w, "fenced since %s: puts fail until you run 'shardstream stream unfence %s'\n\n", text.Time(s.FencedMs), s.Name)
 	}
 	if s.StoppedMs != 0 {
 		fmt.Fprintf(w, "the fence has stopped its mappings, queues and channels since %s\n\n", text.Time(s.StoppedMs))
 	}
 	if s.MirrorOf != "" {
-		fmt.Fprintf(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)
+		cli.Advisef(w, "mirror of %s: read-only until its promotion; see 'shardstream mirror status %s'\n\n", cell(s.MirrorOf), s.Name)
 	}
 	if s.Auto {
 		fmt.Fprint(w, "record distribution AUTO: gateways spread the records evenly, whatever their keys\n\n")

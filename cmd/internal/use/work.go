@@ -72,7 +72,10 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	}
 	defer stopGuard()
 	output := cli.JSONFlag{JSON: c.JSON}
-	command := &work.Command{Args: c.Command, Stdout: output.Notes(e), Stderr: e.Stderr, Guard: guard}
+	command := &work.Command{Args: c.Command, Stdout: e.Stdout, Stderr: e.RawStderr(), Guard: guard}
+	if output.JSON {
+		command.Stdout = command.Stderr
+	}
 	w := &work.Worker{
 		Queue: q, Handle: command.Handle, Concurrency: c.Concurrency, Visibility: c.Visibility, RetryAfter: c.RetryAfter,
 		Timeout: c.Timeout, MaxPause: c.MaxPause, UntilEmpty: c.UntilEmpty, Log: e.Stderr,

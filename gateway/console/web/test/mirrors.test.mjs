@@ -107,6 +107,12 @@ test("a mirror shows its gaps and errors as text, and no figures while its statu
   await card.getByRole("row", { name: `mapping ${markup} shardstream mapping create` }).waitFor();
   assert.match(await card.innerText(), /State\s+Starting\s+Lag\s+unknown[^]*No limit/);
   assert.match(await card.innerText(), /may not see channels[^]*2 streams without a mirror: bills and more/);
+  for (const command of ["mapping create", "mirror create --all", "mirror promote orders"]) {
+    await card
+      .getByText(`shardstream ${command} --endpoint ${new URL(page.url()).origin}`)
+      .first()
+      .waitFor();
+  }
   await screenshot(page, "mirror-readiness");
 
   for (const [problem, next] of [

@@ -1,3 +1,4 @@
+import { forThisCluster } from "../lib/advice";
 import { LagChart } from "../consumers/LagChart";
 import type { Consumer } from "../consumers/model";
 import { OldestRecords } from "../consumers/OldestRecords";
@@ -163,7 +164,8 @@ function Page({ details: channel }: { details: Channel }) {
       <Lead {...(problem ?? summarize(channel))} tone={problem && "bad"} />
       {warningOf(channel) && (
         <Notice tone="warn" title="Warning">
-          {channel.reason} Then run <code>shardstream channel update {name} --clear-warning</code>.
+          {channel.reason} Then run{" "}
+          <code>{forThisCluster(`shardstream channel update ${name} --clear-warning`)}</code>.
         </Notice>
       )}
       <div class="stats">

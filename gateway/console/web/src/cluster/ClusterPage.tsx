@@ -1,3 +1,4 @@
+import { forThisCluster } from "../lib/advice";
 import { BreakIt } from "../faults/BreakIt";
 import { capitalize, formatBytes, formatDuration, formatNumber } from "../lib/format";
 import { Age, Badge, Card, Lead, Loaded, Notice, PageHeader, Table, type Column } from "../ui";
@@ -21,7 +22,7 @@ export function ClusterPage() {
             {poll.error ? (
               <Notice tone="bad" title="The cluster's health is unknown">
                 Check the gateway at {location.host}. Meanwhile, open the console of another gateway, or run{" "}
-                <code>shardstream cluster status</code>.
+                <code>{forThisCluster("shardstream cluster status")}</code>.
               </Notice>
             ) : (
               <div role="status">

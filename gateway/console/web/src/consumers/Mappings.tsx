@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { forThisCluster } from "../lib/advice";
 import { capitalize, formatNumber, plural } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { streamHref, useRoute } from "../lib/router";
@@ -81,8 +82,8 @@ function MappingList() {
               <Empty title="No mappings yet">
                 <p>
                   A mapping passes a stream's records to a function. Create one with{" "}
-                  <code>shardstream mapping create</code>. The list has only the mappings that your access key
-                  may see.
+                  <code>{forThisCluster("shardstream mapping create")}</code>. The list has only the mappings
+                  that your access key may see.
                 </p>
               </Empty>
             </Card>

@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { forThisCluster } from "../lib/advice";
 import { formatDuration, formatPercent } from "../lib/format";
 import { usePoll } from "../lib/hooks";
 import { useMirrors } from "../mirrors/model";
@@ -35,7 +36,7 @@ export function BreakIt() {
     <Card title="Break it">
       <p class="muted">
         Inject a fault and watch the puts. Press its button again to undo it. Scripts can use{" "}
-        <code>shardstream fault</code>.
+        <code>{forThisCluster("shardstream fault")}</code>.
       </p>
       <div class="columns break-it">
         <div class="stack">

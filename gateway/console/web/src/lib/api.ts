@@ -1,3 +1,4 @@
+import { forThisCluster, parseWithAdvice } from "./advice";
 const timeoutMs = 30_000;
 
 /** Names the header field and the stored item that hold the session's proof. */
@@ -45,13 +46,17 @@ export async function api<T>(
       body: JSON.stringify(body),
       signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
     });
-    answer = JSON.parse((await response.text()) || "{}");
+    answer = parseWithAdvice((await response.text()) || "{}");
   } catch {
     throw new ApiError(0, "Unreachable", "The gateway does not respond.");
   }
   if (response.status === 401 && path !== "session") dispatchEvent(new Event(signedOutEvent));
   if (!response.ok) {
-    throw new ApiError(response.status, answer.code ?? "Error", answer.message ?? response.statusText);
+    throw new ApiError(
+      response.status,
+      answer.code ?? "Error",
+      forThisCluster(answer.message ?? response.statusText),
+    );
   }
   return answer;
 }

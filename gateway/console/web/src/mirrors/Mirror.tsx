@@ -1,3 +1,4 @@
+import { forThisCluster } from "../lib/advice";
 import { capitalize, formatByteRate, formatDateTime, formatDuration, formatNumber } from "../lib/format";
 import { Badge, Card, Notice, Stat, Table, type Column, type Tone } from "../ui";
 import type { CopiedTable, Gap, Mirror } from "./model";
@@ -46,7 +47,7 @@ const tableColumns: Column<CopiedTable>[] = [
         {t.unmirrored && (
           <p class="tone-warn breakable">
             It has checkpoints of streams without a mirror: {t.unmirrored.join(", ")}. Create their mirrors
-            with <code>shardstream mirror create</code>.
+            with <code>{forThisCluster("shardstream mirror create")}</code>.
           </p>
         )}
       </>
@@ -73,7 +74,8 @@ export function MirrorCard({ mirror }: { mirror: Mirror }) {
       <Card title="Mirror">
         <p class="breakable">
           This stream copies <code>{mirror.source}</code> with the role <code>{mirror.role}</code>. It is
-          read-only until an operator runs <code>shardstream mirror promote {mirror.stream}</code>.
+          read-only until an operator runs{" "}
+          <code>{forThisCluster(`shardstream mirror promote ${mirror.stream}`)}</code>.
         </p>
         <div class="stats">
           <Stat

@@ -40,7 +40,7 @@ func callCreate[In, Out any](
 // deleteActive deletes a consumer that should have been a standby. It always returns an error.
 func deleteActive(ctx context.Context, consumer string, remove func(context.Context) error) error {
 	if err := remove(ctx); err != nil {
-		return fmt.Errorf("the gateway knows no standby consumers, so %s is not one: delete it now, because this command could not: %w", consumer, err)
+		return fmt.Errorf("the gateway knows no standby consumers, so %s is not one: delete it now, because this command could not: %v", consumer, err)
 	}
 	return fmt.Errorf("the gateway knows no standby consumers, so this command has deleted %s again: upgrade all gateways", consumer)
 }
@@ -64,7 +64,7 @@ func createStandbyMapping(ctx context.Context, client *kinesis.Client, in any, e
 		return m, m.settle(ctx)
 	}
 	if err := m.SetEnabled(ctx, true); err != nil {
-		return nil, fmt.Errorf("the standby is created, but it is still paused: run 'shardstream mapping resume %s': %w", m.UUID, err)
+		return nil, fmt.Errorf("the standby is created, but it is still paused: run 'shardstream mapping resume %s': %v", m.UUID, err)
 	}
 	return m, nil
 }

@@ -76,6 +76,8 @@ func (s *Stream) Scale(ctx context.Context, target int32, run func(from, to int3
 			})
 		})
 		switch {
+		case ctx.Err() != nil && count != target: // the server completes at most this step
+			return fmt.Errorf("interrupted before stream %s had %d shards: run the command again for the remaining steps", *s.StreamName, target)
 		case err != nil && i > 0:
 			return fmt.Errorf("stream %s got as far as %d shards: %w", *s.StreamName, *s.OpenShardCount, err)
 		case err != nil:

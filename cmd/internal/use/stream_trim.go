@@ -111,7 +111,7 @@ func (s *trimTarget) change(e *cli.Env, atBrokers *pb.Command, atGateway func() 
 	} else {
 		err = adviseBrokers(atGateway())
 	}
-	if err != nil && e.Ctx.Err() != nil { // Ctrl-C would otherwise have status 0
+	if err != nil && e.Ctx.Err() != nil {
 		return fmt.Errorf("interrupted; 'shardstream stream describe %s' shows whether the change was made", s.Name)
 	}
 	return err

@@ -260,13 +260,13 @@ endpoint_url = %s
 
 func TestOneGoodBrokerAddressIsEnough(t *testing.T) {
 	n := startNode(t)
-	for _, flags := range []string{"--broker a/b," + n.broker, "--broker " + n.broker + " --broker 127.0.0.1:99999"} {
+	for _, flags := range []string{"--broker 127.0.0.1," + n.broker, "--broker " + n.broker + " --broker 127.0.0.1:99999"} {
 		expectError(t, "cluster members "+flags, exitOK, "want HOST:PORT")
 	}
-	expectCLI(t, "cluster members --broker a/b,c/d", exitUsage, "want HOST:PORT")
-	t.Setenv("SHARDSTREAM_BROKER", n.broker+",a/b")
+	expectCLI(t, "cluster members --broker 127.0.0.1,127.0.0.2", exitUsage, "want HOST:PORT")
+	t.Setenv("SHARDSTREAM_BROKER", n.broker+",127.0.0.1")
 	expectCLI(t, "cluster members", exitOK)
-	expectCLI(t, "cluster members --broker a/b", exitUsage, "want HOST:PORT")
+	expectCLI(t, "cluster members --broker 127.0.0.1", exitUsage, "want HOST:PORT")
 }
 
 func TestProfileServesBenchBackupAndSupportBundle(t *testing.T) {

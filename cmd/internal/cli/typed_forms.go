@@ -39,8 +39,6 @@ func convert(v *kong.Value, word string) (plain, warning string, err error) {
 	case zero.CanFloat():
 		plain, err = convertFloat(word)
 	case word == "": // turns many things off
-	case placeholder == "HOST:PORT" && v.Name == "broker":
-		plain, err = values.BrokerAddress(word)
 	case placeholder == "HOST:PORT":
 		_, port, _ := net.SplitHostPort(v.Default)
 		plain, err = values.Address(word, cmp.Or(port, "4567"))

@@ -53,7 +53,7 @@ func (p profile) isOrigin(o cli.Origin) bool { return p.name != "" && o == p.ori
 // parseBrokers reads a profile's comma-separated addresses.
 func parseBrokers(list string) (brokers []string, _ error) {
 	for word := range strings.SplitSeq(list, ",") {
-		address, err := values.BrokerAddress(word)
+		address, err := values.Address(strings.TrimSpace(word), "7070")
 		if err != nil {
 			return nil, fmt.Errorf("broker %s: %w", word, err)
 		}

@@ -28,6 +28,12 @@ func TestHelpCommandPrintsWhatTheFlagPrints(t *testing.T) {
 	}
 }
 
+func TestHelpOmitsMisspeltEnvironmentVariable(t *testing.T) {
+	if help := helpOf(t, "restore"); !strings.Contains(help, "($SHARDSTREAM_S3_ENDPOINT)") {
+		t.Error(help)
+	}
+}
+
 func TestMissingSubcommandShowsTheHelpAndFails(t *testing.T) {
 	for _, line := range []string{"log", "cluster maintenance", "certs --dir d", "--log-level debug"} {
 		_, want, _ := runCLI(t, "", strings.Fields(line+" --help")...)

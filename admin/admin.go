@@ -92,7 +92,7 @@ func ReasonOf(err error) string {
 	}
 	text := s.Message()
 	if s.Code() == codes.DeadlineExceeded || strings.Contains(text, "i/o timeout") {
-		return "no answer in time"
+		return "no response in time"
 	}
 	has := func(marks ...string) bool {
 		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(text, mark) })

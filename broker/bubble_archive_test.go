@@ -453,7 +453,7 @@ func TestBubbleArchiveFaults_T1(t *testing.T) {
 			cause         func()
 		}{
 			{"down", "is down", true, func() { b.fault = func(context.Context, string, string) error { return errBucket } }},
-			{"hangs", "has not answered", true, func() {
+			{"hangs", "has not responded", true, func() {
 				b.fault = func(ctx context.Context, _, _ string) error { <-ctx.Done(); return ctx.Err() }
 			}},
 			{"read-only", "", true, func() {

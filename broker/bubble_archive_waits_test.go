@@ -33,7 +33,7 @@ func TestBubbleArchiveStatusNamesWaitingReaders(t *testing.T) {
 		}
 		for _, warns := range []bool{false, true} {
 			for range 10 {
-				a.expectRefusal(0, "has not answered")
+				a.expectRefusal(0, "has not responded")
 				time.Sleep(time.Second)
 			}
 			expect(warns)

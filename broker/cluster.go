@@ -215,12 +215,12 @@ func (s *clusterService) AcceptDamage(ctx context.Context, req *pb.AcceptDamageR
 	c := &pb.AcceptLoss{By: req.By}
 	for _, d := range req.Damage {
 		if d.Replica == nil || !known[damageOf(d)] {
-			return nil, stream.Errorf(stream.Stale, op, "node %s does not have this damage any more: stream %q, offsets [%d,%d); list the damage again", s.control.Node, d.StreamName, d.Start, d.End)
+			return nil, stream.Errorf(stream.Stale, op, "node %s does not have this corrupt range any more: stream %q, offsets [%d,%d); list the corrupt ranges again", s.control.Node, d.StreamName, d.Start, d.End)
 		}
 		c.Ranges = append(c.Ranges, &pb.LostRange{Replica: d.Replica, Start: d.Start, End: d.End, Reason: d.Reason})
 	}
 	if len(c.Ranges) == 0 {
-		return nil, stream.Errorf(stream.Invalid, op, "the request has no damage to accept")
+		return nil, stream.Errorf(stream.Invalid, op, "the request has no corruption to accept")
 	}
 	result, err := s.control.Propose(ctx, &pb.Command{Op: &pb.Command_AcceptLoss{AcceptLoss: c}})
 	if err != nil {

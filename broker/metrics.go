@@ -50,7 +50,7 @@ var metrics = []struct {
 	{"shardstream_disk_full", "1 while puts are refused because the free disk is below --disk-reserve, or inodes or a disk quota are exhausted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.records.DiskFull())) }},
 	{"shardstream_damaged_ranges", "Ranges of stored records that failed their checksum and await `shardstream cluster recover`.", prometheus.GaugeValue, func(s scrape) float64 { return float64(len(s.b.records.Damage())) }},
 	{"shardstream_shards_leading", "Shards that this node leads.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.host.Leading()) }},
-	{"shardstream_load_ratio", "This node's load in the last second. From 1 it is busy, and shares its leaderships with brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
+	{"shardstream_load_ratio", "This node's load in the last second. At 1 or more, the node is busy, and shard leaders move to brokers that have room. 0 on a lone node.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.load.Ratio() }},
 	{"shardstream_groups_gathered", "On the raft leader: groups of brokers in which one broker leads all shards.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.leaders.GetGathered()) }},
 	{"shardstream_groups_spread", "On the raft leader: groups of brokers in which all brokers lead.", prometheus.GaugeValue, func(s scrape) float64 {
 		return float64(s.leaders.GetBusy() + s.leaders.GetCalming() + s.leaders.GetLarge())
@@ -69,16 +69,16 @@ var metrics = []struct {
 	{"shardstream_raft_term", "Raft's term. It increases with each election of a raft leader.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.raft.Term) }},
 	{"shardstream_raft_leader", "1 on the raft leader.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.raft.Leading)) }},
 	{"shardstream_brokers_fenced", "Fenced brokers, which the cluster treats as dead.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.fenced) }},
-	{"shardstream_epochs", "Sum of all shards' epochs. It increases with each election of a shard's leader, and decreases when a stream is deleted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.epochs) }},
-	{"shardstream_repeats_total", "Puts that were recognised as repeats of stored ones, and not stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Answers()) }},
-	{"shardstream_requests_forgotten_early_total", "Requests that were forgotten early because the memory for them is limited. Their repeats are stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Early()) }},
+	{"shardstream_epochs", "Sum of all shards' epochs. It increases with each election of a shard leader, and decreases when a stream is deleted.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.shards.epochs) }},
+	{"shardstream_repeats_total", "Puts that were recognised as retries of stored ones, and not stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Answers()) }},
+	{"shardstream_requests_forgotten_early_total", "Requests that were forgotten early because the memory for them is limited. Their retries are stored again.", prometheus.CounterValue, func(s scrape) float64 { return float64(s.b.host.Memory.Early()) }},
 	{"shardstream_disk_stalled", "1 while a call to the disk takes longer than a second.", prometheus.GaugeValue, func(s scrape) float64 { return float64(toInt(s.b.watchdog.Stalled())) }},
 	{"shardstream_clock_skew_seconds", "By how much this node's clock is ahead of the cluster's.", prometheus.GaugeValue, func(s scrape) float64 { return s.b.clock.Skew().Seconds() }},
 	{"shardstream_metadata_index", "Raft index of this node's copy of the metadata.", prometheus.GaugeValue, func(s scrape) float64 { return float64(s.b.meta.State().Index()) }},
 }
 
 var folderFree = prometheus.NewDesc("shardstream_folder_free_bytes",
-	"Free bytes on the data directory's file system, and on that of each folder in it that is on another disk.", []string{"folder"}, nil)
+	"Free bytes on the data directory's file system, and on that of each directory in it that is on another disk.", []string{"folder"}, nil)
 
 var slowBroker = prometheus.NewDesc("shardstream_slow_broker_ratio",
 	"How many times as long as its peers a slow broker takes. The series of this node itself is 0 unless it is slow.", []string{"broker"}, nil)

@@ -40,7 +40,7 @@ func (b *Broker) checkMetadataAge(ctx context.Context) error {
 		if shard := state.Shard(uint64(key.Shard.Stream), key.Shard.Number); uint64(key.Replica) >= state.Cluster().GetNextReplicaId() {
 			unknown = append(unknown, key)
 		} else if sameDisk && shard != nil && uint32(log.Epoch()) > shard.Epoch { // the shard could serve nothing
-			return fmt.Errorf("the metadata in %s is older than the records in journal/: put back all folders from the same time, or restore a backup", b.raftDir())
+			return fmt.Errorf("the metadata in %s is older than the records in journal/: put back all directories from the same time, or restore a backup", b.raftDir())
 		}
 	}
 	if len(unknown) == 0 {

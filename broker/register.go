@@ -169,7 +169,7 @@ func lacksLeader(ctx context.Context, logger *slog.Logger, err error) bool {
 	if ctx.Err() != nil || !errors.Is(err, stream.Timeout) && !errors.Is(err, stream.Unavailable) && !errors.Is(err, stream.NotLeader) {
 		return false
 	}
-	logger.Warn("this broker can't start yet, because no raft leader answers; will retry", "error", err)
+	logger.Warn("this broker can't start yet, because no raft leader responds; will retry", "error", err)
 	return true
 }
 
@@ -196,7 +196,7 @@ func loadIncarnation(dir string) (m incarnationMark, err error) {
 		return m, fmt.Errorf("can't read the node's incarnation: %w", err)
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
-		return m, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: %w; restore it from a backup of this directory", path, err)
+		return m, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w; restore it from a backup of this directory", path, err)
 	}
 	return m, nil
 }

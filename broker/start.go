@@ -184,7 +184,7 @@ func (b *Broker) openStores(ctx context.Context) (err error) {
 		return errors.Join(logErr, metaErr)
 	}
 	if b.recalls, err = recall.Load(b.cfg.DataDir); errors.Is(err, stream.Corrupt) {
-		b.logger.Warn("peers.json is damaged; the node reads its content from the metadata again", "damage", err)
+		b.logger.Warn("peers.json is corrupt; the node reads its content from the metadata again", "damage", err)
 	} else if err != nil {
 		return err
 	}
@@ -264,10 +264,10 @@ func (b *Broker) awaitMetadata(ctx, running context.Context) error {
 func (b *Broker) reportRecovery() {
 	r := b.records.Recovery()
 	if r.TornBytes > 0 {
-		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged, unless the disk damaged it", "bytes", r.TornBytes)
+		b.logger.Warn("removed an unfinished write from the journal's end; it was never acknowledged, unless the disk corrupted it", "bytes", r.TornBytes)
 	}
 	for _, d := range b.records.Damage() {
-		b.logger.Error("stored records are damaged, so their shard is offline; see `shardstream cluster recover`",
+		b.logger.Error("stored records are corrupt, so their shard is offline; see `shardstream cluster recover`",
 			"shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
 	}
 }

@@ -431,7 +431,7 @@ func TestIteratorOfAnotherStream(t *testing.T) {
 		"Shard shardId-000000000000 in stream lost under account "+testAccount+" does not exist")
 }
 
-const damagedMessage = "Stored records are damaged, or their data key is missing. The gateway's log has the details."
+const damagedMessage = "Stored records are corrupt, or their data key is missing. The gateway's log has the details."
 
 // putSpaced puts the records 0, 1 and so on into the stream s, 10 seconds apart.
 func (e *env) putSpaced(n int) (numbers []string, times []time.Time) {

@@ -126,7 +126,7 @@ func waitsFor(members []Member) string {
 	case len(joining) > 0:
 		return names(joining) + " to get a vote"
 	case len(silent) > 0:
-		return names(silent) + " to answer: start it, or remove it too"
+		return names(silent) + " to respond: start it, or remove it too"
 	}
 	if len(leaving) > 0 {
 		return "another broker to take over the vote of " + names(leaving)

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errMuted = errors.New("muted: this node's own raft store does not answer")
+var errMuted = errors.New("muted: this node's own raft store does not respond")
 
 // layer provides raft's connections. Each connection begins with the id of the intended server,
 // because raft's messages lack that id and addresses get reused. Otherwise raft could count one

@@ -517,7 +517,7 @@ func (n *Node) Propose(ctx context.Context, c *pb.Command) (*pb.CommandResult, e
 		case error:
 			answered <- answer{err: stream.Errorf(stream.Internal, op, "%w", r)}
 		default:
-			answered <- answer{err: stream.Errorf(stream.Internal, op, "raft answered with %T", r)}
+			answered <- answer{err: stream.Errorf(stream.Internal, op, "raft responded with %T", r)}
 		}
 	}) {
 		<-n.proposals

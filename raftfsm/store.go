@@ -637,7 +637,7 @@ func trap(path string, f func() error) (err error) {
 
 // damaged returns an error of Kind Corrupt, unless the reason is a failed file operation.
 func damaged(path, format string, args ...any) error {
-	return fileErrorOr(stream.Errorf(stream.Corrupt, "raftfsm", "%s is damaged: %w", path, fmt.Errorf(format, args...)))
+	return fileErrorOr(stream.Errorf(stream.Corrupt, "raftfsm", "%s is corrupt: %w", path, fmt.Errorf(format, args...)))
 }
 
 // fileErrorOr returns the failed file operation that caused err, or else err. A failed operation proves

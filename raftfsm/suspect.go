@@ -102,7 +102,7 @@ func (n *Node) electEarly() {
 	n.trans.electionBegan.Store(new(time.Now()))
 	select {
 	case n.trans.received <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: n.header()}, RespChan: make(chan raft.RPCResponse, 1)}:
-		n.failure.cfg.Logger.Info("a majority of the voters has lost the raft leader; starting an election", "term", term+1)
+		n.failure.cfg.Logger.Info("a quorum of the voters has lost the raft leader; starting an election", "term", term+1)
 	case <-time.After(pollTimeout): // raft is busy, and the poll is outdated
 	}
 }

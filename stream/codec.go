@@ -63,7 +63,7 @@ func (c Codec) decode(dst, src []byte) (err error) {
 		_, err = s2.Decode(dst, src)
 	}
 	if err == nil && n != len(dst) {
-		err = fmt.Errorf("the records unpack to %d bytes, want %d", n, len(dst))
+		err = fmt.Errorf("the records decompress to %d bytes, want %d", n, len(dst))
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func (x *examiner) acknowledge() {
 	switch older := metadata.Lacking(x.v.Meta.Brokers, metadata.FeatureCopies); {
 	case len(nodes["two"]) == 0:
 	case older != nil:
-		x.find(Note, "finish the upgrade; until then, puts wait for all in-sync replicas", "--acknowledge two is not in force until all brokers are updated, such as %s", older.NodeId)
+		x.find(Note, "finish the upgrade; until then, puts wait for all in-sync replicas", "--acknowledge two is not in force until all brokers are upgraded, such as %s", older.NodeId)
 	case brokers < 3:
 		x.find(Note, "add brokers; until then, puts wait for all in-sync replicas", "--acknowledge two has no effect with fewer than three brokers")
 	case len(nodes["all"]) > 0:

@@ -41,7 +41,7 @@ func TestFindingsOfAcknowledgeTwo(t *testing.T) {
 		what, do string
 	}{
 		{withTwo(1), health.Note, "--acknowledge is two on node-1, and all on node-2, node-3", "the same --acknowledge"},
-		{older, health.Note, "--acknowledge two is not in force until all brokers are updated, such as node-3", "finish the upgrade"},
+		{older, health.Note, "--acknowledge two is not in force until all brokers are upgraded, such as node-3", "finish the upgrade"},
 		{small, health.Note, "--acknowledge two has no effect with fewer than three brokers", "add"},
 		{slow, health.Note, "node-1 is slow: an fsync takes 1s", "iostat"},
 		{

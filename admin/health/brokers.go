@@ -24,10 +24,10 @@ func (x *examiner) nodes() {
 			x.find(Warning, x.orRetire("start it again when its maintenance is over", b), "%s was stopped on purpose", name)
 		case mtls.MentionsExpiry(n.Problem): // see expiredPeers
 		case !n.Answers():
-			x.find(Warning, x.orRetire("start it, or check its log and its network", b), "%s at %s does not answer: %s%s", name, at, n.Problem, fenced(b))
+			x.find(Warning, x.orRetire("start it, or check its log and its network", b), "%s at %s does not respond: %s%s", name, at, n.Problem, fenced(b))
 		case n.Status.GetMetadataCheck().GetOutvoted(): // see metadataCheck
 		case b.State == pb.BrokerState_BROKER_STATE_FENCED:
-			x.find(Warning, "it rejoins automatically; if it does not within a minute, check its log", "%s answers, but is fenced%s", name, reason(b))
+			x.find(Warning, "it rejoins automatically; if it does not within a minute, check its log", "%s responds, but is fenced%s", name, reason(b))
 		case b.State == pb.BrokerState_BROKER_STATE_STOPPING:
 			x.find(Warning, "start it again when it has stopped", "%s is stopping", name)
 		case b.State == pb.BrokerState_BROKER_STATE_DRAINING:
@@ -61,14 +61,14 @@ func (x *examiner) nodes() {
 				"(shardstream stream purge); then it accepts puts again", "the disk of %s is almost full (%s free%s): it accepts no puts", name, text.Bytes(n.Status.DiskFree), where)
 		}
 		if note := n.Status.ForgottenNote; note != "" {
-			x.find(Critical, "stop it, and put back all its folders from the same time, or restore a backup; to accept the loss, delete "+note,
+			x.find(Critical, "stop it, and put back all its directories from the same time, or restore a backup; to accept the loss, delete "+note,
 				"%s has lost its newest shards, because its metadata is older than its records", name)
 		}
 		if n.Status.OutOfFiles {
 			x.find(Critical, "raise its limit (ulimit -n, LimitNOFILE) and restart it", "%s has too many open files: reads and puts may fail", name)
 		}
 		if n.Status.DiskStalled {
-			x.find(Critical, "check the disk and the kernel log; the node stops by itself if this lasts", "the disk of %s does not answer", name)
+			x.find(Critical, "check the disk and the kernel log; the node stops by itself if this lasts", "the disk of %s does not respond", name)
 		}
 		x.metadataCheck(name, n.Status.MetadataCheck)
 		x.disk(b.NodeId, time.Duration(n.Status.FsyncNs))
@@ -108,10 +108,10 @@ func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
 	switch others := strings.Join(c.GetDiffersFrom(), ", "); {
 	case c.GetOutvoted():
 		x.find(Critical, "stop it, move its data directory away, and start it with an empty one (docs/recovery.md)",
-			"the metadata of %s differs from that of %s at raft index %d, so it leads nothing", name, others, c.Index)
+			"the metadata of %s differs from that of %s at raft index %d, so it leads no shards", name, others, c.Index)
 	case others != "":
 		x.find(Critical, "start all voters with the same release; a quorum of them then shows which broker has diverged (docs/recovery.md)",
-			"the metadata of %s differs from that of %s at raft index %d, and no majority of the voters agrees", name, others, c.Index)
+			"the metadata of %s differs from that of %s at raft index %d, and no quorum of the voters agrees", name, others, c.Index)
 	}
 }
 
@@ -204,7 +204,7 @@ func (x *examiner) clock(name string, ahead time.Duration) {
 	if ahead < 0 {
 		where = "behind"
 	}
-	x.find(Warning, "synchronise the machine's time (chronyc tracking, timedatectl)", "the clock of %s is %v %s the cluster's time", name, ahead.Abs().Round(time.Second), where)
+	x.find(Warning, "synchronise the machine's time (chronyc tracking, timedatectl)", "the clock of %s is %v %s the cluster time", name, ahead.Abs().Round(time.Second), where)
 }
 
 // limits checks that all brokers enforce shard limits, or none. Otherwise the limits

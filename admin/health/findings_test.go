@@ -53,7 +53,7 @@ func TestFindings(t *testing.T) {
 		}, []string{"critical: broker node-3 differs from that of node-1, node-2 at raft index 99|an empty one"}, health.ShardCounts{}},
 		{"disputed metadata", func(v *health.View) {
 			v.Nodes["node-1"].Status.MetadataCheck = &pb.MetadataCheck{Index: 99, DiffersFrom: []string{"node-2"}}
-		}, []string{"critical: no majority of the voters agrees|start all voters"}, health.ShardCounts{Total: 6}},
+		}, []string{"critical: no quorum of the voters agrees|start all voters"}, health.ShardCounts{Total: 6}},
 		{"channels", func(v *health.View) {
 			const active = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE
 			v.Meta.Cluster.NowMs = 1_000_000
@@ -109,16 +109,16 @@ func TestFindings(t *testing.T) {
 			v.Nodes["node-2"].Status.ClockAheadMs = 10 * 24 * 3600 * 1000
 			v.Nodes["node-3"].Status.ClockAheadMs = -5000
 		}, []string{
-			"warning: the clock of broker node-2 is 240h0m0s ahead of the cluster's time|synchronise",
-			"warning: the clock of broker node-3 is 5s behind the cluster's time|synchronise",
+			"warning: the clock of broker node-2 is 240h0m0s ahead of the cluster time|synchronise",
+			"warning: the clock of broker node-3 is 5s behind the cluster time|synchronise",
 		}, health.ShardCounts{Total: 6}},
 		{"the broker that sent the metadata is cut off", func(v *health.View) { v.Nodes["node-2"].Status.Raft.LeaderNode = "" }, []string{
 			"warning: broker node-2 does not hear the metadata's leader|ask another broker",
 		}, health.ShardCounts{Total: 6}},
 		{"killed, not noticed yet", func(v *health.View) { healthtest.Silence(v, 2) }, []string{
-			"critical: the leader of 2 shards, broker node-2, does not answer: orders/shardId-000000000001, orders/shardId-000000000004|wait a few seconds",
-			"warning: voter node-2 does not answer, and the metadata can't lose another|",
-			"warning: broker node-2 at 10.0.0.2:7070 does not answer: connection refused|start it",
+			"critical: the leader of 2 shards, broker node-2, does not respond: orders/shardId-000000000001, orders/shardId-000000000004|wait a few seconds",
+			"warning: voter node-2 does not respond, and one more failure loses the Raft quorum|",
+			"warning: broker node-2 at 10.0.0.2:7070 does not respond: connection refused|start it",
 			"warning: 6 shards have fewer in-sync replicas|each shard needs 3, and only 2 are up",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"the ledger of a queue", func(v *health.View) {
@@ -128,7 +128,7 @@ func TestFindings(t *testing.T) {
 		}, []string{"critical: fail: queue/x (ledger of queue work)|start any"}, health.ShardCounts{Total: 6, Offline: 1}},
 		{"killed and fenced", func(v *health.View) { healthtest.Silence(v, 2); fence(v, 2) }, []string{
 			"warning: voter node-2",
-			"warning: broker node-2 at 10.0.0.2:7070 does not answer: connection refused; it is fenced (no beat for 600 ms)|start it",
+			"warning: broker node-2 at 10.0.0.2:7070 does not respond: connection refused; it is fenced (no beat for 600 ms)|start it",
 			"warning: 6 shards have fewer in-sync replicas than wanted: orders/shardId-000000000000, orders/shardId-000000000001, orders/shardId-000000000002 and 3 more|",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"killed, with a spare broker", func(v *health.View) {
@@ -145,9 +145,9 @@ func TestFindings(t *testing.T) {
 			healthtest.Silence(v, 1)
 			v.Nodes["node-3"].Status.Raft.LeaderNode = ""
 		}, []string{
-			"critical: the metadata has no majority: 1 of 3 voters answer, 2 are needed|start 1 of: node-1, node-2",
+			"critical: the metadata has no quorum: 1 of 3 voters respond, 2 are needed|start 1 of: node-1, node-2",
 			"critical: puts to 6 shards wait, because too few of the in-sync replicas are up|start broker node-1",
-			"critical: the leader of 4 shards, broker node-1, does not answer|quorum",
+			"critical: the leader of 4 shards, broker node-1, does not respond|quorum",
 			"warning: broker node-1",
 			"warning: broker node-2",
 			"warning: 6 shards have fewer",
@@ -169,7 +169,7 @@ func TestFindings(t *testing.T) {
 			v.Meta.Stream(1).Shards[0].Leader, v.Meta.Stream(1).Shards[0].InSync = 0, []uint64{1, 2}
 			v.Nodes["node-3"].Status.Raft.LeaderNode = ""
 		}, []string{
-			"critical: the metadata has no majority: 1 of 3",
+			"critical: the metadata has no quorum: 1 of 3",
 			"critical: 1 shard is offline, puts and reads of it fail: orders/shardId-000000000000|start any of these brokers, whose disks have all of its records: node-1, node-2",
 			"warning: broker node-1", "warning: broker node-2", "warning: 1 shard has fewer",
 		}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
@@ -194,7 +194,7 @@ func TestFindings(t *testing.T) {
 			s.Leader, s.InSync, s.ReplicationFactor, s.MinInSync = 0, []uint64{1}, 1, 1
 			s.Replicas = s.Replicas[:1]
 			s.Replicas[0].State = pb.ReplicaState_REPLICA_STATE_SUSPECT
-		}, []string{"critical: 1 shard is offline, and no copy is sound: orders/shardId-000000000000|cluster recover"}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
+		}, []string{"critical: 1 shard is offline, and no copy is intact: orders/shardId-000000000000|cluster recover"}, health.ShardCounts{Total: 1, Offline: 1, UnderReplicated: 1}},
 		{"a lost disk, and no replica to spare", func(v *health.View) {
 			for _, s := range v.Meta.Stream(1).Shards {
 				s.Replicas[1].State = pb.ReplicaState_REPLICA_STATE_LOST
@@ -235,22 +235,22 @@ func TestFindings(t *testing.T) {
 			healthtest.Silence(v, 1)
 			v.Meta.Stream(1).Shards = nil
 		}, []string{
-			"critical: the metadata has no majority: 1 of 3 voters answer|start broker node-1",
+			"critical: the metadata has no quorum: 1 of 3 voters respond|start broker node-1",
 			"warning: the disk of node-3 is gone", "warning: broker node-1",
 		}, health.ShardCounts{}},
 		{"a voter can't leave yet", func(v *health.View) {
-			v.Nodes["node-1"].Status.Raft.VotersWait = "node-2 keeps its vote and waits for node-3 to answer"
+			v.Nodes["node-1"].Status.Raft.VotersWait = "node-2 keeps its vote and waits for node-3 to respond"
 		}, []string{"note: a change of the metadata's voters waits: node-2 keeps its vote|"}, health.ShardCounts{Total: 6}},
 		{"too few voters", func(v *health.View) {
 			for _, n := range v.Nodes {
 				n.Status.Raft.Servers = append(n.Status.Raft.Servers[:2:2], &pb.RaftServer{NodeId: "node-3"})
 			}
 		}, []string{"warning: the metadata has 2 voters, and should have 3|becomes a voter"}, health.ShardCounts{Total: 6}},
-		{"raft's leader does not answer", func(v *health.View) { healthtest.Silence(v, 1); v.Meta.Stream(1).Shards = nil }, []string{
+		{"raft's leader does not respond", func(v *health.View) { healthtest.Silence(v, 1); v.Meta.Stream(1).Shards = nil }, []string{
 			"critical: the metadata has no leader", "warning: broker node-1",
 		}, health.ShardCounts{}},
 		{"fenced, but it answers", func(v *health.View) { fence(v, 3) }, []string{
-			"warning: broker node-3 answers, but is fenced (no beat for 600 ms)|rejoins automatically",
+			"warning: broker node-3 responds, but is fenced (no beat for 600 ms)|rejoins automatically",
 			"warning: 6 shards have fewer",
 		}, health.ShardCounts{Total: 6, UnderReplicated: 6}},
 		{"catching up", func(v *health.View) {
@@ -302,7 +302,7 @@ func TestFindings(t *testing.T) {
 			v.Nodes["node-3"].Status.Replicas = []*pb.ReplicaStatus{{Damaged: true}}
 		}, []string{
 			"critical: the disk of broker node-1 is almost full (100 MiB free)|free disk space",
-			"critical: the disk of broker node-2 does not answer|kernel log",
+			"critical: the disk of broker node-2 does not respond|kernel log",
 			"warning: broker node-3 has stored records that are unreadable or failed their checksums, in 1 replica|cluster recover",
 		}, health.ShardCounts{Total: 6}},
 		{"another cluster's node", func(v *health.View) { v.Nodes["node-2"].Status.ClusterId = "other" }, []string{

@@ -34,7 +34,7 @@ func leadersOf(v *View, raftLeader string) *Leaders {
 	case placement.HoldSetting:
 		l.Summary = "spread, because the raft leader runs with --leaders spread"
 	case placement.HoldUpdate:
-		l.Summary = "spread until all brokers are updated"
+		l.Summary = "spread until all brokers are upgraded"
 	case placement.HoldRebalance:
 		l.Summary = "spread for the rebalance; afterwards they follow the load"
 	default:
@@ -47,10 +47,10 @@ func leadersOf(v *View, raftLeader string) *Leaders {
 		if s.Calming > 0 {
 			l.GathersInSeconds = int(s.GathersInMs/1000) + 1
 		}
-		add(s.Gathered, "one leads all shards until it is busy, which saves processor time")
-		add(s.Busy, "all lead, because the load is not light")
-		add(s.Calming, fmt.Sprintf("all lead for at least %v more, until the load has been light for long enough", time.Duration(l.GathersInSeconds)*time.Second))
-		add(s.Large, fmt.Sprintf("all lead, because there are more than %d shards", placement.MaxGathered))
+		add(s.Gathered, "shard leaders are on one broker (normal at low load)")
+		add(s.Busy, "shard leaders are spread, because the load is not low")
+		add(s.Calming, fmt.Sprintf("shard leaders stay spread for at least %v more, until the load has been low for long enough", time.Duration(l.GathersInSeconds)*time.Second))
+		add(s.Large, fmt.Sprintf("shard leaders are spread, because there are more than %d shards", placement.MaxGathered))
 		l.Summary = strings.Join(parts, "; ")
 	}
 	return l

@@ -187,7 +187,7 @@ func (m *LostMajority) needsRecovery() bool { return 2*(m.usable+len(m.startable
 // Finding names the disks that are missing from a majority, and the remedy.
 func (m *LostMajority) Finding() Finding {
 	phrases := map[DiskState]string{
-		DiskOldCopy: "runs on an old copy of its disk", DiskRecords: "has lost its metadata", DiskEmpty: "has an empty disk", DiskSilent: "does not answer",
+		DiskOldCopy: "runs on an old copy of its disk", DiskRecords: "has lost its metadata", DiskEmpty: "has an empty disk", DiskSilent: "does not respond",
 	}
 	var causes []string
 	for _, d := range m.Disks {
@@ -200,7 +200,7 @@ func (m *LostMajority) Finding() Finding {
 		do = "start " + someOf(m.voters/2+1-m.usable, m.startable) + "; only if the disks are permanently lost, " + do
 	}
 	return Finding{Severity: Critical, Do: do, What: fmt.Sprintf(
-		"the metadata has no majority: %d of %d voters answer, %d are needed; %s", m.usable, m.voters, m.voters/2+1, strings.Join(causes, ", "),
+		"the metadata has no quorum: %d of %d voters respond, %d are needed; %s", m.usable, m.voters, m.voters/2+1, strings.Join(causes, ", "),
 	)}
 }
 

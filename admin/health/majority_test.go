@@ -33,7 +33,7 @@ func TestLostMajority(t *testing.T) {
 		{"two are empty", []*Disk{disk("a", 0, 0, empty), disk("b", 0, 0, empty), disk("c", 1, 5)}, "c", "b has an empty disk / continue from"},
 		{"a higher term beats a longer log", []*Disk{disk("a", 1, 9, old), disk("b", 2, 6), disk("c", 2, 5, old)}, "b", "c runs on an old copy of its disk / continue from"},
 		{"a replacement has no vote yet", []*Disk{disk("a", 1, 5, replaced), disk("c", 1, 5)}, "a", "start broker b"},
-		{"a disk of another cluster", []*Disk{disk("a", 1, 5), disk("b", 7, 7, foreign)}, "a", "b does not answer"},
+		{"a disk of another cluster", []*Disk{disk("a", 1, 5), disk("b", 7, 7, foreign)}, "a", "b does not respond"},
 	} {
 		m := judgeDisks(c.disks)
 		if (m == nil) != (c.founder == "") {

@@ -188,7 +188,7 @@ func (x *examiner) reportOfflineShards(problems *shardProblems) {
 	for _, key := range sortedKeys(problems.lost) {
 		t := problems.lost[key]
 		x.find(Critical, "bring back the disks of "+key+", or see what can be saved with: shardstream cluster recover",
-			"%s %s offline, and no copy is sound: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
+			"%s %s offline, and no copy is intact: %s", text.Plural(t.count, "shard"), choose(t.count, "is", "are"), t)
 	}
 }
 
@@ -222,7 +222,7 @@ func (x *examiner) reportUnresponsiveLeaders(problems *shardProblems) {
 		} else if problems.irreplaceable[key] {
 			do = "start broker " + key
 		}
-		x.find(Critical, do, "the leader of %s, broker %s, does not answer: %s", text.Plural(t.count, "shard"), key, t)
+		x.find(Critical, do, "the leader of %s, broker %s, does not respond: %s", text.Plural(t.count, "shard"), key, t)
 	}
 }
 

@@ -55,7 +55,7 @@ var newFeatures = map[uint32][]string{
 	metadata.FeatureVerdicts: {
 		"compression of records, the archive and backups",
 		"mirrors",
-		"mappings that unpack aggregates, and filters with wildcard, cidr or a dot in the outermost key",
+		"mappings that deaggregate KPL records, and filters with wildcard, cidr or a dot in the outermost key",
 		"quotas that slow mappings: first add what they read to each tenant's read-bytes-per-second",
 		"the return of a shard after a passing read error",
 		"the rescue of records that only a follower still has",
@@ -112,7 +112,7 @@ func UpgradeOf(v *View) Upgrade {
 		switch {
 		case u.State == UpgradeFinished:
 		case b.Knows == 0:
-			u.Blockers = append(u.Blockers, fmt.Sprintf("broker %s does not answer: start it with the new release, or remove it", b.Node))
+			u.Blockers = append(u.Blockers, fmt.Sprintf("broker %s does not respond: start it with the new release, or remove it", b.Node))
 		case b.Knows < u.TargetLevel:
 			u.Blockers = append(u.Blockers, fmt.Sprintf("broker %s runs an older release: upgrade it", b.Node))
 		}
@@ -184,7 +184,7 @@ func (x *examiner) hold() {
 	}
 	if age := time.Since(time.UnixMilli(u.HeldSinceMs)); age >= oldHold {
 		x.find(Note, "if the new release works for you: shardstream cluster upgrade finish",
-			"the update has been held for %d days, so its new features and repairs are off", age/(24*time.Hour))
+			"the upgrade has been held for %d days, so its new features and repairs are off", age/(24*time.Hour))
 	}
 	var others []string
 	for _, b := range u.Brokers {
@@ -194,6 +194,6 @@ func (x *examiner) hold() {
 	}
 	if len(others) > 0 {
 		x.find(Note, "start all upgraded brokers with --hold-upgrade; you can't roll back after removing the brokers that hold the upgrade",
-			"the update is held, but not by %s", strings.Join(others, ", "))
+			"the upgrade is held, but not by %s", strings.Join(others, ", "))
 	}
 }

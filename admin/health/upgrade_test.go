@@ -43,10 +43,10 @@ func TestUpgrade(t *testing.T) {
 		"ood": {health.UpgradePending, "node-1 runs an older release", "node-3"},
 		"nnn": {health.UpgradeFinished, "", ""},
 		"nno": {health.UpgradeRolling, "node-3 runs an older release", ""},
-		"nnd": {health.UpgradeRolling, "node-3 does not answer", "node-3"},
+		"nnd": {health.UpgradeRolling, "node-3 does not respond", "node-3"},
 		"hho": {health.UpgradeHeld, "node-3 runs an older release", ""},
 		"hhh": {health.UpgradeHeld, "", ""},
-		"hhr": {health.UpgradeHeld, "node-3 does not answer", ""},
+		"hhr": {health.UpgradeHeld, "node-3 does not respond", ""},
 		"hnh": {health.UpgradeHeld, "", "held, but not by node-2"},
 	} {
 		v := updating(brokers)

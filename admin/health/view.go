@@ -77,7 +77,7 @@ func Look(ctx context.Context, tls *mtls.Identity, addresses []string) (*View, e
 		errs = append(errs, admin.BrokerError(a, err))
 	}
 	if len(errs) > 1 {
-		errs = []error{fmt.Errorf("none of the %d brokers named by --broker answers: %w", len(errs), errors.Join(errs...))}
+		errs = []error{fmt.Errorf("none of the %d brokers named by --broker responds: %w", len(errs), errors.Join(errs...))}
 	}
 	if starting {
 		errs = append(errs, errors.New("if that lasts, read the logs. After a restore, all brokers wait until the first by name runs on its restored directory"))
@@ -160,7 +160,7 @@ func (v *View) AskNodesWith(ask func(*pb.Broker) (_ *pb.NodeStatusResponse, prob
 		if b.State == pb.BrokerState_BROKER_STATE_GONE {
 			n.Problem = "it was removed"
 		} else if n.Status, n.Problem = ask(b); n.Status != nil && n.Status.NodeId != b.NodeId {
-			n.Status, n.Problem = nil, fmt.Sprintf("node %s answers at %s", n.Status.NodeId, v.Address(b))
+			n.Status, n.Problem = nil, fmt.Sprintf("node %s responds at %s", n.Status.NodeId, v.Address(b))
 		}
 	})
 }

@@ -48,7 +48,7 @@ func (x *examiner) raft() {
 	switch {
 	case !slices.ContainsFunc(x.v.Meta.Brokers, func(b *pb.Broker) bool { return x.answers[b.NodeId] }):
 		x.noMajority = true
-		x.find(Critical, "start the brokers; if they run, check the network between them and this machine", "no broker answers")
+		x.find(Critical, "start the brokers; if they run, check the network between them and this machine", "no broker responds")
 	case len(voters) == 0:
 	case answering < need:
 		x.noMajority = true
@@ -58,7 +58,7 @@ func (x *examiner) raft() {
 		}
 		do += "; only if the disks are permanently lost, continue from the disks that are left: " + RecoverCommand(startable)
 		x.find(Critical, do,
-			"the metadata has no majority: %d of %d voters answer, %d are needed; nothing fails over and no stream can be changed until then", answering, len(voters), need)
+			"the metadata has no quorum: %d of %d voters respond, %d are needed; nothing fails over and no stream can be changed until then", answering, len(voters), need)
 	case raft.Leader == "" || !x.answers[raft.Leader]:
 		x.find(Critical, "wait a few seconds; if this lasts, check the voters' logs: "+strings.Join(voters, ", "),
 			"the metadata has no leader: one is being elected")
@@ -66,7 +66,7 @@ func (x *examiner) raft() {
 		x.find(Warning, "nothing: another broker becomes a voter about a minute after it is healthy",
 			"the metadata has %s, and should have %d", text.Plural(len(voters), "voter"), x.wantedVoters())
 	case len(silent) > len(lost) && answering == need:
-		x.find(Warning, "stop no other broker until you have started or replaced "+someOf(len(startable), startable), "%s %s %s not answer, and the metadata can't lose another voter",
+		x.find(Warning, "stop no other broker until you have started or replaced "+someOf(len(startable), startable), "%s %s %s not respond, and one more failure loses the Raft quorum",
 			choose(len(silent), "voter", "voters"), strings.Join(silent, ", "), choose(len(silent), "does", "do"))
 	}
 }

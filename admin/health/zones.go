@@ -43,7 +43,7 @@ func (x *examiner) zones() {
 	for _, zone := range sortedKeys(voters) {
 		if n := voters[zone]; len(running) >= 3 && n > 1 && 2*n >= all {
 			x.find(Note, "wait a minute for the votes to move; if they stay, add a broker in another zone",
-				"zone %q has %d of %d voters, so the metadata has no majority without it", zone, n, all)
+				"zone %q has %d of %d voters, so the metadata has no quorum without it", zone, n, all)
 		}
 	}
 }

@@ -20,12 +20,12 @@ const nameTheStream = ": name the stream with --stream, or in the table's tag " 
 func (a *application) chooseAmong(m *metadata.View, fitting []string) {
 	switch len(fitting) {
 	case 0:
-		a.problem = "its checkpoints fit no stream: if its stream was deleted, delete the table"
+		a.problem = "its checkpoints match no existing stream: if its stream was deleted, delete the table"
 	case 1:
 		a.stream, a.inferred, a.candidates, a.problem = m.StreamByName(fitting[0]), true, nil, ""
 	default:
 		a.candidates = fitting
-		a.problem = fmt.Sprintf("its checkpoints fit both %s and %s%s", fitting[0], fitting[1], nameTheStream)
+		a.problem = fmt.Sprintf("its checkpoints match both %s and %s%s", fitting[0], fitting[1], nameTheStream)
 	}
 }
 

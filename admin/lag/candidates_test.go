@@ -9,7 +9,7 @@ import (
 
 // TestRecordsTellTwinsApart changes what the stream left has at the checkpoint's offset.
 func TestRecordsTellTwinsApart(t *testing.T) {
-	const found, doubt = "app on right, 1 workers: 6 in", "fit both left and right"
+	const found, doubt = "app on right, 1 workers: 6 in", "match both left and right"
 	for name, c := range map[string]struct {
 		edit func(*pb.ShardProgress)
 		want string

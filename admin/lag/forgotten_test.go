@@ -21,7 +21,7 @@ func TestForgottenShards(t *testing.T) {
 	orders := Filter{"app", "orders"}
 	forgetful(kcl(0, shardEnd), kcl(1, after(1, 4))).expect(Filter{}, "app on orders, 1 workers: 26 in 86s started unread unread")
 	forgetful(kcl(1, after(1, 4))).expect(Filter{}, ": 26 in 86s started unread unread")
-	forgetful(kcl(0, twin)).expect(Filter{}, "fit both left and right")
+	forgetful(kcl(0, twin)).expect(Filter{}, "match both left and right")
 	forgetful(kcl(0, after(0, 4))).expect(orders, ": 30 in 90s unread unread unread")
 
 	w := forgetful(kcl(0, after(0, 4)))

@@ -86,7 +86,7 @@ func (n *mapping) findStandstill(p *MappingProgress) {
 	}
 	if p.FailingShards > 0 {
 		n.trouble(Failing, "fix the cause before the records expire; "+n.command("describe")+" shows the error and the failing batch",
-			"fails in %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
+			"is failing on %s", strings.TrimSuffix(words.Plural(p.FailingShards, "shard")+": "+n.cause, ": "))
 	}
 	if shards := n.throttledShards(); shards > 0 {
 		n.trouble(Throttled, "raise that quota in the credentials file, or let the tenant read less, before the records are too old",

@@ -253,7 +253,7 @@ func (m *Mirror) findTroubles(attended bool) {
 			"and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force", "has stopped: %s", m.Broken)
 	case m.State == MirrorBroken:
 		add(Broken, "delete the stream and create the mirror again, or keep its records with: shardstream mirror promote "+m.Stream+" --force",
-			"has stopped for good: %s", m.Broken)
+			"has stopped permanently: %s", m.Broken)
 	case m.State != MirrorCopying:
 	case m.Problem != "":
 		add(Unattended, "bring back the brokers of the lease store", "has an unknown state: %s", m.Problem)

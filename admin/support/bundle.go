@@ -154,7 +154,7 @@ func (p Process) fetch(ctx context.Context, part Part, d time.Duration) ([]byte,
 		fmt.Fprintf(&content, "# read at %s\n", asked.UTC().Format(time.RFC3339Nano))
 	}
 	if n, err := content.ReadFrom(io.LimitReader(r, maxPart)); err != nil || n == maxPart {
-		return nil, errors.Join(errors.New("the answer is damaged or too large"), err)
+		return nil, errors.Join(errors.New("the response is corrupt or too large"), err)
 	}
 	if part == Log && r.Comment != withholds {
 		return withholdInOldLog(content.Bytes()), nil

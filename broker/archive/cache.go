@@ -107,7 +107,7 @@ func (c *cache) slotsOf(l load) chan struct{} {
 }
 
 var (
-	errSlow    = fmt.Errorf("the bucket has not answered within %v", readerWait)
+	errSlow    = fmt.Errorf("the bucket has not responded within %v", readerWait)
 	errEvicted = errors.New("the chunk has left the disk cache, and is downloaded again")
 	errBusy    = errors.New("too many other reads wait for the bucket")
 )

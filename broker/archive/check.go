@@ -120,7 +120,7 @@ func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
 		}
 		from = to
 	}
-	a.logger.Warn("stored a missing or damaged chunk again from the log", "directory", c.dir, "from", c.From, "to", c.To)
+	a.logger.Warn("stored a missing or corrupt chunk again from the log", "directory", c.dir, "from", c.From, "to", c.To)
 	return nil
 }
 

@@ -153,7 +153,7 @@ func (m *manifest) write(ctx context.Context, b bucket.Bucket, name string) erro
 
 func labelOf(series, name string) string { return seriesDir + series + "/" + name }
 
-var errDamaged = errors.New("is damaged")
+var errDamaged = errors.New("is corrupt")
 
 // isLost reports whether a manifest can't be read, now or at a retry.
 func isLost(err error) bool { return errors.Is(err, errDamaged) || bucket.Refused(err) }

@@ -107,7 +107,7 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 			err = fmt.Errorf("broker %s belongs to another cluster now", address)
 		}
 		if err == nil && v.ClockAhead.Abs() > clockSlack {
-			err = fmt.Errorf("this machine's clock differs from the cluster's time by %v: synchronise the clocks", v.ClockAhead.Round(time.Second))
+			err = fmt.Errorf("this machine's clock differs from the cluster time by %v: synchronise the clocks", v.ClockAhead.Round(time.Second))
 		}
 		if err == nil {
 			c.view = v

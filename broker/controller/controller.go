@@ -277,7 +277,7 @@ func (c *controller) judge(ctx context.Context, now time.Time, state *metadata.S
 		c.tasks.Go(func() { c.proposeDecision(ctx, d, fenceCommand(d)) })
 	}
 	for _, d := range verdict.unfence {
-		c.cfg.Logger.Info("readmitting a fenced broker: it answers again", "node", d.node, "incarnation", d.incarnation)
+		c.cfg.Logger.Info("readmitting a fenced broker: it responds again", "node", d.node, "incarnation", d.incarnation)
 		c.tasks.Go(func() { c.proposeDecision(ctx, d, unfenceCommand(d)) })
 	}
 }

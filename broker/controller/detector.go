@@ -235,7 +235,7 @@ func (d *detector) probeResult(p probe, outcome probeOutcome) {
 	case outcome == probeRefused:
 		w.deathReason = "its process is gone: the connection broke and a new one is refused"
 	case outcome == probeSilent && w.wasLeader:
-		w.deathReason = "it led raft until the election, and does not answer a call"
+		w.deathReason = "it led raft until the election, and does not respond to a call"
 	}
 	w.wasLeader = false
 }

@@ -85,10 +85,10 @@ func (c *controller) logLeaders(before, after placement.LeaderGroups, conditions
 		}
 	}
 	if len(busy) > 0 {
-		c.cfg.Logger.Info("spreading the leaderships of busy brokers", "nodes", slices.Sorted(maps.Keys(busy)))
+		c.cfg.Logger.Info("spreading the shard leaders of busy brokers", "nodes", slices.Sorted(maps.Keys(busy)))
 	}
 	if gathered > 0 {
-		c.cfg.Logger.Info("gathering leaderships, because the load has stayed light", "groups", gathered)
+		c.cfg.Logger.Info("moving shard leaders to one broker, because the load has stayed low", "groups", gathered)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // folder, because a lock does not protect a stopped node from its copies.
 const OwnerName = "OWNER"
 
-const copyAdvice = "a copy needs its own folders, as 'cp -aL' makes them"
+const copyAdvice = "a copy needs its own directories, as 'cp -aL' makes them"
 
 // CheckOwner returns an error if a folder of dir belongs to another data directory.
 func CheckOwner(dir string) error {

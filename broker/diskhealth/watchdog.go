@@ -55,6 +55,6 @@ func (w *Watchdog) check(now time.Time) {
 	w.lastCheck = now
 	w.isStalled.Store(w.stalledTime > CheckEvery)
 	if d > StallFatal && w.stalledTime > StallFatal-StallNoticed-2*CheckEvery {
-		w.Fail(stream.Errorf(stream.Internal, "broker.watchdog", "the disk has not answered for %s", d.Round(time.Second)))
+		w.Fail(stream.Errorf(stream.Internal, "broker.watchdog", "the disk has not responded for %s", d.Round(time.Second)))
 	}
 }

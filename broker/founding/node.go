@@ -376,7 +376,7 @@ func (f *Node) askAll(ctx context.Context, p *promise, members []member.Member, 
 		switch {
 		case accept(answer, err):
 		case err != nil:
-			refusals[i] = fmt.Sprintf("node %s at %s does not answer: %v", n.NodeId, address, err)
+			refusals[i] = fmt.Sprintf("node %s at %s does not respond: %v", n.NodeId, address, err)
 		default:
 			refusals[i] = answer.Detail
 		}

@@ -60,7 +60,7 @@ func loadPromise(dir string) (*promise, error) {
 		err = p.valid()
 	}
 	if err != nil {
-		return nil, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: %w; this node has no records yet: empty its data directory", path, err)
+		return nil, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w; this node has no records yet: empty its data directory", path, err)
 	}
 	return p, nil
 }

@@ -65,13 +65,13 @@ func Load(dir string, explicit, fallback stream.NodeID, lone bool) (id Identity,
 		return id, fmt.Errorf("can't read the data directory's identity: %w", err)
 	}
 	if err := json.Unmarshal(text, &id); err != nil {
-		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: %w; restore it from a backup of this directory", path, err)
+		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w; restore it from a backup of this directory", path, err)
 	}
 	if id.FormatVersion > NewestFormat {
 		return id, fmt.Errorf("data directory %s has format %d, but this shardstream only knows formats up to %d: run the newer version", dir, id.FormatVersion, NewestFormat)
 	}
 	if id.Checksum != id.checksum() {
-		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: checksum %s, stored %s; restore it from a backup of this directory", path, id.checksum(), id.Checksum)
+		return id, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: checksum %s, stored %s; restore it from a backup of this directory", path, id.checksum(), id.Checksum)
 	}
 	if explicit != "" && explicit != id.NodeID && asNumber(explicit) != id.NodeID {
 		return id, fmt.Errorf("data directory %s belongs to node %q, not to %q: leave --node-id out or use another --data-dir", dir, id.NodeID, explicit)

@@ -227,7 +227,7 @@ func (c *Control) submit(ctx context.Context, leader string, cmd *pb.Command) (*
 		return nil, fromCall(op, err, &reached)
 	}
 	if response.GetResult() == nil {
-		return nil, stream.Errorf(stream.Internal, op, "node %s answered without a result", leader)
+		return nil, stream.Errorf(stream.Internal, op, "node %s responded without a result", leader)
 	}
 	return response.Result, nil
 }

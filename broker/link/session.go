@@ -257,7 +257,7 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 				s.cfg.LeaderSuspect()
 			}
 			if time.Since(lastHeard) > answerTimeout+s.Lag() {
-				return stream.Errorf(stream.Timeout, "broker.session", "no answer for %v", answerTimeout)
+				return stream.Errorf(stream.Timeout, "broker.session", "no response for %v", answerTimeout)
 			}
 		}
 	}

@@ -127,13 +127,13 @@ func (q Inquiry) askVoters(ctx context.Context) (copied bool, err error) {
 		}
 		if !told {
 			told = true
-			q.Logger.Info("asking the other nodes whether this disk has the newest state that they know; the raft leader or a majority of the voters must answer", "voters", voters)
+			q.Logger.Info("asking the other nodes whether this disk has the newest state that they know; the raft leader or a quorum of the voters must respond", "voters", voters)
 		}
 		timer := time.NewTimer(askPause)
 		select {
 		case <-ctx.Done():
 			timer.Stop()
-			return false, stream.Errorf(stream.Unavailable, "broker.Open", "can't find out whether this disk is an old copy: no raft leader answers, and no majority of the voters %v: %w", voters, context.Cause(ctx))
+			return false, stream.Errorf(stream.Unavailable, "broker.Open", "can't find out whether this disk is an old copy: no raft leader responds, and no quorum of the voters %v: %w", voters, context.Cause(ctx))
 		case <-changed:
 		case <-timer.C:
 		}

@@ -73,7 +73,7 @@ func Load(dir string) (*Memory, error) {
 	if err := json.Unmarshal(text, &r.nodes); err != nil {
 		r.nodes = nil
 		r.damaged.Store(true)
-		return r, stream.Errorf(stream.Corrupt, "broker.Open", "%s is damaged: %w", path, err)
+		return r, stream.Errorf(stream.Corrupt, "broker.Open", "%s is corrupt: %w", path, err)
 	}
 	r.written = r.nodes
 	return r, nil
@@ -92,7 +92,7 @@ func (r *Memory) Get(node string) Peer {
 // Respond serves a peer's Recall request. It fails while this node's own memory is damaged.
 func (r *Memory) Respond(node string) (*pb.RecallResponse, error) {
 	if r.damaged.Load() {
-		return nil, stream.Errorf(stream.Unavailable, "broker.Recall", "what this node remembers is damaged")
+		return nil, stream.Errorf(stream.Unavailable, "broker.Recall", "what this node remembers is corrupt")
 	}
 	known := r.Get(node)
 	return &pb.RecallResponse{Incarnation: known.Incarnation, DiskId: known.DiskID, JournalFrame: known.Frame}, nil

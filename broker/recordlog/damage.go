@@ -111,7 +111,7 @@ func (l *Log) foundDamage(r *Replica, found []Damage) (doubted *Damage) {
 	}
 	for _, d := range fresh {
 		l.counters.damage.Add(1)
-		l.logger.Error("stored records are damaged", slog.String("replica", r.key.String()),
+		l.logger.Error("stored records are corrupt", slog.String("replica", r.key.String()),
 			slog.String("records", d.Range.String()), slog.String("file", d.File), slog.Int64("pos", d.Pos), slog.String("reason", d.Reason))
 		l.mu.RLock()
 		onDamage := l.onDamage

@@ -114,7 +114,7 @@ func (l *Log) erase(stop <-chan struct{}) error {
 	}
 	// After a checkpoint, it would no longer help to put the journal's file back (I27).
 	if l.recovery.DamagedFrames > 0 && slices.ContainsFunc(l.Damage(), func(d Damage) bool { return !d.inSegment() }) {
-		return errors.New("the journal has damage that is neither repaired nor given up")
+		return errors.New("the journal has corruption that is neither repaired nor given up")
 	}
 	if err := l.replaceShared(stop); err != nil {
 		return err

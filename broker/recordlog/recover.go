@@ -109,17 +109,17 @@ func (l *Log) recover() error {
 func (l *Log) logRecovery() {
 	r := &l.recovery
 	if r.TornFrames > 0 {
-		l.logger.Warn("removed the journal's incomplete last frame; it was never acknowledged, unless the disk damaged it",
+		l.logger.Warn("removed the journal's incomplete last frame; it was never acknowledged, unless the disk corrupted it",
 			slog.String("file", r.TornFile), slog.Int64("pos", r.TornPos), slog.Int64("bytes", r.TornBytes), slog.Any("records", r.Torn))
 	}
 	for _, name := range r.ManifestCopies {
-		l.logger.Error("a copy of the manifest is damaged; using the other copy", slog.String("file", name))
+		l.logger.Error("a copy of the manifest is corrupt; using the other copy", slog.String("file", name))
 	}
 	if r.RepairedFrames > 0 {
-		l.logger.Error("journal frames have a damaged head; using the head's second copy", slog.Int("frames", r.RepairedFrames))
+		l.logger.Error("journal frames have a corrupt head; using the head's second copy", slog.Int("frames", r.RepairedFrames))
 	}
 	for _, d := range r.Damage {
-		l.logger.Error("stored records are damaged", slog.String("replica", d.Key.String()), slog.String("records", d.Range.String()),
+		l.logger.Error("stored records are corrupt", slog.String("replica", d.Key.String()), slog.String("records", d.Range.String()),
 			slog.String("file", d.File), slog.Int64("pos", d.Pos), slog.String("reason", d.Reason))
 	}
 }

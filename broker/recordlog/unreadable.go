@@ -152,7 +152,7 @@ func (r *Replica) recheckDamage(d Damage) (reduced bool) {
 		r.addDamageLocked(d)
 	}
 	r.mu.Unlock()
-	l.logger.Warn("records that counted as damaged are readable again; check the disk", slog.String("replica", r.key.String()),
+	l.logger.Warn("records that counted as corrupt are readable again; check the disk", slog.String("replica", r.key.String()),
 		slog.Any("records", good), slog.String("file", d.File))
 	// The manifest may have the damage. But a checkpoint would make the loss of journal frames final.
 	if l.recovery.DamagedFrames == 0 {

@@ -105,7 +105,7 @@ func (v *Verdict) checkMajority(f Facts, others int) {
 	}
 	if need := voters/2 + 1; votes && left < need {
 		r := v.risk(Majority, others < 2)
-		r.What = fmt.Sprintf("the metadata would lose its majority: %d of %s would run, and it needs %d", left, text.Plural(voters, "voter"), need)
+		r.What = fmt.Sprintf("the metadata would lose its quorum: %d of %s would run, and it needs %d", left, text.Plural(voters, "voter"), need)
 		r.waitFor(missing...)
 	}
 }

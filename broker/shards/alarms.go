@@ -28,7 +28,7 @@ func (e *env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
 }
 
 func (e *env) Dropped(key stream.ReplicaKey, from, end stream.Offset, lastArrival int64) {
-	e.logger.Info("dropped the records of unfinished puts, which the shard's leader does not have",
+	e.logger.Info("dropped the records of unfinished puts, which the shard leader does not have",
 		"shard", key.Shard, "offset", uint64(from), "records", uint64(end-from), "last_arrival", text.Time(lastArrival))
 }
 

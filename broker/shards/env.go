@@ -166,7 +166,7 @@ func (e *env) proposeReplicas(ctx context.Context) bool {
 	e.mu.Unlock()
 	if len(suspect) > 0 && !e.proposeOne(ctx, &pb.Command{Op: &pb.Command_MarkSuspect{MarkSuspect: &pb.MarkSuspect{
 		NodeId: string(e.node), Incarnation: e.incarnation, Replicas: suspect,
-	}}}, "damaged replicas could not be reported yet; will retry", len(suspect)) {
+	}}}, "corrupt replicas could not be reported yet; will retry", len(suspect)) {
 		return false
 	}
 	e.removeReported(e.suspect, suspect)

@@ -208,7 +208,7 @@ func newHost(node stream.NodeID, incarnation uint64, records *recordlog.Log, met
 	}
 	records.OnSound(func() { wait.Wake(h.wakeDamage) })
 	records.OnDamage(func(d recordlog.Damage) {
-		logger.Error("stored records are damaged", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
+		logger.Error("stored records are corrupt", "shard", d.Key.Shard, "offsets", d.Range.String(), "file", d.File, "position", d.Pos, "reason", d.Reason)
 		wait.Wake(h.wakeDamage)
 	})
 	return h

@@ -229,7 +229,7 @@ func (p *peers) connect(q *peer, address string, changed <-chan struct{}) (opene
 // openStream opens a stream and waits until the other node has accepted it.
 func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn, q *peer, lane replica.Lane) (grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame], error) {
 	timer := time.AfterFunc(openTimeout, func() {
-		cancel(stream.Errorf(stream.Timeout, "broker.push", "the broker did not answer the hello"))
+		cancel(stream.Errorf(stream.Timeout, "broker.push", "the broker did not respond to the hello"))
 	})
 	defer timer.Stop()
 	out, err := pb.NewReplicationClient(conn).Push(ctx)

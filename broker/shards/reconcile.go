@@ -90,9 +90,9 @@ func (h *Host) logTimeJump(old, now *metadata.State) {
 	by := time.Duration(now.Cluster().GetNowMs()-old.Cluster().GetNowMs()) * time.Millisecond
 	switch gaps := now.Cluster().GetGapsMs(); {
 	case by < -metadata.TimeSlack:
-		h.logger.Warn("the cluster's time was ahead by mistake and has been corrected", "by", -by)
+		h.logger.Warn("the cluster time was ahead by mistake and has been corrected", "by", -by)
 	case by > metadata.MaxStep && !slices.Equal(gaps, old.Cluster().GetGapsMs()):
-		h.logger.Warn("the cluster's time jumped ahead: the cluster was down, or clocks are wrong; retention does not count this time", "by", by)
+		h.logger.Warn("the cluster time jumped ahead: the cluster was down, or clocks are wrong; retention does not count this time", "by", by)
 	}
 }
 
@@ -446,7 +446,7 @@ func (h *Host) restoreRequests(ctx context.Context) {
 				continue // the host no longer serves this replica
 			}
 			if err := s.Restore(); err != nil {
-				h.logger.Warn("can't read from a shard's log which requests it has stored; will retry, and refuse possible repeats until then", "shard", s.Key().Shard, "error", err)
+				h.logger.Warn("can't read from a shard's log which requests it has stored; will retry, and refuse possible duplicates until then", "shard", s.Key().Shard, "error", err)
 				failed = append(failed, s)
 				again.Reset(restoreAgain)
 			}

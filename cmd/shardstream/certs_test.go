@@ -34,7 +34,7 @@ func TestCertsWithNamesThatDifferInCase(t *testing.T) {
 	expect("certs init", exitOK, "")
 	expect("certs issue broker b", exitOK, "")
 	_ = os.Symlink("b", "certs/B") // fails if the file system ignores case
-	expect("certs issue operator B", exitFailure, "has the folder of b")
+	expect("certs issue operator B", exitFailure, "has the directory of b")
 	expect("certs renew b", exitOK, "broker")
 }
 

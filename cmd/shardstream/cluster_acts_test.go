@@ -204,7 +204,7 @@ func TestClusterRecover(t *testing.T) {
 func TestRecoverCountsAMissingShareOfARestore(t *testing.T) {
 	at := serveView(t, healthtest.MissingShare())["node-1"]
 	code, out, errs := runCLI(t, "", "cluster", "recover", "--broker", at.address, "--accept-loss", "0")
-	if code != exitFailure || len(at.proposed) != 0 || !strings.Contains(errs, "gives up 50 records for good") ||
+	if code != exitFailure || len(at.proposed) != 0 || !strings.Contains(errs, "gives up 50 records permanently") ||
 		!strings.Contains(out, "at most 50 records") || !strings.Contains(out, "--cluster-id cluster-1") {
 		t.Errorf("status %d, %d commands:\n%s%s", code, len(at.proposed), out, errs)
 	}

@@ -121,7 +121,7 @@ func TestClusterStatusNamesProblems(t *testing.T) {
 	dead := v.Meta.Brokers[0].GrpcAddress
 	// The first address is that of a dead broker, so the command asks the second one.
 	expectOutput(t, "cluster status --broker "+dead+","+fakes["node-3"].address, exitFailure, "NOT HEALTHY",
-		"the metadata has no majority", "do      start 1 of: node-1, node-2", "does not answer: dial tcp "+dead+": connect: connection refused")
+		"the metadata has no quorum", "do      start 1 of: node-1, node-2", "does not respond: dial tcp "+dead+": connect: connection refused")
 	code, out, errs := runCLI(t, "", "cluster", "status", "--json", "--broker", fakes["node-3"].address)
 	var report health.Status
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
@@ -166,14 +166,14 @@ func TestSilentNodeDelaysNobody(t *testing.T) {
 	defer func(d time.Duration) { admin.MaxSilence = d }(admin.MaxSilence)
 	admin.MaxSilence = time.Second
 	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure,
-		"broker node-2 at "+fakes["node-2"].address+" does not answer: no answer in time")
+		"broker node-2 at "+fakes["node-2"].address+" does not respond: no response in time")
 }
 
 func TestAddressOfAnotherNode(t *testing.T) {
 	v := healthtest.ThreeNodes(0)
 	fakes := serveView(t, v)
 	v.Meta.Brokers[1].GrpcAddress = fakes["node-3"].address
-	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "node node-3 answers at "+fakes["node-3"].address)
+	expectOutput(t, "cluster status --broker "+fakes["node-1"].address, exitFailure, "node node-3 responds at "+fakes["node-3"].address)
 }
 
 func TestWatchEndsWithItsContext(t *testing.T) {

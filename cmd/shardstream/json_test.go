@@ -25,7 +25,7 @@ func TestCertsAndKeyringPrintJSON(t *testing.T) {
 	expectJSON(t, "certs init", `"created":false`)
 	expectJSON(t, "certs list", `^{"certificates":\[\]}$`)
 	if notes := expectJSON(t, "certs issue gateway g --host h",
-		`"folder":"certs/g","role":"gateway","expires":"2.*"hosts":\["h"\]`); !strings.Contains(notes, "Copy each folder") {
+		`"folder":"certs/g","role":"gateway","expires":"2.*"hosts":\["h"\]`); !strings.Contains(notes, "Copy each directory") {
 		t.Errorf("stderr is %q", notes)
 	}
 	expectJSON(t, "certs renew", `"name":"g"`)

@@ -29,9 +29,9 @@ func WhyOffline(s *pb.Shard) string {
 	case metadata.AwaitsCopy(s) || !metadata.IsFormed(s):
 		why = "The recovery of the cluster is not finished."
 	case sound == 0:
-		why = "Each of its in-sync copies is damaged, missing or unreadable."
+		why = "Each of its in-sync copies is corrupt, missing or unreadable."
 	case sound <= s.Spare:
-		why = "It needs two sound copies, and all but one are damaged, missing or unreadable."
+		why = "It needs two intact copies, and all but one are corrupt, missing or unreadable."
 	case s.Spare > 0:
 		why = "It needs two of the brokers that have its records, and fewer are up."
 	}
@@ -49,7 +49,7 @@ func CauseOf(err error) string {
 	case stream.ReasonOf(err) == stream.ArchiveLoading:
 		return "The records are being downloaded from the archive. Retry the call."
 	case rpc.KindOf(err) == stream.Corrupt:
-		return "Stored records are damaged, or their data key is missing. The gateway's log has the details."
+		return "Stored records are corrupt, or their data key is missing. The gateway's log has the details."
 	}
 	return ""
 }

@@ -24,7 +24,7 @@ func TestCausesNameNothingPrivate(t *testing.T) {
 		"fewer are up":               offline(1, 1, 2, 3),
 		"recovery":                   offline(0),
 		"archive has lost":           CauseOf(stream.WithReason(stream.Errorf(stream.Unavailable, "broker", "chunks/private"), stream.ChunkLost)),
-		"damaged":                    CauseOf(stream.Errorf(stream.Corrupt, "broker", "shards/private")),
+		"corrupt":                    CauseOf(stream.Errorf(stream.Corrupt, "broker", "shards/private")),
 	} {
 		if !strings.Contains(got, want) || strings.Contains(got, "private") {
 			t.Errorf("got %q, want %q and no names", got, want)

@@ -18,7 +18,7 @@ import (
 var (
 	unknownOutcome = &kinesis.Error{
 		Status: http.StatusInternalServerError, Code: kinesis.CodeInternalFailure,
-		Message: "The leader of the lease store did not answer. The request may have taken effect.",
+		Message: "The leader of the lease store did not respond. The request may have taken effect.",
 	}
 	throttled = &kinesis.Error{
 		Status: http.StatusBadRequest, Code: kinesis.CodeThrottling,

@@ -79,7 +79,7 @@ func decode[In any](body []byte) (*In, *kinesis.Error) {
 	if err := errors.Join(json.Unmarshal(body, &members), json.Unmarshal(body, in)); err != nil {
 		message := "The request is not a JSON object."
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && members != nil {
-			message = fmt.Sprintf("The member %s can't be a JSON %s.", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
+			message = fmt.Sprintf("The field %s can't be a JSON %s.", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
 		}
 		return nil, &kinesis.Error{Status: http.StatusBadRequest, Code: "InvalidRequestContentException", Message: message}
 	}

@@ -136,7 +136,7 @@ func (r *Cache) watchOnce(ctx context.Context, opened func()) (received bool, er
 	}
 }
 
-var errSilent = stream.Errorf(stream.Timeout, "gateway.watch", "the broker is silent")
+var errSilent = stream.Errorf(stream.Timeout, "gateway.watch", "the broker is unresponsive")
 
 // fencedSince reports whether the cluster has fenced a broker between two views.
 func fencedSince(before, after *metadata.View) bool {
@@ -226,7 +226,7 @@ func (r *Cache) Unready() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.started && time.Since(w.lost) > readyGrace {
-		return stream.Errorf(stream.Unavailable, op, "no broker has answered for %v", time.Since(w.lost).Round(time.Second))
+		return stream.Errorf(stream.Unavailable, op, "no broker has responded for %v", time.Since(w.lost).Round(time.Second))
 	}
 	return nil
 }

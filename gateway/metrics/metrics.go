@@ -29,7 +29,7 @@ var (
 	descAge         = opts("iterator_age_seconds", "How far behind now the latest read of a stream ended, 0 at the tip.")
 	descThrottled   = opts("throttled_total", "Requests and records refused for throughput, by operation.")
 	descFailed      = opts("put_record_failures_total", "Records of puts that were not stored, by error code.")
-	descRetries     = opts("retries_total", "Calls of brokers repeated inside a request, by reason.")
+	descRetries     = opts("retries_total", "Calls to brokers that were retried within a request, by reason.")
 	descZoneReads   = opts("zone_reads_total", "Reads that a leader referred to a follower in this gateway's zone, by outcome: ok, or why the leader sent the records instead (miss, failed, avoided).")
 	descWatchBreaks = opts("metadata_watch_breaks_total", "Times that the metadata watch broke or was unresponsive for too long.")
 	descKeyLastUsed = opts("access_key_last_used_timestamp_seconds", "When this gateway last accepted a signature, by access key.")

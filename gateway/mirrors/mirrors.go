@@ -76,7 +76,7 @@ func describe(c *operation.Call, streams ...*metadata.Stream) (shown []*lag.Mirr
 		saved, err = mirrorstate.Store(leases.OwnStore(c.Service)).Mirrors(c.Context())
 	}
 	if err != nil && !c.IsUnrestricted() {
-		err = errors.New("the lease store does not answer")
+		err = errors.New("the lease store does not respond")
 	}
 	for _, v := range streams {
 		status := saved[v.Mirror.Id]

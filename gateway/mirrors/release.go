@@ -168,7 +168,7 @@ func awaitTables(c *operation.Call, m *lag.Mirror, sinceMs int64, tables ...stri
 		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)
 	}
 	if m.State == lag.MirrorCopying && m.NowMs > c.Clock.NowMs()+copier.AheadMs {
-		return "a new status, because the cluster's time was turned back", nil
+		return "a new status, because the cluster time was turned back", nil
 	}
 	isOverdue := m.NowMs-sinceMs >= patienceMs
 	for _, trouble := range m.Troubles {

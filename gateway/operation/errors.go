@@ -58,7 +58,7 @@ var answers = map[stream.Kind]func(Subject) *kinesis.Error{
 	},
 	stream.DiskFull: func(Subject) *kinesis.Error { return unavailable(DiskFullMessage) },
 	stream.Unavailable: func(Subject) *kinesis.Error {
-		return unavailable("The service is starting or stopping, has no majority, waits for the end of a reshard, or can't read its disk or its archive.")
+		return unavailable("The service is starting or stopping, has no quorum, waits for the end of a reshard, or can't read its disk or its archive.")
 	},
 	stream.Corrupt: func(Subject) *kinesis.Error { return kinesis.InternalFailure() },
 	stream.Stale:   func(Subject) *kinesis.Error { return unavailable("The cluster changed during the request.") },

@@ -46,7 +46,7 @@ func Server(url, service, region string) string {
 	return "https://" + service + "." + region + ".amazonaws.com"
 }
 
-var errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's variables, or give the role access-key and secret-key")
+var errNoKeys = errors.New("the gateway finds no AWS credentials for the role: set AWS's environment variables, or give the role access-key and secret-key")
 
 // Sign adds a signature to a request, unless keys is nil.
 func Sign(r *http.Request, body []byte, keys aws.CredentialsProvider, service, region string) error {
@@ -104,7 +104,7 @@ func knownCause(err error) string {
 	case isErrno:
 		return errno.Error()
 	case isNetwork && slow.Timeout():
-		return "the server does not answer"
+		return "the server does not respond"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the server closed the connection"
 	}

@@ -269,7 +269,7 @@ func (s *Server) finish(w http.ResponseWriter, r *http.Request, a Reply) {
 		_ = rc.SetWriteDeadline(time.Time{})
 	}
 	if err != nil {
-		s.cfg.Log.Debug("cannot write the answer to the client", "error", err)
+		s.cfg.Log.Debug("cannot write the response to the client", "error", err)
 	}
 }
 

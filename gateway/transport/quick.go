@@ -431,7 +431,7 @@ func (q *quickConn) answer(id [16]byte, a Reply, closing bool) error {
 	}
 	q.out = out
 	if err != nil {
-		q.server.cfg.Log.Debug("cannot write the answer to the client", "error", err)
+		q.server.cfg.Log.Debug("cannot write the response to the client", "error", err)
 	}
 	return err
 }

@@ -106,12 +106,12 @@ func (w *kinesisWorker) Receive(ctx context.Context, limit int, wait time.Durati
 	_, ok := client.ScanGetRecords(answer, func(g client.Got) {
 		stamp, ours := w.format.Read(g.Data)
 		if !ours || w.format.IsDamaged(g.Data) {
-			err = errors.New("a record is damaged, or another program puts into the stream")
+			err = errors.New("a record is corrupt, or another program puts into the stream")
 		}
 		numbers, w.handles = append(numbers, int(stamp.Seq)), append(w.handles, g.ReceiptHandle)
 	})
 	if !ok {
-		return nil, fmt.Errorf("ReceiveQueueRecords: an answer that can't be read: %.80q", answer)
+		return nil, fmt.Errorf("ReceiveQueueRecords: a response that can't be read: %.80q", answer)
 	}
 	return numbers, err
 }

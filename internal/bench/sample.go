@@ -52,5 +52,5 @@ func (s *Stream) sampleShard(ctx context.Context, shard, from string) (found Con
 			return found, err
 		}
 	}
-	return Empty, fmt.Errorf("GetRecords: %d empty answers before the end of %s", sampleCalls, shard)
+	return Empty, fmt.Errorf("GetRecords: %d empty responses before the end of %s", sampleCalls, shard)
 }

@@ -240,7 +240,7 @@ func (c *cursor) next(ctx context.Context, yield func(client.Got)) (n int, caugh
 		yield(r)
 	})
 	if !ok {
-		return n, false, fmt.Errorf("GetRecords: an answer that can't be read: %.80q", answer)
+		return n, false, fmt.Errorf("GetRecords: a response that can't be read: %.80q", answer)
 	}
 	c.iterator = string(got.Next)
 	return n, c.iterator == "" || n == 0 && got.BehindMillis == 0, nil

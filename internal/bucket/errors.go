@@ -155,7 +155,7 @@ func (b *s3Bucket) cureConnection(err error) string {
 	call, _ := errors.AsType[*net.OpError](err)
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return "set AWS_CA_BUNDLE to a file with the certificate of the store's authority"
+		return "set AWS_CA_BUNDLE to a file with the store's CA certificate"
 	case b.config.VirtualHosts && (unresolved || errors.As(err, new(x509.HostnameError))):
 		return "check " + b.setting("endpoint", "") + ", or remove " + b.setting("virtual-hosts", "")
 	case errors.As(err, new(stallError)):

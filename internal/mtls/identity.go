@@ -106,7 +106,7 @@ func Open(cfg Config) (*Identity, error) {
 		return nil, fmt.Errorf("%w: name a directory that 'shardstream certs issue %s NAME' has made", err, cfg.Roles[0])
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("%w: give the folder to the user that runs this process (chown -R)", err)
+		return nil, fmt.Errorf("%w: give the directory to the user that runs this process (chown -R)", err)
 	}
 	if err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ func ParsePair(cert, key []byte) (tls.Certificate, error) {
 	switch {
 	case err == nil:
 	case len(cert) == 0 || len(key) == 0:
-		err = errors.New("the file of the certificate or of the private key is empty")
+		err = errors.New("the certificate file or the private key file is empty")
 	case bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")):
 		err = errors.New("the private key is encrypted: remove its passphrase with 'openssl pkey -in OLD -out NEW'")
 	case !bytes.Contains(cert, []byte("-----BEGIN ")):
@@ -30,7 +30,7 @@ func ParsePair(cert, key []byte) (tls.Certificate, error) {
 	case !bytes.Contains(key, []byte("-----BEGIN ")):
 		err = errors.New("the private key is not in PEM: convert DER with 'openssl pkey -inform der -in OLD -out NEW'")
 	case strings.Contains(err.Error(), "asn1:"):
-		err = errors.New("the private key is damaged, or is not an RSA, ECDSA or Ed25519 key in PKCS #1, PKCS #8 or SEC 1")
+		err = errors.New("the private key is corrupt, or is not an RSA, ECDSA or Ed25519 key in PKCS #1, PKCS #8 or SEC 1")
 	}
 	return pair, err
 }

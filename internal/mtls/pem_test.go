@@ -61,7 +61,7 @@ func TestUnusableKeyIsNamed(t *testing.T) {
 	for _, c := range [][3]string{
 		{cert, block("ENCRYPTED PRIVATE KEY", nil), "key is encrypted"},
 		{cert, block("EC PRIVATE KEY", map[string]string{"Proc-Type": "4,ENCRYPTED"}), "key is encrypted"},
-		{cert, block("PRIVATE KEY", nil), "key is damaged"},
+		{cert, block("PRIVATE KEY", nil), "key is corrupt"},
 		{cert, "", "is empty"},
 		{cert, "\x30\x03", "key is not in PEM"},
 		{"\x30\x03", key, "certificate is not in PEM"},

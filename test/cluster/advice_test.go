@@ -197,14 +197,14 @@ func TestAdviceFinishesARecovery(t *testing.T) {
 	d.createWithLoad(t, 1, 0).writable(t, "before")
 	d.awaitReplicated(t)
 	d.lose(d.Brokers[:2]...)
-	args := append(d.advised(t, "no majority", "cluster recover"), "--broker", d.Addresses())
+	args := append(d.advised(t, "no quorum", "cluster recover"), "--broker", d.Addresses())
 	proctest.Eventually(t, func() error { // the survivor may still believe in the raft leader
 		if out, errs, _ := proctest.Command(program, strings.NewReader("node-3\n"), args...); !strings.Contains(out, "The brokers start again") {
 			return fmt.Errorf("cluster recover says: %s%s", out, errs)
 		}
 		return nil
 	})
-	d.awaitNoFinding(t, "no majority")
+	d.awaitNoFinding(t, "no quorum")
 	const what = "offline since the cluster's recovery"
 	// Only recover itself advises --gone here, because it can tell whether a broker is still starting.
 	args = append(d.advised(t, what, "cluster recover"), "--broker", d.Addresses())

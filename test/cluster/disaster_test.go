@@ -40,7 +40,7 @@ var disasters = []struct {
 	{"two disks", "abc", true, func(d *disaster) {
 		d.promiseWhileInSync()
 		d.lose(d.Brokers[:2]...)
-		d.awaitFinding(d.t, "no majority", "shardstream cluster recover --gone node-1 --gone node-2")
+		d.awaitFinding(d.t, "no quorum", "shardstream cluster recover --gone node-1 --gone node-2")
 		d.recover("node-3", "--gone", "node-1", "--gone", "node-2")
 		d.startAll(d.Brokers[:2]...)
 	}},
@@ -91,7 +91,7 @@ var disasters = []struct {
 		for _, n := range slices.Backward(d.Brokers) { // so that the older copies see the newest one
 			must(d.t, os.Rename(n.Dir+".copy", n.Dir))
 			n.Start(d.t)
-			d.awaitDiagnosis("no majority")
+			d.awaitDiagnosis("no quorum")
 		}
 		d.awaitDiagnosis("node-1 runs on an old copy of its disk, node-2 runs on an old copy of its disk")
 		d.recover("node-3")
@@ -104,7 +104,7 @@ var disasters = []struct {
 	{"two zones", "abcc", false, func(d *disaster) {
 		d.promiseWhileInSync()
 		d.lose(d.Brokers[:2]...)
-		d.awaitFinding(d.t, "no majority", "shardstream cluster recover --gone node-1 --gone node-2")
+		d.awaitFinding(d.t, "no quorum", "shardstream cluster recover --gone node-1 --gone node-2")
 		d.recover("", "--gone", "node-1", "--gone", "node-2")
 		d.startAll(d.Brokers[:2]...)
 	}},

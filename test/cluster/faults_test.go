@@ -117,8 +117,8 @@ func TestTwoOfThreeDown(t *testing.T) {
 			t.Errorf("%s: SDKs do not retry this error: %v", *shard.ShardId, err)
 		}
 	}
-	c.awaitFinding(t, "the metadata has no majority: 1 of 3 voters answer", "start 1 of: node-1, node-2")
-	c.awaitFinding(t, "broker node-1 at "+c.Brokers[0].GRPC+" does not answer", "start it")
+	c.awaitFinding(t, "the metadata has no quorum: 1 of 3 voters respond", "start 1 of: node-1, node-2")
+	c.awaitFinding(t, "broker node-1 at "+c.Brokers[0].GRPC+" does not respond", "start it")
 
 	c.Brokers[1].Start(t)
 	l.writable(t, "one is back")

@@ -140,7 +140,7 @@ func TestAdviceFinishesAnOldHold(t *testing.T) {
 
 	n := c.Brokers[2]
 	n.Kill(t)
-	c.refused(t, "broker node-3 does not answer", "upgrade", "finish")
+	c.refused(t, "broker node-3 does not respond", "upgrade", "finish")
 	path := filepath.Join(n.Dir, "incarnation.json")
 	mark, err := os.ReadFile(path)
 	must(t, err)
@@ -150,7 +150,7 @@ func TestAdviceFinishesAnOldHold(t *testing.T) {
 	c.awaitHealthy(t)
 
 	l := startLoad(t, c.client(), stream, history.New(), writers)
-	c.follow(t, "the update has been held for 8 days", "cluster upgrade finish")
+	c.follow(t, "the upgrade has been held for 8 days", "cluster upgrade finish")
 	c.awaitCompressed(t)
 	c.repeat(t, "upgrade", "finish")
 	restart(t, n, program) // with the flag

@@ -37,7 +37,7 @@ func TestOneBrokerLeadsALightCluster(t *testing.T) {
 		if !s.Healthy || complains {
 			return fmt.Errorf("the status has the findings %+v", s.Findings)
 		}
-		if out := c.operate(t, "status"); !strings.Contains(out, "\nleaders:  in 1 group of brokers, one leads all shards") {
+		if out := c.operate(t, "status"); !strings.Contains(out, "\nleaders:  in 1 group of brokers, shard leaders are on one broker") {
 			return fmt.Errorf("the status does not explain the leader:\n%s", out)
 		}
 		return nil

@@ -68,7 +68,7 @@ func TestMirrorCreateNamesTheCause(t *testing.T) {
 
 	const create = "mirror create orders --leases billing --role "
 	for _, right := range rights {
-		m.fails(create+keyWithout(right), "the role lacks the right", right+" on the")
+		m.fails(create+keyWithout(right), "the role lacks the permission", right+" on the")
 	}
 	m.fails(create+"wrong-secret", "check the role's secret key") // the next role has the same access key
 	m.fails(create+"reader --source absent", "the source has no stream absent in the region us-east-1")

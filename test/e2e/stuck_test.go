@@ -74,7 +74,7 @@ func TestThreeCommandsLeadFromClusterStatusPastABadRecord(t *testing.T) {
 	run("mapping create charge orders --from trim-horizon --on-failure failures")
 
 	// Each of the three commands comes from the output of an earlier one.
-	description := run(awaitMatch(t, `fails in 1 shard(?s:.*)'shardstream (mapping describe \S+) --endpoint GATEWAY_URL'`, "cluster status --broker "+n.operator))
+	description := run(awaitMatch(t, `is failing on 1 shard(?s:.*)'shardstream (mapping describe \S+) --endpoint GATEWAY_URL'`, "cluster status --broker "+n.operator))
 	t.Log(description)
 	commands := regexp.MustCompile(`read it +shardstream (.*)(?s:.*)skip it +shardstream (.*)`).FindStringSubmatch(description)
 	if commands == nil {

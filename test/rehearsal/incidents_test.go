@@ -101,7 +101,7 @@ func (w week) hold(ctx context.Context, begin, end func(*machines), symptoms ...
 }
 
 func (w week) loseZone(ctx context.Context, zone string) error {
-	down := func(node string) symptom { return symptom{node + " is down", "broker " + node + " .*does not answer"} }
+	down := func(node string) symptom { return symptom{node + " is down", "broker " + node + " .*does not respond"} }
 	return w.hold(ctx, func(m *machines) { m.darkZone = zone }, func(m *machines) { m.darkZone = "" }, down(zone+"1"), down(zone+"2"))
 }
 

@@ -84,7 +84,7 @@ func used(t *testing.T, brokers int) *cluster {
 }
 
 // wrongVerdict matches what a node must not say of intact files.
-var wrongVerdict = regexp.MustCompile(`.*(panic: |corrupt data|records are damaged|is an old copy;|in use by another).*`)
+var wrongVerdict = regexp.MustCompile(`.*(panic: |corrupt data|records are corrupt|is an old copy;|in use by another).*`)
 
 // life returns a run in which the first node starts, works and stops. The run begins with a copy of from, which may be nil.
 func life(brokers int, from *cluster, options ...func(*cluster)) fileerrors.Run {

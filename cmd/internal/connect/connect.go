@@ -135,7 +135,7 @@ func (f EndpointFlags) advice() string {
 		advice = "the address is the default: start 'shardstream dev', or name a gateway with --endpoint"
 	}
 	if f.alsoTried != nil {
-		advice += ". No broker answers either: " + f.alsoTried.Error()
+		advice += ". No broker responds either: " + f.alsoTried.Error()
 	}
 	return advice
 }

@@ -142,7 +142,7 @@ func (r *Runner) feed(ctx context.Context, p *process, ready func()) error {
 		select {
 		case asking = <-p.asks:
 			if p.current != nil {
-				return errors.New("the process asked for the next event without an answer to the previous event")
+				return errors.New("the process asked for the next event without a response to the previous event")
 			}
 			limit.Stop()
 			if !p.isReady {

@@ -271,7 +271,7 @@ func (c *BackupCmd) drop(e *cli.Env, b bucket.Bucket, id string) (backup.Deletio
 		if err != nil || d == (backup.Deletion{}) {
 			return d, err
 		}
-		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s for good, %s. Type yes to confirm: ",
+		fmt.Fprintf(e.Stderr, "This deletes %s of cluster %s permanently, %s. Type yes to confirm: ",
 			text.Plural(d.Backups, "backup"), id, text.Bytes(d.Bytes))
 		if cli.ExpectAnswer(e, "yes") != nil {
 			return backup.Deletion{}, fmt.Errorf("--drop-cluster %s was not confirmed; a script needs --yes", id)

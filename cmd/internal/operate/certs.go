@@ -76,8 +76,8 @@ func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*aut
 	notes := c.Notes(e)
 	for _, h := range holders {
 		if time.Now().After(h.Expiry) {
-			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its folder: run 'shardstream certs renew %[1]s', "+
-				"or delete the folder.\n", h.Name)
+			fmt.Fprintf(notes, "The certificate of %s has expired, so no process loads its directory: run 'shardstream certs renew %[1]s', "+
+				"or delete the directory.\n", h.Name)
 		}
 	}
 	fmt.Fprint(notes, advice)
@@ -111,7 +111,7 @@ func (r certsReport) show(table io.Writer) {
 
 // copyAdvice returns how changed certificates reach their machines.
 func (c *CertsCmd) copyAdvice() string {
-	step := "Copy each folder to its machine again"
+	step := "Copy each directory to its machine again"
 	parent := filepath.Join(c.Dir, "..")
 	if _, err := os.Stat(filepath.Join(parent, deployment.PlanFile)); err == nil {
 		step = fmt.Sprintf("Update the bundles with\n  shardstream cluster init --dir %s\nand install them again", advice.Quote(parent))
@@ -157,7 +157,7 @@ type certsIssueCmd struct {
 }
 
 func (i *certsIssueCmd) Run(e *cli.Env, c *CertsCmd) error {
-	return c.change(e, i.Names, "\nCopy each folder to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
+	return c.change(e, i.Names, "\nCopy each directory to its machine, and name it with --certs.\n", func(a *authority.Authority) error {
 		for _, name := range i.Names {
 			if err := a.Issue(authority.Holder{Name: name, Role: i.Role, Hosts: i.Host, Expiry: i.expiry()}); err != nil {
 				return err
@@ -168,7 +168,7 @@ func (i *certsIssueCmd) Run(e *cli.Env, c *CertsCmd) error {
 }
 
 type certsRenewCmd struct {
-	Names []string `arg:"" name:"name" optional:"" help:"The certificates to renew, by name or folder (default: all)."`
+	Names []string `arg:"" name:"name" optional:"" help:"The certificates to renew, by name or directory (default: all)."`
 	validityFlags
 }
 

@@ -157,7 +157,7 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 // confirm makes the operator type the number of records, so that nobody confirms by accident.
 // more describes records that the number omits.
 func confirm(e *cli.Env, records uint64, more string) error {
-	fmt.Fprintf(e.Stdout, "\nThis gives up %s%s for good. Type %d to confirm: ", text.Plural(records, "record"), more, records)
+	fmt.Fprintf(e.Stdout, "\nThis gives up %s%s permanently. Type %d to confirm: ", text.Plural(records, "record"), more, records)
 	return cli.ExpectAnswer(e, strconv.FormatUint(records, 10))
 }
 
@@ -285,7 +285,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 			return err
 		}
 	} else if *c.AcceptLoss != report.Accepting {
-		return fmt.Errorf("--accept-loss %d, but this gives up %s%s for good; nothing was changed",
+		return fmt.Errorf("--accept-loss %d, but this gives up %s%s permanently; nothing was changed",
 			*c.AcceptLoss, text.Plural(report.Accepting, "record"), uncounted)
 	}
 	for _, l := range ready {

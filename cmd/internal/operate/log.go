@@ -58,7 +58,7 @@ func (c *logVerifyCmd) Run(e *cli.Env) error {
 		return err
 	}
 	if !report.OK() {
-		return fmt.Errorf("%s is damaged: %s, %s",
+		return fmt.Errorf("%s is corrupt: %s, %s",
 			c.Dir, text.Plural(len(report.Damage), "lost range"), text.Plural(len(report.Problems), "other problem"))
 	}
 	return nil

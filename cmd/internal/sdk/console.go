@@ -50,7 +50,7 @@ func callConsoleWithin(ctx context.Context, timeout time.Duration, client *kines
 	var failure struct{ Code, Message string }
 	switch {
 	case answer.Decode(&failure) != nil || failure.Code == "":
-		return fmt.Errorf("the endpoint answers %s: %w", response.Status, ErrNoConsole)
+		return fmt.Errorf("the endpoint responds with %s: %w", response.Status, ErrNoConsole)
 	case failure.Code == "UnknownRoute":
 		return errOlderGateway
 	}

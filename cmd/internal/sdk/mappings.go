@@ -257,7 +257,7 @@ func callLambdaPath(ctx context.Context, client *kinesis.Client, method, path st
 	var failure struct{ Message string }
 	code, _, _ := strings.Cut(response.Header.Get("X-Amzn-Errortype"), ":")
 	if answer.Decode(&failure) != nil || code == "" || failure.Message == "" {
-		return fmt.Errorf("the endpoint answers %s: %w", response.Status, errNoMappings)
+		return fmt.Errorf("the endpoint responds with %s: %w", response.Status, errNoMappings)
 	}
 	err = errors.New(text.Printable([]byte(code + ": " + failure.Message)))
 	return &CallError{Code: code, Err: explainResponse(err, code, response)}

@@ -18,7 +18,7 @@ const (
 	silentAfter = 15 * time.Second
 )
 
-var errNoAnswer = errors.New("the endpoint has not answered")
+var errNoAnswer = errors.New("the endpoint has not responded")
 
 // outage follows the attempts of one call, so that the user hears why a command waits or gives up.
 type outage struct {

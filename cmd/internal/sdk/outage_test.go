@@ -51,7 +51,7 @@ type failure struct {
 
 var (
 	offline = failure{503, `{"__type":"ServiceUnavailable","message":"its brokers are down"}`, "its brokers are down"}
-	hanging = failure{cause: "has not answered"}
+	hanging = failure{cause: "has not responded"}
 )
 
 type sharedLog struct {

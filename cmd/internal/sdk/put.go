@@ -308,7 +308,7 @@ func (p *Put) put(running context.Context, batch []queued) {
 // pass for a requested stop.
 func (p *Put) timeIsUp(ctx context.Context, cause error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return fmt.Errorf("%w; records without an answer may be stored: %v", ErrInterrupted, cause)
+		return fmt.Errorf("%w; records without a response may be stored: %v", ErrInterrupted, cause)
 	}
 	return fmt.Errorf("every attempt at %s failed for %v (--give-up-after): %v", p.Endpoint, p.GiveUpAfter, cause)
 }

@@ -215,7 +215,7 @@ func (s *Search) summarize(took time.Duration) {
 		note(true, "warning: %s", text.Printable([]byte(sentence)))
 	}
 	note(s.expired > 0, "%s expired before the search reached them", text.Plural(s.expired, "record"))
-	note(a.Undecoded > 0, "searched as stored, because the gzip data or the aggregate is damaged, too large or packed twice: %s",
+	note(a.Undecoded > 0, "searched as stored, because the gzip data or the aggregate is corrupt, too large or nested: %s",
 		text.Plural(a.Undecoded, "record"))
 	note(nothing && a.ByKey, "--key reads only the shards of its hash: add --all-shards if the producer sets explicit hash keys")
 	parsed, err := stream.ParseSequence(s.Text)

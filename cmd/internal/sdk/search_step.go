@@ -100,7 +100,7 @@ func (s *Search) step(ctx context.Context) (searchAnswer, error) {
 		case patience == noPatience || time.Since(heard) > s.GiveUpAfter || !reached && attempt == firstAttempts:
 			return answer, err
 		default:
-			s.status.Store(new("waiting, because the gateway does not answer"))
+			s.status.Store(new("waiting, because the gateway does not respond"))
 		}
 		if err := wait.For(ctx, pause); err != nil {
 			return answer, err
@@ -123,7 +123,7 @@ func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, 
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxConsoleAnswer))
 	if err != nil {
-		return answer, whileDown, fmt.Errorf("the gateway's answer broke off: %w", err)
+		return answer, whileDown, fmt.Errorf("the gateway's response broke off: %w", err)
 	}
 	if response.StatusCode == http.StatusOK && json.Unmarshal(body, &answer) == nil && (answer.Done || len(answer.Cursor) > 0) {
 		return answer, noPatience, nil
@@ -136,7 +136,7 @@ func (s *Search) tryStep(ctx context.Context) (answer searchAnswer, _ patience, 
 		return answer, whileBusy, err
 	case status >= http.StatusInternalServerError:
 		if failure.Code == "" {
-			err = fmt.Errorf("the endpoint answers %s", response.Status)
+			err = fmt.Errorf("the endpoint responds with %s", response.Status)
 		}
 		return answer, whileDown, err
 	case failure.Code == "UnknownRoute":

@@ -270,7 +270,7 @@ func (t *Tail) decodeLocked(r record) record {
 	case !payload.IsGzip(r.data):
 	case t.Gunzip:
 		if r.data, r.gzip = payload.Gunzip(r.data, payload.MaxPrinted); !r.gzip {
-			t.hintLocked("gzip data that is damaged, or larger than " + text.Bytes(payload.MaxPrinted) + ", is printed as stored")
+			t.hintLocked("gzip data that is corrupt, or larger than " + text.Bytes(payload.MaxPrinted) + ", is printed as stored")
 		}
 	case t.out.terminal:
 		t.hintLocked("this stream has gzip data: add --gunzip to decode it")

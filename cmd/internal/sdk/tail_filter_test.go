@@ -34,7 +34,7 @@ func TestTailReportsAggregateInsideGzip(t *testing.T) {
 		f := newReadableStream(1, time.Now().Add(-time.Hour))
 		f.put("k", pack.Gzip(pack.Aggregate(`k={"n":1}`)), time.Now().Add(-time.Minute))
 		f.put("k", `{"n":2}`, time.Now().Add(-time.Minute))
-		if _, log := f.run(t, &Tail{Filter: where(t, "n > 0"), From: TrimHorizon, NoFollow: true}); !strings.Contains(log, "packed twice") {
+		if _, log := f.run(t, &Tail{Filter: where(t, "n > 0"), From: TrimHorizon, NoFollow: true}); !strings.Contains(log, "nested") {
 			t.Errorf("no warning of the record that the filter can't read: %q", log)
 		}
 	})

@@ -133,7 +133,7 @@ func (t *Tail) unpack(s *tailShard, page []types.Record) []record {
 		for i, part := range content.Parts {
 			if payload.LooksAggregated(part.Data) {
 				t.mu.Lock()
-				t.hintLocked("a KPL aggregate that is damaged, or inside another, counts as one record with its outer key")
+				t.hintLocked("a KPL aggregate that is corrupt, or inside another, counts as one record with its outer key")
 				t.mu.Unlock()
 			}
 			if key.Matches(part.PartitionKey) {

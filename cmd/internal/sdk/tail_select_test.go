@@ -195,7 +195,7 @@ func TestTailSelectsShards(t *testing.T) {
 	for hint, tail := range map[string]*Tail{
 		"--last":       {Count: 2, NoFollow: true},
 		"--all-shards": {Last: 2, NoFollow: true, Selection: Selection{Key: "c"}},
-		"is damaged":   {From: TrimHorizon, NoFollow: true, Selection: Selection{Key: "c*"}},
+		"is corrupt":   {From: TrimHorizon, NoFollow: true, Selection: Selection{Key: "c*"}},
 		"has closed":   {Selection: Selection{Shards: []uint32{1}}},
 	} {
 		if got, log := f.run(t, tail); len(got) > 0 || !strings.Contains(log, hint) {

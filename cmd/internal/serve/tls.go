@@ -87,7 +87,7 @@ func selfSigned(dir string, hosts []string, log *slog.Logger) (*tls.Config, stri
 	certPath, keyPath := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	pair, err := tls.LoadX509KeyPair(certPath, keyPath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, "", fmt.Errorf("can't read the certificate in %s (remove that folder to get a new one): %w", dir, err)
+		return nil, "", fmt.Errorf("can't read the certificate in %s (remove that directory to get a new one): %w", dir, err)
 	}
 	stored := err == nil
 	isMissing := func(host string) bool { return host != "" && pair.Leaf.VerifyHostname(host) != nil }

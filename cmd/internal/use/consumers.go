@@ -328,7 +328,7 @@ func (c *consumersRewindCmd) plan(e *cli.Env, to values.StreamPosition) (steps [
 		if err != nil {
 			return nil, err
 		} else if now.Meta.Cluster.GetId() != v.Meta.Cluster.GetId() {
-			return nil, fmt.Errorf("another cluster answers at %s now; nothing was changed", now.AskedAt)
+			return nil, fmt.Errorf("another cluster responds at %s now; nothing was changed", now.AskedAt)
 		}
 		return steps, c.withBrokers(now, c.Name, func(cluster lag.Cluster, _ lag.Filter) error { return cluster.Rewind(e.Ctx, steps) })
 	}, err

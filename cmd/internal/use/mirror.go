@@ -66,7 +66,7 @@ func (f *mirrorWaitFlags) await(e *cli.Env, m sdk.Mirror, unfinished string, cal
 	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
 	defer cancel()
 	var reason atomic.Pointer[string]
-	reason.Store(new("the gateway has not answered"))
+	reason.Store(new("the gateway has not responded"))
 	m.WaitsFor = func(why string) { reason.Store(new(cell(why))) }
 	m.Warn = func(warning string) { fmt.Fprintln(e.Stderr, "warning:", warning) }
 	began := time.Now()

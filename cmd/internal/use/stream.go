@@ -193,7 +193,7 @@ func (streamDescribeCmd) Help() string {
 	return `HASH KEYS is a shard's part of all hash keys. If the command reaches the brokers, it shows replicas and offsets,
 and adds the hash keys and parents only on a terminal or with --long.
 
-START, HW and END are offsets that the shard's leader reports: START is that of the oldest record on its disk. HW is
+START, HW and END are offsets that the shard leader reports: START is that of the oldest record on its disk. HW is
 the high watermark: all in-sync disks have every record below it, and readers see no others. END is the end of the
 leader's log. '-' means that the leader did not respond. ARCHIVED appears if the archive has some of the stream's records.
 

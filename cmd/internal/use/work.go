@@ -17,7 +17,7 @@ import (
 // WorkCmd is `shardstream work`.
 type WorkCmd struct {
 	queueFlags
-	Command     []string      `arg:"" help:"The program and its arguments, after '--'. For pipes and variables, use sh -c '...'."`
+	Command     []string      `arg:"" help:"The program and its arguments, after '--'. For pipes and environment variables, use sh -c '...'."`
 	Concurrency int           `short:"j" default:"1" placeholder:"N" want:"1 to 1000" help:"Commands that run at the same time (${default})."`
 	RetryAfter  time.Duration `default:"30s" want:"whole seconds from 0s to 1h" help:"Time from a failure to the record's next delivery."`
 	Timeout     time.Duration `placeholder:"DURATION" want:"at least 0" help:"Stop a command after this time, and count it as failed (default: no limit)."`

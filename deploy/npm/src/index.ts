@@ -121,7 +121,7 @@ function running(child: Process, { endpoint, operator, pid, certificate }: Ready
       });
       answer = (await text(response)).trim();
     } catch (cause) {
-      throw child.error(`shardstream did not answer ${method} ${path}: ${String(cause)}`);
+      throw child.error(`shardstream did not respond ${method} ${path}: ${String(cause)}`);
     }
     if (response.statusCode !== 200) {
       throw new Error(`shardstream refused ${method} ${path} with status ${String(response.statusCode)}: ${answer}`);

@@ -73,7 +73,7 @@ func (r *role) strangersOf(url, subject string) string {
 	}
 	switch {
 	case owners != nil && !owners["sub"].MatchString(subject):
-		return "strangers' accounts at the public issuer"
+		return "other people's accounts at the public issuer"
 	case exact.MatchString(subject):
 	case anyValue.MatchString(subject):
 		return "everyone who has a token of"

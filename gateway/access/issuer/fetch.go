@@ -115,7 +115,7 @@ func (s server) get(ctx context.Context, address string) ([]byte, error) {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers with status %d", address, answer.StatusCode)
+		return nil, fmt.Errorf("%s responds with status %d", address, answer.StatusCode)
 	}
 	return io.ReadAll(io.LimitReader(answer.Body, maxDocument))
 }

@@ -103,7 +103,7 @@ func (a *Authorizer) Explain(ctx context.Context, asker Query, subject Subject) 
 			}
 		}
 		if r.scope()&(OnChannel|OnMapping) != 0 && x.action(kinesis.GetRecords, whole).Answer != Allowed {
-			out.Notes = append(out.Notes, r.label()+" delivers records whatever rights its creator has now.")
+			out.Notes = append(out.Notes, r.label()+" delivers records whatever permissions its creator has now.")
 		}
 	}
 	if x.operation(kinesis.DeleteStream, whole).Answer != Denied {

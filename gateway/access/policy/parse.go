@@ -204,9 +204,9 @@ func members(raw json.RawMessage, known ...string) (map[string]json.RawMessage, 
 		case err != nil:
 			return nil, fmt.Errorf("not JSON: %w", err)
 		case !slices.Contains(known, name):
-			return nil, fmt.Errorf("unknown member %q", name)
+			return nil, fmt.Errorf("unknown field %q", name)
 		case twice:
-			return nil, fmt.Errorf("member %q occurs twice", name)
+			return nil, fmt.Errorf("field %q occurs twice", name)
 		}
 		m[name] = value
 	}

@@ -65,7 +65,7 @@ func (d *Document) Unmatched(in Scope) (all []string) {
 		}
 		names := slices.Concat(s.principals.accounts, s.principals.arns)
 		if len(names) == 0 {
-			all = append(all, fmt.Sprintf("statement %d: the Principal lacks the member AWS, so it %s", i+1, effect))
+			all = append(all, fmt.Sprintf("statement %d: the Principal lacks the field AWS, so it %s", i+1, effect))
 		}
 		for _, name := range names {
 			switch {

@@ -75,7 +75,7 @@ func TestCommitArrivesAfterItsAttempt(t *testing.T) {
 	late := make(chan func() int, 1)
 	l.inject(func(apply func() int) int { late <- apply; return 504 }, refuse(403), refuse(403))
 	_, err := l.Deliver(t.Context(), counters(2))
-	wantRetryable(t, err, "can't commit to table lake.t: the catalog answered 403")
+	wantRetryable(t, err, "can't commit to table lake.t: the catalog responded with 403")
 	(<-late)()
 	deliver(t, l.sink, counters(2))
 	l.wantOrphans(4) // the lists and manifests of the refused tries

@@ -90,7 +90,7 @@ func (n Namer) DeadLetters(r *pb.ChannelRange) (string, error) {
 // first part is a hash of everything that tells such plans apart.
 func (n Namer) suffix(r *pb.ChannelRange) (string, error) {
 	if n.Version != Version {
-		return "", fmt.Errorf("this release does not know version %d of object keys: update the gateway", n.Version)
+		return "", fmt.Errorf("this release does not know version %d of object keys: upgrade the gateway", n.Version)
 	}
 	plan := fmt.Appendf(nil, "%s %s %d", n.Channel.GetId(), n.Cluster, r.GetRecoveries())
 	if generation := n.Channel.GetGeneration(); generation > 0 {

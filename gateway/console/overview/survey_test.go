@@ -44,7 +44,7 @@ func surveyOf(v *health.View) *Survey {
 }
 
 func TestPausedNodesAreReported(t *testing.T) {
-	for want, paused := range map[string][]int{"broker node-2, does not answer": {2}, "no majority": {2, 3}, "no broker answers": {1, 2, 3}} {
+	for want, paused := range map[string][]int{"broker node-2, does not respond": {2}, "no quorum": {2, 3}, "no broker responds": {1, 2, 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			v := healthtest.ThreeNodes(3)
 			healthtest.Silence(v, paused...)

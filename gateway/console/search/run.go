@@ -70,7 +70,7 @@ func (s *step) work(ctx context.Context, sh *shard, f func(context.Context, *sha
 		sh.problem = "The JSON condition or pattern needs too long for a large record. " +
 			"Use a shorter one, or add a text that the record must contain."
 	case ctx.Err() != nil:
-		sh.problem = "The shard's leader has not answered in time."
+		sh.problem = "The shard leader has not responded in time."
 	default:
 		sh.problem = cmp.Or(c.Fail(err, operation.SubjectOf(s.target(sh.Shard))).Message, "The read failed. The gateway's log has the cause.")
 	}

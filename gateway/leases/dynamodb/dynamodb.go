@@ -107,7 +107,7 @@ func decoded[T any](parse func(*Request, *T)) func(*Request, []byte) {
 		}
 		if err != nil {
 			if member, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
-				unsupported("the member " + member)
+				unsupported("the field " + member)
 			}
 			fail(code, "%v", kinesis.ExplainJSON(err))
 		}

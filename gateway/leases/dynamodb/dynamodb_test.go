@@ -84,7 +84,7 @@ var requests = []struct{ op, body, want string }{
 	{"Scan", table + `}}`, "#SerializationException"},
 	{"RestoreTableToPointInTime", `{}`, "lease store"},
 	{"Scan", table + `,"ReturnConsumedCapacity":"ALL"}`, "enum value set"},
-	{"CreateTable", creation + `,"LocalSecondaryIndexes":[]}`, `not support the member \"LocalSecondaryIndexes\"`},
+	{"CreateTable", creation + `,"LocalSecondaryIndexes":[]}`, `not support the field \"LocalSecondaryIndexes\"`},
 	{"CreateTable", creation + `,"StreamSpecification":{"StreamEnabled":true}}`, "lease store"},
 }
 

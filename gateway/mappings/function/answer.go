@@ -31,7 +31,7 @@ func (a answer) version() string {
 func (a answer) success() Result {
 	if len(a.body) > maxAnswer {
 		r := a.failure(unhandled)
-		r.Problem, r.Quote = "the function's answer has more than 6 MiB", foreign.Text{}
+		r.Problem, r.Quote = "the function's response has more than 6 MiB", foreign.Text{}
 		return r
 	}
 	return Result{Outcome: Answered, Body: a.body, Status: a.status, Version: a.version()}
@@ -46,7 +46,7 @@ func (a answer) failure(kind string) Result {
 }
 
 func (a answer) refusal(server string) Result {
-	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " answered with status ", a.status), Quote: a.cause(), Status: a.status}
+	return Result{Outcome: NotReached, Problem: fmt.Sprint(server, " responded with status ", a.status), Quote: a.cause(), Status: a.status}
 }
 
 func (a answer) apiError() (code, message string) { return outcall.APIError(a.header, a.body) }

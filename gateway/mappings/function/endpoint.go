@@ -72,9 +72,9 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 	case !x.sent.Load() || errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, syscall.EHOSTUNREACH):
 		return Result{Problem: "cannot reach the function", Quote: outcall.Explain(err)}
 	case ctx.Err() != nil:
-		r = Result{Outcome: Failed, Problem: fmt.Sprint("the function has not answered within its timeout of ", e.timeout)}
+		r = Result{Outcome: Failed, Problem: fmt.Sprint("the function has not responded within its timeout of ", e.timeout)}
 	default:
-		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete answer", Quote: outcall.Explain(err)}
+		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete response", Quote: outcall.Explain(err)}
 	}
 	r.Status, r.Version, r.FunctionError = http.StatusOK, "$LATEST", unhandled // as Lambda reports a timeout or a crash
 	return r

@@ -170,7 +170,7 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 		Records []struct{ SequenceNumber, ErrorCode, ErrorMessage string }
 	}
 	if json.Unmarshal(a.body, &out) != nil || len(out.Records) != len(parts) {
-		return Result{Problem: "the destination's answer is not that of PutRecords: check the function's URL"}, false
+		return Result{Problem: "the destination's response is not that of PutRecords: check the function's URL"}, false
 	}
 	r.Outcome = Answered
 	for i, o := range out.Records {

@@ -102,9 +102,9 @@ func (r Result) Cause() string {
 	case r.Outcome == Answered:
 		return "the function's response reports a failure, or is not valid"
 	case r.Status == http.StatusOK:
-		return "the server answers, but does not take all records"
+		return "the server responds, but does not take all records"
 	case r.Status > http.StatusOK:
-		return fmt.Sprint("the function's server answers with status ", r.Status)
+		return fmt.Sprint("the function's server responds with status ", r.Status)
 	}
 	return "the calls do not reach the function"
 }

@@ -139,7 +139,7 @@ func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte
 }
 
 func (r request) misfit() error {
-	return &Error{Text: "the source's answer is not that of " + r.op + ": check the role's endpoint"}
+	return &Error{Text: "the source's response is not that of " + r.op + ": check the role's endpoint"}
 }
 
 func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
@@ -200,7 +200,7 @@ func (s *Server) refusal(r request, response *http.Response, body []byte) error 
 	case code == "ResourceNotFoundException":
 		e.Text = fmt.Sprintf("the source has no %s in the region %s: check the name, and the role's region and endpoint", r.about, s.Region)
 	case strings.HasPrefix(code, "AccessDenied"):
-		e.Text = fmt.Sprintf("the role lacks the right %s:%s on the %s at the source", r.service, r.op, r.about)
+		e.Text = fmt.Sprintf("the role lacks the permission %s:%s on the %s at the source", r.service, r.op, r.about)
 	case strings.HasPrefix(code, "KMS"):
 		e.Text = fmt.Sprintf("the source can't decrypt the %s for the role, which needs kms:Decrypt on an enabled key: %v", r.about, foreign.Code(code))
 	case strings.Contains(code, "Signature"): // AWS's text can quote the session token
@@ -211,7 +211,7 @@ func (s *Server) refusal(r request, response *http.Response, body []byte) error 
 	case code == "UnrecognizedClientException" || code == "InvalidClientTokenId" || code == "ExpiredTokenException":
 		e.Text = "the source does not know the role's access key, or that key has expired"
 	case code == "":
-		e.Text = fmt.Sprintf("the source answers %s with status %d: check the role's endpoint", r.op, response.StatusCode)
+		e.Text = fmt.Sprintf("the source responds to %s with status %d: check the role's endpoint", r.op, response.StatusCode)
 	default:
 		e.Text = fmt.Sprintf("the source refuses %s for the %s: %v", r.op, r.about, foreign.Code(code))
 	}

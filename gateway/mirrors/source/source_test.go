@@ -48,7 +48,7 @@ func TestRefusalsNameTheirCauseInOwnWords(t *testing.T) {
 		code, says string
 		want       string
 	}{
-		{400, "AccessDeniedException", "secret", "lacks the right kinesis:GetRecords on the stream orders"},
+		{400, "AccessDeniedException", "secret", "lacks the permission kinesis:GetRecords on the stream orders"},
 		{400, "com.amazonaws#ResourceNotFoundException", "secret", "no stream orders in the region eu-west-1"},
 		{400, "InvalidSignatureException", "Credential should be scoped to a valid region. secret", "not in the region eu-west-1"},
 		{400, "InvalidSignatureException", "secret", "check the role's secret key"},

@@ -127,7 +127,7 @@ func (c *Conn) readResponse() (status int, body []byte, keep bool, err error) {
 		return h.status, body, h.keep, err
 	}
 	if h.length < 0 || h.length > 64<<20 {
-		return 0, nil, false, fmt.Errorf("answer of length %d", h.length)
+		return 0, nil, false, fmt.Errorf("response of length %d", h.length)
 	}
 	if err := c.fill(have, start+h.length); err != nil {
 		return 0, nil, false, err
@@ -210,11 +210,11 @@ type header struct {
 func parseHeader(b []byte) (header, error) {
 	line, rest, _ := bytes.Cut(b, lineEnd)
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return header{}, fmt.Errorf("no HTTP/1 answer: %.40q", line)
+		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
 	}
 	status, err := strconv.Atoi(string(line[9:12]))
 	if err != nil {
-		return header{}, fmt.Errorf("no HTTP/1 answer: %.40q", line)
+		return header{}, fmt.Errorf("no HTTP/1 response: %.40q", line)
 	}
 	h := header{status: status, length: -1, keep: line[7] == '1'}
 	for len(rest) > 0 {

@@ -84,7 +84,7 @@ func Open(dir string) (*Authority, error) {
 		return nil, err
 	}
 	if json.Unmarshal(values.TextOf(text), &a.generations) != nil || len(a.generations) == 0 {
-		return nil, fmt.Errorf("%s is damaged: restore it from your copy", path)
+		return nil, fmt.Errorf("%s is corrupt: restore it from your copy", path)
 	}
 	return a, nil
 }
@@ -172,7 +172,7 @@ func (a *Authority) Holder(name string) (Holder, error) {
 	}
 	cert := parseCert(text)
 	if cert == nil || mtls.RoleOf(cert) == "" {
-		return Holder{}, fmt.Errorf("%s is not a certificate with a role: remove its folder, or issue it again", path)
+		return Holder{}, fmt.Errorf("%s is not a certificate with a role: remove its directory, or issue it again", path)
 	}
 	h := Holder{Name: name, Role: mtls.RoleOf(cert), Hosts: cert.DNSNames, Expiry: cert.NotAfter}
 	// Whoever can write to the folder must not choose the role or the hosts of the next certificate.
@@ -184,7 +184,7 @@ func (a *Authority) Holder(name string) (Holder, error) {
 		return Holder{}, fmt.Errorf("%s is not from this CA: remove its directory, or issue it again", path)
 	}
 	if cert.Subject.CommonName != name {
-		return Holder{}, fmt.Errorf("%s belongs to %s: remove its folder, or issue it again", path, cert.Subject.CommonName)
+		return Holder{}, fmt.Errorf("%s belongs to %s: remove its directory, or issue it again", path, cert.Subject.CommonName)
 	}
 	for _, ip := range cert.IPAddresses {
 		h.Hosts = append(h.Hosts, ip.String())
@@ -217,11 +217,11 @@ func (a *Authority) Issue(h Holder) error {
 	}
 	text, _ := os.ReadFile(filepath.Join(a.dir, h.Name, mtls.CertFile))
 	if old := parseCert(text); old != nil && old.Subject.CommonName != h.Name && strings.EqualFold(old.Subject.CommonName, h.Name) {
-		return fmt.Errorf("%s has the folder of %s, because this file system ignores case: choose another name", h.Name, old.Subject.CommonName)
+		return fmt.Errorf("%s has the directory of %s, because this file system ignores case: choose another name", h.Name, old.Subject.CommonName)
 	}
 	issuer, err := tls.X509KeyPair([]byte(a.generations[0].Cert), []byte(a.generations[0].Key))
 	if err != nil {
-		return fmt.Errorf("%s is damaged: restore it from your copy: %w", SecretsFile, err)
+		return fmt.Errorf("%s is corrupt: restore it from your copy: %w", SecretsFile, err)
 	}
 	if h.Expiry.After(issuer.Leaf.NotAfter) {
 		return fmt.Errorf("the CA expires on %s, before the certificate would: choose fewer --days, or run 'shardstream certs rotate'", issuer.Leaf.NotAfter.Format(time.DateOnly))
@@ -308,7 +308,7 @@ func (a *Authority) CheckStep(holders []Holder) error {
 		dir := filepath.Join(a.dir, h.Name)
 		for name, content := range a.trust(h.Role) {
 			if h.signer != 0 || !hasContent(filepath.Join(dir, name), content) {
-				return fmt.Errorf("%s is out of date: run 'shardstream certs rotate %s' again, and copy all folders", dir, a.LastStep())
+				return fmt.Errorf("%s is out of date: run 'shardstream certs rotate %s' again, and copy all directories", dir, a.LastStep())
 			}
 		}
 	}

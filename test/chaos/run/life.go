@@ -27,7 +27,7 @@ func lifeNemeses() []Nemesis {
 			What: "each broker in turn is stopped with SIGTERM and started again",
 		},
 		{
-			Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are updated"}, Strike: upgradeInTurn,
+			Name: "upgrade", Needs: Previous, Leaves: []string{"until all brokers are (updated|upgraded)"}, Strike: upgradeInTurn,
 			What: "each broker in turn is updated to the new release, and after each update a broker is killed",
 		},
 		{

@@ -142,7 +142,7 @@ class Node:
                 response = connection.getresponse()
                 answer = response.read().decode(errors="replace").strip()
         except (OSError, http.client.HTTPException) as cause:
-            raise self._process.error(f"shardstream did not answer {method} {path}: {cause}") from None
+            raise self._process.error(f"shardstream did not respond {method} {path}: {cause}") from None
         if response.status != 200:
             raise Error(f"shardstream refused {method} {path} with status {response.status}: {answer}")
 

@@ -166,7 +166,7 @@ func (s *schema) append(b []byte, value any) (_ []byte, err error) {
 	return nil, fmt.Errorf("%T is not an Avro %s", value, s.Type)
 }
 
-var errDamaged = errors.New("the Avro file is damaged or too large")
+var errDamaged = errors.New("the Avro file is corrupt or too large")
 
 // Read returns the records of a file. It fails if they would take more than about limit bytes of memory.
 func Read(file []byte, limit int64) ([]Record, error) {

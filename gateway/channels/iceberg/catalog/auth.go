@@ -97,7 +97,7 @@ func (g grant) token(ctx context.Context, now time.Time) (string, error) {
 		return "", err
 	}
 	if answer.Token == "" {
-		return "", &advice{errors.New("the answer has no access_token"), checkTokenURL, true}
+		return "", &advice{errors.New("the response has no access_token"), checkTokenURL, true}
 	}
 	life := maxTokenLife
 	if seconds, err := answer.Seconds.Float64(); err == nil && seconds < life.Seconds() {

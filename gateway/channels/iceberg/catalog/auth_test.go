@@ -89,7 +89,7 @@ func TestSigV4(t *testing.T) {
 		{"s3tables", "s3tables", "web", `"" <nil> "s3://chosen"`},
 		{"glue", "glue", "web", `"s3://lake/web/t" <nil> "s3://lake/web/t"`},
 		{"glue", "glue", "bare", `"" the database bare is missing in Glue, or has no location; create it with a LocationUri`},
-		{"glue", "s3tables", "web", "403 wrong signature for (secret); check the rights of the role's keys, and catalog.sigv4"},
+		{"glue", "s3tables", "web", "403 wrong signature for (secret); check the permissions of the role's keys, and catalog.sigv4"},
 	} {
 		address := serve(t, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)

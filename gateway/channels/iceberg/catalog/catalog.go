@@ -142,7 +142,7 @@ func (c *Client) table(ctx context.Context, action, address string, request any)
 	var answer struct{ Metadata *Table }
 	err := c.call(ctx, address, request, &answer)
 	if err == nil && answer.Metadata == nil {
-		err = errors.New("the catalog's answer lacks the metadata")
+		err = errors.New("the catalog's response lacks the metadata")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("can't %s table %s.%s: %w", action, c.namespace, c.name, err)

@@ -34,9 +34,9 @@ func TestClient(t *testing.T) {
 	for table, want := range map[string]string{
 		"there":   "true <nil>",
 		"missing": "false <nil>",
-		"proxy":   "false can't load table n.proxy: the catalog answered 404",
-		"moved":   "false can't load table n.moved: the catalog answered 302", // D9
-		"refused": "false can't load table n.refused: the catalog answered 401 NotAuthorized (secret) has expired; " +
+		"proxy":   "false can't load table n.proxy: the catalog responded with 404",
+		"moved":   "false can't load table n.moved: the catalog responded with 302", // D9
+		"refused": "false can't load table n.refused: the catalog responded with 401 NotAuthorized (secret) has expired; " +
 			"the catalog refuses a new token, so check catalog.token-url and catalog.scope in the role",
 	} {
 		c, err := Connect(t.Context(), Config{URL: server.URL + "/base/", Warehouse: "s3://w", Credential: "id:s:3"}, "n", table)

@@ -22,7 +22,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	return oneLine("%s answered %d %v %v", e.server, e.Status, foreign.Code(e.Type), e.Message)
+	return oneLine("%s responded with %d %v %v", e.server, e.Status, foreign.Code(e.Type), e.Message)
 }
 
 func (e *Error) Unwrap() []error { return []error{foreign.Code(e.Type), e.Message} }
@@ -107,7 +107,7 @@ func (e *Error) wrongAddress() bool {
 
 func adviseOnConnection(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return &advice{err, "check the host's name, or name the certificate's authority in the gateway's SSL_CERT_FILE", true}
+		return &advice{err, "check the host's name, or name the certificate's CA in the gateway's SSL_CERT_FILE", true}
 	}
 	if errors.Is(err, http.ErrSchemeMismatch) {
 		return &advice{err, "begin the URL with http://", true}
@@ -134,11 +134,11 @@ func (c Config) adviseOnAccess(err error) error {
 	case !isUnauthenticated(status) && status != http.StatusForbidden:
 		return err
 	case c.SigningName != "":
-		cure = "check the rights of the role's keys, and catalog.sigv4 and catalog.sigv4-region"
+		cure = "check the permissions of the role's keys, and catalog.sigv4 and catalog.sigv4-region"
 	case c.Token == "" && c.Credential == "":
 		cure = "set catalog.token, catalog.credential or catalog.sigv4 in the role"
 	case status == http.StatusForbidden:
-		cure = "grant this right to the role's user in the catalog"
+		cure = "grant this permission to the role's user in the catalog"
 	case c.Token != "":
 		cure = "replace catalog.token in the role, or set catalog.credential for tokens that renew"
 	default:

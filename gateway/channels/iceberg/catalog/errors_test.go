@@ -19,15 +19,15 @@ func TestErrorsNameCauseAndCure(t *testing.T) {
 		body, want string
 		lasting    bool
 	}{
-		{oauth, 400, `{"error":"invalid_scope","error_description":"No such scope"}`, "the token endpoint answered 400 invalid_scope No such scope; set catalog.scope", true},
+		{oauth, 400, `{"error":"invalid_scope","error_description":"No such scope"}`, "the token endpoint responded with 400 invalid_scope No such scope; set catalog.scope", true},
 		{oauth, 401, `{"error":"invalid_client","error_description":"s3cret/ or s3cret%2F"}`, "invalid_client (secret) or (secret); check catalog.credential", true},
 		{oauth, 404, `<html>`, "404; check catalog.token-url", true},
 		{oauth, 200, `{}`, "no access_token; check catalog.token-url", true},
 		{oauth, 503, `{"error":"temporarily_unavailable"}`, "503 temporarily_unavailable", false},
 		{oauth, 429, ``, "429", false},
-		{Config{}, 401, ``, "the catalog answered 401; set catalog.token, catalog.credential or catalog.sigv4", true},
+		{Config{}, 401, ``, "the catalog responded with 401; set catalog.token, catalog.credential or catalog.sigv4", true},
 		{Config{Token: "old"}, 419, ``, "419; replace catalog.token", true},
-		{Config{Token: "weak"}, 403, `{"error":{"type":"Forbidden","message":"needs X"}}`, "403 Forbidden needs X; grant this right", true},
+		{Config{Token: "weak"}, 403, `{"error":{"type":"Forbidden","message":"needs X"}}`, "403 Forbidden needs X; grant this permission", true},
 		{Config{}, 404, ``, "404; check catalog.url", true},
 		{Config{}, 200, `<html>`, "other than the expected JSON; check catalog.url", true},
 		{Config{Warehouse: "w"}, 500, `{"error":{"message":"Warehouse 'w' is not known"}}`, "is not known; set catalog.warehouse or catalog.default-warehouse", true},

@@ -33,7 +33,7 @@ var (
 	tooManyValues = &Problem{mismatch, fmt.Sprintf("the record makes more than %d values", maxValues)}
 	noHeader      = &Problem{"INVALID_SCHEMA", "the record lacks the header of the Glue Schema Registry"}
 	hasHeader     = &Problem{"DESERIALIZATION_ERROR", "the record has the header of the Glue Schema Registry, but the channel's format is JSON"}
-	notInflatable = &Problem{"DESERIALIZATION_ERROR", fmt.Sprintf("the record's zlib data is damaged, or expands to more than %d MiB", maxInflated>>20)}
+	notInflatable = &Problem{"DESERIALIZATION_ERROR", fmt.Sprintf("the record's zlib data is corrupt, or expands to more than %d MiB", maxInflated>>20)}
 )
 
 // node is a field with its place in a Parquet file.

@@ -37,9 +37,9 @@ test("the cluster view shows a killed node, its remedy and the new leader", asyn
 
   const [second, third] = ["node-1", "node-2", "node-3"].filter((node) => node !== victim);
   await kill(server, second);
-  await findings.filter({ hasText: "no majority" }).getByText("start 1 of").waitFor();
+  await findings.filter({ hasText: "no quorum" }).getByText("start 1 of").waitFor();
   await kill(server, third);
   await page.reload();
-  await findings.filter({ hasText: "No broker answers" }).getByText("start the brokers").waitFor();
+  await findings.filter({ hasText: "No broker responds" }).getByText("start the brokers").waitFor();
   await screenshot(page, "cluster-down");
 });

@@ -35,7 +35,7 @@ test("a mapping shows its error and failure record as text, and can be rewound w
   const click = (name) => page.getByRole("button", { name, exact: true }).click();
   await page.getByRole("row", { name: /charge Failing/ }).waitFor();
   await page.getByRole("link", { name: "charge" }).click();
-  await page.getByText(/charge fails in 1 shard.* It is behind by 1 record/).waitFor();
+  await page.getByText(/charge is failing on 1 shard.* It is behind by 1 record/).waitFor();
   await page.getByRole("region", { name: "Last error" }).getByText(markup).waitFor();
 
   await lambda("PUT", `/${UUID}`, { MaximumRetryAttempts: 0 });

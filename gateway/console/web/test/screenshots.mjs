@@ -65,7 +65,7 @@ test("a shop on three nodes", async (t) => {
   await page.getByText(/^Acknowledged([3-9]\d\d|\d,)/).waitFor();
   await view(page, "cluster-killed", "cluster", "node-2 is down. Puts and reads continue.");
   await press(page, "Kill node-3");
-  await view(page, "cluster-no-majority", "cluster", "no majority");
+  await view(page, "cluster-no-majority", "cluster", "no quorum");
 });
 
 test("empty and troubled states", async (t) => {

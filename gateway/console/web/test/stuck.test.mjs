@@ -47,7 +47,7 @@ test("the home page leads to a failing batch's records, and past its bad record"
 
   const page = await server.open("#/");
   const click = (name) => page.getByRole("button", { name, exact: true }).click();
-  const problem = page.getByRole("link", { name: "charge of stream orders fails in 1 shard" });
+  const problem = page.getByRole("link", { name: "charge of stream orders is failing on 1 shard" });
   await problem.waitFor();
   await page.getByRole("navigation").getByText("Attention").waitFor();
   await screenshot(page, "stuck-home");

@@ -30,7 +30,7 @@ test("the charts show a throttled shard, its readers and its idle neighbour", as
     // A fast machine shows "<0.1 ms".
     await shows("Put latency", /Commit <?\d.*this gateway <?\d/);
     await shows("Get latency", /Log read <?\d.*this gateway <?\d/);
-    await shows("Put-to-get lag", /Mean <?\d/);
+    await shows("Put-to-get time", /Mean <?\d/);
     await shows("Failed puts", /this gateway [1-9]/);
     await screenshot(page, "metrics");
 

@@ -3,9 +3,9 @@ import { Badge, Card, Fact } from "../ui";
 import { nodeLabel, type ClusterNode, type NodeDisk } from "./model";
 
 const raftRoles: Record<string, string> = {
-  leader: "leads and votes",
-  voter: "votes",
-  nonvoter: "has a copy, but no vote",
+  leader: "Raft leader",
+  voter: "voter",
+  nonvoter: "non-voter",
 };
 
 export function Nodes({ nodes }: { nodes: ClusterNode[] }) {

@@ -42,7 +42,7 @@ export function Placements({ cluster }: { cluster: Cluster }) {
     </>
   );
   return (
-    <Card title="Who leads what" actions={filters}>
+    <Card title="Shard leaders" actions={filters}>
       <div class="stats">
         <Count label="Shards" count={cluster.shards.total} />
         <Count label="No leader assigned" count={cluster.shards.offline} tone="bad" />

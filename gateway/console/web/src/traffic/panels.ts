@@ -67,7 +67,7 @@ export function panelsOf({ leaders, gateway }: History, shards: number): Panel[]
       ],
     },
     {
-      title: "Put-to-get lag",
+      title: "Put-to-get time",
       note: "Age of each read's oldest record",
       unit: milliseconds,
       lines: [{ label: "Mean", values: leaders.lagMs, tone: "info" }],

@@ -114,15 +114,32 @@ func (c Cluster) assignByTag(ctx context.Context, table string, tables *LeaseTab
 }
 
 // StreamsOf returns the streams to which the checkpoints of a lease table belong, as far as that is known.
+// For a table without a known layout, it includes each stream that they may belong to.
 func (c Cluster) StreamsOf(ctx context.Context, table string) (streams []*metadata.Stream, _ error) {
 	tables, err := c.listTables(ctx, table)
 	if err != nil {
 		return nil, err
 	}
+	add := func(s *metadata.Stream) {
+		if s != nil && !slices.Contains(streams, s) {
+			streams = append(streams, s)
+		}
+	}
 	apps, err := c.readTables(ctx, tables, Filter{})
 	for _, a := range apps {
-		if a.stream != nil {
-			streams = append(streams, a.stream)
+		add(a.stream)
+		if a.layout != otherLayout || a.streamName != "" {
+			continue
+		}
+		if len(a.leases) == 0 { // readTable has given up on the table
+			return nil, errTooMany
+		}
+		untagged := &application{source: a.source, layout: a.layout, leases: a.leases} // a tag names only one of the streams
+		untagged.findStream(c.Meta, "")
+		c.narrowCandidates(ctx, untagged)
+		add(untagged.stream)
+		for _, name := range untagged.candidates {
+			add(c.Meta.StreamByName(name))
 		}
 	}
 	return streams, err

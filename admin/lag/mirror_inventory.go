@@ -23,6 +23,9 @@ const (
 	LackPolicy = "policy"
 )
 
+// SkipsTable is a part of each warning about a lease table that a new mirror leaves out.
+const SkipsTable = "does not copy lease table"
+
 // LackKinds returns all kinds of a MirrorLack.
 func LackKinds() []string {
 	return []string{metadata.KindMapping, metadata.KindQueue, metadata.KindChannel, LackFanOut, LackTable, LackPolicy}

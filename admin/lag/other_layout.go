@@ -4,12 +4,16 @@ import (
 	"strconv"
 
 	"shardstream/internal/lazy"
+	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
 )
 
 // otherLayout stands for the tables of all libraries without a layout. Their lag is not measured, but a mirror must
 // still find the streams to which they belong.
 var otherLayout = &layout{}
+
+// HasKnownLayout reports whether a table has the key of a library whose lag is measured.
+func HasKnownLayout(t *pb.Table) bool { return layoutOf(t) != nil }
 
 var (
 	sequenceNumber = lazy.Regexp(`\d{56,}`)

@@ -37,6 +37,10 @@ func TestTablesOfOtherLibrariesAreAssignedOrReported(t *testing.T) {
 	if streams, err := w.StreamsOf(t.Context(), "spring"); err != nil || len(streams) != 2 {
 		t.Errorf("Spring's table has %d streams: %v", len(streams), err)
 	}
+	put("shared", "id", "orders", item("id", "a", "last", after(0, 4)), item("id", "b", "last", twin))
+	if streams, err := w.StreamsOf(t.Context(), "shared"); err != nil || len(streams) != 3 {
+		t.Errorf("a tagged table with ambiguous checkpoints has %d streams: %v", len(streams), err)
+	}
 	if consumers, err := w.Measure(t.Context(), Filter{}); err != nil || len(consumers) > 0 {
 		t.Errorf("the lag of %d consumers is measured: %v", len(consumers), err)
 	}

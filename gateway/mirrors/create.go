@@ -118,7 +118,8 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		}
 	}
 
-	found, err := examine(c.Client, from, mirror, in.CoversRole || replaced != nil)
+	discovered := &discovery{roles: roles, mirror: mirror, streamName: name}
+	found, err := examine(c.Client, from, mirror, discovered, in.CoversRole || replaced != nil)
 	c.Within(c.Client, time.Now().Add(c.Config.RequestTimeout))
 	if err != nil {
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
@@ -142,14 +143,14 @@ func Create(c *operation.Call, roles *deliveryroles.Set, name string, in Request
 		}
 		command.NewMirror.Encryption = &pb.StartEncryption{KeyId: in.KMSKey, Wrapped: wrapped}
 	}
-	if failure := commit(c, command, tables, replace, subject); failure != nil {
+	if failure := commit(c, command, tables, discovered, replace, subject); failure != nil {
 		return nil, failure
 	}
 	status, failure := Status(c, name)
 	if failure != nil {
 		return nil, failure
 	}
-	return &Updated{status, settingsWarnings(c, from, name, found.isEncrypted)}, nil
+	return &Updated{status, append(discovered.warnings, settingsWarnings(c, from, name, found.isEncrypted)...)}, nil
 }
 
 // check refuses a mirror that the caller may not create, that the cluster does not know yet, or whose name is taken.
@@ -209,7 +210,7 @@ type examined struct {
 }
 
 // examine makes each kind of call that a mirror needs. With allTables, the mirror also gets the tables that the source reports.
-func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTables bool) (*examined, error) {
+func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discovered *discovery, allTables bool) (*examined, error) {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	described, err := from.Describe(ctx)
@@ -228,12 +229,10 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTab
 	if err != nil && !source.IsThrottle(err) {
 		return nil, err
 	}
-	if allTables {
-		if err := addSourceTables(ctx, from, mirror); err != nil {
-			return nil, err
-		}
-	}
 	tables, err := examineTables(ctx, from, mirror.Tables, listed)
+	if err == nil && allTables {
+		err = discovered.run(ctx, from, listed)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -242,26 +241,12 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, allTab
 		ShardCount: uint32(len(first)), Mode: s.Mode, AutoDistribution: s.AutoDistribution, MaxRecordKib: s.MaxRecordKib, RetentionHours: s.RetentionHours,
 		NewMirror: &pb.NewMirror{Mirror: mirror, SourceCreatedMs: described.CreatedMs, Shards: first},
 	}
-	return &examined{command, tables, described.IsEncrypted}, nil
-}
-
-// addSourceTables adds the lease tables that a Shardstream source reports for its stream. The status lists those beyond the limit.
-func addSourceTables(ctx context.Context, from *source.Stream, mirror *pb.Mirror) error {
-	inventory, err := from.Inventory(ctx)
-	if errors.Is(err, source.ErrNoInventory) {
-		return nil
-	}
-	for _, table := range inventory.LeaseTables {
-		if tableName().MatchString(table) && !slices.Contains(mirror.Tables, table) && len(mirror.Tables) < metadata.MaxMirrorTables {
-			mirror.Tables = append(mirror.Tables, table)
-		}
-	}
-	return err
+	return &examined{command, append(tables, discovered.tables...), described.IsEncrypted}, nil
 }
 
 // commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
-func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, replace replacing, s operation.Subject) *kinesis.Error {
-	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, replace)
+func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, d *discovery, replace replacing, s operation.Subject) *kinesis.Error {
+	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, d, replace)
 	if failure != nil {
 		return failure
 	}

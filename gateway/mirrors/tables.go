@@ -37,16 +37,23 @@ func examineTables(ctx context.Context, from *source.Stream, names []string, lis
 		if err != nil {
 			return nil, err
 		}
-		items, err := from.Items(ctx, name)
-		if err == nil {
-			_, err = lag.PrepareLeases(t, items, from.Name, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
-		}
-		if err != nil {
-			return nil, fmt.Errorf("table %s: %w", name, err)
+		if err := checkItems(ctx, from, t, listed); err != nil {
+			return nil, err
 		}
 		tables = append(tables, t)
 	}
 	return tables, nil
+}
+
+func checkItems(ctx context.Context, from *source.Stream, t *pb.Table, listed []source.Shard) error {
+	items, err := from.Items(ctx, t.Name)
+	if err == nil {
+		_, err = lag.PrepareLeases(t, items, from.Name, func(shard uint32) int64 { return source.Find(listed, shard).GetCreatedS() })
+	}
+	if err != nil {
+		return fmt.Errorf("table %s: %w", t.Name, err)
+	}
+	return nil
 }
 
 // replacing says what a request replaces.
@@ -57,12 +64,14 @@ type replacing struct {
 }
 
 // createCopies creates the locked tables of a mirror, before the command that names them. It removes from mirror.Tables
-// those that a mirror of the same role copies already. With replace.tables, it replaces tables of clients, if the caller may
-// delete them, and keeps their tags.
+// those that a mirror of the same role copies already, and the discovered ones that it skips. With replace.tables, it
+// replaces tables of clients, if the caller may delete them, and keeps their tags.
 //
 // The caller runs undo if its command is certain to have failed. That deletes the copies, and restores the replaced tables.
 // After a failure, createCopies has done so itself. It can wait for other requests, so it renews the call's deadline.
-func createCopies(c *operation.Call, mirror *pb.Mirror, streamName string, tables []*pb.Table, replace replacing) (undo func(), _ *kinesis.Error) {
+func createCopies(
+	c *operation.Call, mirror *pb.Mirror, streamName string, tables []*pb.Table, d *discovery, replace replacing,
+) (undo func(), _ *kinesis.Error) {
 	var claims []*claim
 	undo = func() {
 		c.WaitAgain(context.WithoutCancel(c.Client))
@@ -72,13 +81,17 @@ func createCopies(c *operation.Call, mirror *pb.Mirror, streamName string, table
 	}
 	// All requests take the tables in the same order, so no two wait for each other.
 	for _, t := range slices.SortedFunc(slices.Values(tables), func(a, b *pb.Table) int { return cmp.Compare(a.Name, b.Name) }) {
-		cl := &claim{c: c, store: tableStore(c), mirror: mirror, streamName: streamName, table: t, replace: replace}
+		cl := &claim{c: c, store: tableStore(c), mirror: mirror, streamName: streamName, table: t, replace: replace, discovered: d}
 		claims = append(claims, cl)
-		if failure := cl.run(); failure != nil {
+		failure := cl.run()
+		isSkipped := failure != nil && failure.Code == kinesis.CodeResourceInUse && (d.isOptional(t) || cl.hasLocalStream)
+		if isSkipped {
+			d.skip(t, failure.Message)
+		} else if failure != nil {
 			undo()
 			return func() {}, failure
 		}
-		if cl.isShared {
+		if cl.isShared || isSkipped {
 			mirror.Tables = slices.DeleteFunc(slices.Clone(mirror.Tables), func(name string) bool { return name == t.Name })
 		}
 	}
@@ -98,6 +111,9 @@ type claim struct {
 	streamName string
 	table      *pb.Table
 	replace    replacing
+	discovered *discovery // nil in an update
+
+	hasLocalStream bool // the old table has checkpoints that the source can't have
 
 	isProtected bool                  // the replaced table had deletion protection
 	isShared    bool                  // a mirror copies the table already
@@ -234,12 +250,24 @@ func (cl *claim) replaceClients(ctx context.Context, old *pb.Table) (done bool, 
 }
 
 // checkNotInUse refuses to discard the checkpoints of a stream that takes puts. Its application only shares the table's name.
+// A discovered table also stays for a stream that the source does not have, because `fence --all` fences those too.
 func (cl *claim) checkNotInUse(ctx context.Context) error {
 	streams, err := lagCluster(cl.c, cl.c.Metacache.Load()).StreamsOf(ctx, cl.table.Name)
 	for _, v := range streams {
 		if v.Mirror == nil && v.FencedMs == 0 {
 			return conflict(kinesis.CodeResourceInUse, "The table %s has the checkpoints of a stream that takes puts in this cluster, so a mirror can't replace it. "+
 				"Fence that stream, or delete the table.", cl.table.Name)
+		}
+	}
+	d := cl.discovered
+	if err != nil && d.isOptional(cl.table) {
+		return conflict(kinesis.CodeResourceInUse, "Cannot determine the streams of this cluster's table %s: %v.", cl.table.Name, err)
+	}
+	for _, v := range streams {
+		if (d.isOptional(cl.table) || d.has(cl.table) && v.FencedWithAll) && !d.isAtSource(ctx, v) {
+			cl.hasLocalStream = true
+			return conflict(kinesis.CodeResourceInUse, "This cluster's table also has the checkpoints of stream %s, which was not found at the source. "+
+				"Move them to another table, and run 'shardstream mirror update %s --add-leases %s --replace'.", v.Name, cl.streamName, cl.table.Name)
 		}
 	}
 	return err

@@ -177,7 +177,7 @@ func addCopies(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, u 
 		return nil, cannotMirror(c, http.StatusFailedDependency, err)
 	}
 	added := &pb.Mirror{Id: mirror.Id, RoleArn: mirror.RoleArn, Tables: u.AddTables}
-	undo, failure := createCopies(c, added, t.Stream.Name, tables, replacing{tables: replace})
+	undo, failure := createCopies(c, added, t.Stream.Name, tables, nil, replacing{tables: replace})
 	u.AddTables = added.Tables
 	return undo, failure
 }

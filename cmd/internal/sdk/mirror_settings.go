@@ -81,9 +81,10 @@ func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *
 	if c.Sites.Local.KMSKey() == "" { // otherwise the mirror inherits the key of the stream that it replaces
 		settings.KMSKey = cmp.Or(settings.KMSKey, c.Sites.Source.KMSKey())
 	}
-	made, _, err := c.Mirror.Create(ctx, settings)
+	made, warnings, err := c.Mirror.Create(ctx, settings)
+	warnings = slices.DeleteFunc(warnings, func(w string) bool { return !strings.Contains(w, lag.SkipsTable) })
 	if err != nil || c.loadMirror(ctx) != nil {
-		return made, nil, err
+		return made, warnings, err
 	}
 	for _, p := range c.pairs() {
 		if p.Source.Kind == definition.KindStream {
@@ -91,7 +92,7 @@ func (c *SettingsCopy) Create(ctx context.Context, settings MirrorSettings) (_ *
 		}
 	}
 	c.problems = nil
-	return made, nil, nil
+	return made, warnings, nil
 }
 
 // CopyAll copies everything that it can, and returns an error that lists the rest.

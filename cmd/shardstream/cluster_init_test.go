@@ -61,6 +61,8 @@ func TestInitWritesNothingForBadHosts(t *testing.T) {
 		"10.0.0.256":       "want a DNS name",
 		"10.0.0.1-3":       "want a DNS name",
 		"10.0.0.0/24":      "want a DNS name",
+		"10.0.0.l":         "mistyped IPv4",
+		"10.O.0.1":         "mistyped IPv4",
 		"c,d":              "separate argument",
 		"localhost":        "can't reach",
 		"0.0.0.0":          "can't reach",
@@ -104,6 +106,18 @@ func TestInitAddsAndRemovesMachines(t *testing.T) {
 	expectInFile(t, files["haproxy.cfg"], "verifyhost gateway.shardstream.internal\n", "server fd00--4 [fd00::4]:4567 tcp-ut 10s\n")
 	expectInFile(t, bundledFiles(t, "10.0.0.2")["broker.yaml"], "[fd00::4]:7072")
 	expectError(t, "cluster init --remove 10.0.0.2,10.0.0.3", exitUsage, "add the replacement first")
+}
+
+func TestInitDoesNotMergeTwoClusters(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCLI(t, initThree, exitOK)
+	before := generatedFiles(t)
+	const others = "cluster init 10.1.0.1 10.1.0.2 10.1.0.3.example.org"
+	expectError(t, others, exitUsage, "name another directory with --dir")
+	if !maps.Equal(before, generatedFiles(t)) {
+		t.Error("the refused command has changed a file")
+	}
+	expectCLI(t, others+" 10.0.0.1", exitOK, "bundles/10.1.0.2.tar.gz")
 }
 
 func TestInitReplacesNoSecret(t *testing.T) {

@@ -56,7 +56,7 @@ func (p *Plan) IsNew() bool { return len(p.Revisions) == 0 }
 
 // Change adds machines in the form HOST[=ZONE], removes machines, and adds names to the gateways' certificates.
 func (p *Plan) Change(add, remove, tlsHosts []string) error {
-	named := make(map[string]bool)
+	named, before := make(map[string]bool), slices.Clone(p.Machines)
 	for i, word := range slices.Concat(add, remove) {
 		m, err := parseMachine(word)
 		if err != nil {
@@ -71,6 +71,11 @@ func (p *Plan) Change(add, remove, tlsHosts []string) error {
 		} else if !p.remove(m) {
 			return fmt.Errorf("--remove %s: the cluster has no such machine", word)
 		}
+	}
+	isNamed := func(m Machine) bool { return named[m.NodeID()] }
+	if len(before) > 0 && len(add) >= minMachines && !slices.ContainsFunc(before, isNamed) {
+		return fmt.Errorf("the directory already has a cluster with other hosts: for a second cluster, name another directory with --dir; "+
+			"to add these hosts to the existing cluster, also list one of its hosts, such as %s", before[0].Host)
 	}
 	for _, word := range tlsHosts {
 		host := canonicalHost(word)
@@ -154,6 +159,8 @@ func parseMachine(word string) (Machine, error) {
 		return m, errors.New("give each host as a separate argument")
 	case strings.Trim(m.Host, "0123456789.-") == "" || !regexp.MustCompile(`^(`+dnsLabel+`\.)*`+dnsLabel+`$`).MatchString(m.Host):
 		return m, errors.New("want a DNS name or an IP address, without a user or a port")
+	case regexp.MustCompile(`\.\d+$|^(\d+\.){3}[^.]+$`).MatchString(m.Host):
+		return m, errors.New("this looks like a mistyped IPv4 address")
 	case len(m.Host) > maxHostLength:
 		return m, fmt.Errorf("want a name of at most %d characters, or an IP address", maxHostLength)
 	}

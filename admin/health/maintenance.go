@@ -40,10 +40,13 @@ func ReturnLeft(v *View, node string) string {
 			n++
 		}
 	})
-	if n > 0 {
-		return text.Plural(n, "replica") + " of it " + choose(n, "is", "are") + " catching up"
+	switch {
+	case n == 0:
+		return ""
+	case v.slowVerdicts()[node] != nil:
+		return "it is slow, and stays out of sync until it keeps up; the cluster's status shows the cause"
 	}
-	return ""
+	return text.Plural(n, "replica") + " of it " + choose(n, "is", "are") + " catching up"
 }
 
 // maintenance reports a broker in maintenance. The finding is a warning while the broker is down,

@@ -10,6 +10,7 @@ import (
 	"shardstream/admin/health"
 	"shardstream/admin/health/healthtest"
 	"shardstream/metadata"
+	pb "shardstream/proto/shardstream/v1"
 )
 
 func maintainable() *health.View {
@@ -46,6 +47,10 @@ func TestMaintenanceCommands(t *testing.T) {
 			"1 replica of it is catching up", exitOK,
 		},
 		{"maintenance leave node-3", func(v *health.View) { v.Nodes["node-3"].Status.Incarnation++ }, 0, "it is not up", exitOK},
+		{"maintenance leave node-3", func(v *health.View) {
+			v.Meta.Stream(1).Shards[0].InSync = []uint64{1, 2}
+			v.Nodes["node-1"].Status.SlowVerdicts = &pb.SlowVerdicts{Brokers: []*pb.SlowBroker{{NodeId: "node-3"}}}
+		}, 0, "it is slow, and stays out of sync", exitOK},
 		{"status", entered(2), 0, "node-3  live, maintenance", exitOK},
 	} {
 		v := maintainable()

@@ -5,7 +5,7 @@
 # --build-arg VERSION=... replaces the version that the program shows.
 #
 # Without arguments, the container runs a single node (shardstream dev) that requires HTTPS and
-# signed requests. docs/install.md shows how to give it access keys. To run another command, add
+# signed requests. docs/start/install.md shows how to give it access keys. To run another command, add
 # it: "docker run shardstream broker ...".
 
 FROM --platform=$BUILDPLATFORM golang:1.27.3 AS build

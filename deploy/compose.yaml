@@ -3,7 +3,7 @@
 #   docker compose -f deploy/compose.yaml up --build --detach
 #   docker compose -f deploy/compose.yaml run --rm operator cluster status
 #
-# docs/cluster.md shows how a client gets its access key.
+# docs/deploy/cluster.md shows how a client gets its access key.
 #
 # The cluster survives the loss of one broker's container, but not the loss of the machine or
 # its disk. To survive that, run each broker on its own machine (see deploy/systemd and

@@ -73,7 +73,7 @@ $(PYTHON_TOOLS)/wheel-installed: $(PYTHON_TOOLS)/installed $(WHEEL_FILES)
 PYTEST = ln -sf '$(abspath $(BIN))' $(PYTHON_TOOLS)/bin/shardstream \
   && PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --quiet --tb=short -p no:cacheprovider
 
-## Test the pytest fixture, the npm package's start() and the recipes of docs/testing.md.
+## Test the pytest fixture, the npm package's start() and the recipes of docs/develop/testing.md.
 test.packages: build test-python test-npm $(GOTESTSUM)
 	@$(GOTEST) -count=1 ./test/recipes
 
@@ -113,7 +113,7 @@ else
 	PYTHONDONTWRITEBYTECODE=1 $(PYTHON_TOOLS)/bin/pytest --verbose -rfEs --tb=short -p no:cacheprovider test/install
 endif
 
-## Run the JUnit recipe of docs/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
+## Run the JUnit recipe of docs/develop/testing.md, and compile the Testcontainers recipe (needs Java 17 and Maven).
 test-outside.junit:
 	SHARDSTREAM_CLIENTS=1 $(GO) test -v -count=1 -run '^TestJava' ./test/recipes
 

@@ -64,6 +64,8 @@ func TestDocsLinks(t *testing.T) {
 			}
 			if err != nil {
 				t.Errorf("%s links to %s, which does not exist", page, m[1])
+			} else if isMoved(target) {
+				t.Errorf("%s links to %s, which has moved", page, m[1])
 			} else if m[2] != "" && !hasHeading(string(linked), m[2][1:]) {
 				t.Errorf("%s links to %s%s, but there is no such heading", page, m[1], m[2])
 			}
@@ -81,7 +83,7 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, page := range find(t, func(path string) bool { return strings.HasPrefix(path, "../docs/") && strings.HasSuffix(path, ".md") }) {
-		if name := strings.TrimPrefix(page, "../docs/"); name != "README.md" && !bytes.Contains(index, []byte("]("+name+")")) {
+		if name := strings.TrimPrefix(page, "../docs/"); name != "README.md" && !isMoved(page) && !bytes.Contains(index, []byte("]("+name+")")) {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
@@ -95,10 +97,16 @@ func TestDocsIndexListsEveryPage(t *testing.T) {
 		}
 		return names
 	}
-	want := append([]string{"README.md"}, entries(index, `\n## (.+)|\]\(([\w-]+\.md)\)`)...)
-	if got := entries(settings, `"([\w ]+)" = \[|"([\w-]+\.md)"`); !slices.Equal(got, want) {
+	want := append([]string{"README.md"}, entries(index, `\n## (.+)|\]\(([\w/-]+\.md)\)`)...)
+	if got := entries(settings, `"([\w ]+)" = \[|"([\w/-]+\.md)"`); !slices.Equal(got, want) {
 		t.Errorf("the navigation in tools/site/zensical.toml is\n%q, but docs/README.md has\n%q", got, want)
 	}
+}
+
+// isMoved reports whether a page only forwards the links of earlier releases.
+func isMoved(path string) bool {
+	text, _ := os.ReadFile(path)
+	return bytes.HasPrefix(text, []byte("# This page has moved\n"))
 }
 
 // hasHeading reports whether a page has a heading with this anchor, or an HTML anchor that stands for a moved heading.
@@ -126,7 +134,7 @@ func TestThreatModelNamesItsTests(t *testing.T) {
 		text, _ := os.ReadFile(path)
 		defined = append(defined, text...)
 	}
-	page, err := os.ReadFile("../docs/threat-model.md")
+	page, err := os.ReadFile("../docs/reference/threat-model.md")
 	if err != nil {
 		t.Fatal(err)
 	}

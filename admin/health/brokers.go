@@ -107,10 +107,10 @@ func (x *examiner) orRetire(start string, b *pb.Broker) string {
 func (x *examiner) metadataCheck(name string, c *pb.MetadataCheck) {
 	switch others := strings.Join(c.GetDiffersFrom(), ", "); {
 	case c.GetOutvoted():
-		x.find(Critical, "stop it, move its data directory away, and start it with an empty one (docs/recovery.md)",
+		x.find(Critical, "stop it, move its data directory away, and start it with an empty one (docs/runbooks/recovery.md)",
 			"the metadata of %s differs from that of %s at raft index %d, so it leads no shards", name, others, c.Index)
 	case others != "":
-		x.find(Critical, "start all voters with the same release; a quorum of them then shows which broker has diverged (docs/recovery.md)",
+		x.find(Critical, "start all voters with the same release; a quorum of them then shows which broker has diverged (docs/runbooks/recovery.md)",
 			"the metadata of %s differs from that of %s at raft index %d, and no quorum of the voters agrees", name, others, c.Index)
 	}
 }
@@ -141,7 +141,7 @@ func (x *examiner) certificates() {
 		}
 	}
 	if moving && len(open) > 0 {
-		x.find(Note, "finish the move to TLS with --tls-mode require (docs/tls.md)", "anyone can still call %s without a certificate", strings.Join(open, ", "))
+		x.find(Note, "finish the move to TLS with --tls-mode require (docs/reference/certificates.md)", "anyone can still call %s without a certificate", strings.Join(open, ", "))
 	}
 	if x.v.TLS != nil {
 		x.expiry(Note, "this command (--certs)", x.v.TLS.Expiry())
@@ -187,7 +187,7 @@ func (x *examiner) disk(node string, sync time.Duration) {
 	if x.v.Nodes[node].Status.AcknowledgeTwo {
 		effect = ""
 	}
-	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/alerts.md",
+	x.find(Note, "check the disk with 'iostat -x 1'; then follow ShardstreamDiskSlow in docs/runbooks/alerts.md",
 		"the disk of broker %s is slow%s: an fsync takes %v%s", node, effect, sync.Round(time.Millisecond), comparison)
 }
 

@@ -57,9 +57,9 @@ func explainRejections(r *pb.Rejections) (cause, advice string) {
 		cause = fmt.Sprintf("the quota %s of tenant %s keeps rejecting requests", r.Quota, r.Tenant)
 		return cause, "ask the tenant to reduce its usage, or raise the quota in the credentials file"
 	case strings.HasPrefix(r.Code, "KMS"):
-		return cause, "check the master key, and the gateways' keyring or key service (docs/encryption.md)"
+		return cause, "check the master key, and the gateways' keyring or key service (docs/deploy/encryption.md)"
 	case r.Code == "ProvisionedThroughputExceededException":
-		return cause, "unless a tenant's quota is the cause, look for a hot shard or a slow disk (docs/troubleshooting.md)"
+		return cause, "unless a tenant's quota is the cause, look for a hot shard or a slow disk (docs/runbooks/troubleshooting.md)"
 	}
-	return cause, "resolve the other findings; if there are none, give the gateways more memory, or add a gateway (docs/troubleshooting.md)"
+	return cause, "resolve the other findings; if there are none, give the gateways more memory, or add a gateway (docs/runbooks/troubleshooting.md)"
 }

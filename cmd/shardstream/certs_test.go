@@ -38,7 +38,7 @@ func TestCertsWithNamesThatDifferInCase(t *testing.T) {
 	expect("certs renew b", exitOK, "broker")
 }
 
-// TestCerts follows docs/tls.md with one broker and one gateway, and makes an operator's mistakes.
+// TestCerts follows docs/deploy/tls.md with one broker and one gateway, and makes an operator's mistakes.
 func TestCerts(t *testing.T) {
 	expect := inEmptyDir(t)
 	expect("certs issue broker b", exitFailure, "certs init")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,12 +9,22 @@ import (
 	"shardstream/cmd/internal/cli"
 )
 
-func TestCommandsPageIsCurrent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/commands.md")
-	must(t, err)
+func TestCommandsPage(t *testing.T) {
+	_, page, stderr := runCLI(t, "", "manual", "--format", "markdown")
+	for _, n := range newParser(t, new(commandLine), io.Discard).Model.Leaves(true) {
+		texts := []string{cli.CommandPath(n)}
+		for _, f := range slices.Concat(n.AllFlags(true)...) {
+			texts = append(texts, f.Name)
+		}
+		for _, text := range texts {
+			if !strings.Contains(page, text) {
+				t.Fatalf("the page lacks %q of %s %s", text, n.Path(), stderr)
+			}
+		}
+	}
 	t.Setenv("SHARDSTREAM_LISTEN", "not:default")
-	if _, stdout, stderr := runCLI(t, "", "manual", "--format", "markdown"); stdout != string(page) {
-		t.Errorf("docs/commands.md is stale: run 'make docs' %s", stderr)
+	if _, again, stderr := runCLI(t, "", "manual", "--format", "markdown"); again != page {
+		t.Errorf("the page depends on the environment %s", stderr)
 	}
 }
 

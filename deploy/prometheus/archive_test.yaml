@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: page, job: b, instance: outage}
             exp_annotations:
               summary: "Reads of archived records keep failing at outage, so consumers are delayed or blocked."
-              runbook_url: docs/alerts.md#shardstreamarchivereadsfail
+              runbook_url: docs/runbooks/alerts.md#shardstreamarchivereadsfail
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
       - {eval_time: 12m, expr: ALERTS, exp_samples: []}

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: ticket, job: b, stream: orders, consumer: billing, kind: kcl}
             exp_annotations:
               summary: "Consumer billing of stream orders has stopped or is slow: it is 6h 12m 0s behind."
-              runbook_url: docs/alerts.md#shardstreamconsumerbehind
+              runbook_url: docs/runbooks/alerts.md#shardstreamconsumerbehind
       - {eval_time: 18h, alertname: ShardstreamConsumerRecordsAboutToExpire, exp_alerts: []}
       - eval_time: 18h12m
         alertname: ShardstreamConsumerRecordsAboutToExpire
@@ -28,7 +28,7 @@ tests:
           - exp_labels: {severity: page, job: b, stream: orders, consumer: billing, kind: kcl}
             exp_annotations:
               summary: The oldest unfinished record of consumer billing has reached 75.83% of the retention of stream orders.
-              runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
+              runbook_url: docs/runbooks/alerts.md#shardstreamconsumerrecordsabouttoexpire
     promql_expr_test:
       - {eval_time: 20h6m, expr: ALERTS, exp_samples: []}
 
@@ -83,12 +83,12 @@ tests:
           - exp_labels: {severity: page, stream: s, consumer: billing, kind: kcl}
             exp_annotations:
               summary: Consumer billing is behind by 80% of the size limit of stream s.
-              runbook_url: docs/alerts.md#shardstreamconsumernearsizelimit
+              runbook_url: docs/runbooks/alerts.md#shardstreamconsumernearsizelimit
       - eval_time: 4m
         alertname: ShardstreamConsumerLosesRecords
         exp_alerts:
           - exp_labels: {severity: ticket, stream: s, consumer: billing, kind: kcl, reason: expired, cause: size-limit}
             exp_annotations:
               summary: "The kcl billing of stream s has lost records: size-limit."
-              runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
+              runbook_url: docs/runbooks/alerts.md#shardstreamconsumerlosesrecords
       - {eval_time: 20m, alertname: ShardstreamConsumerRecordsAboutToExpire, exp_alerts: []}

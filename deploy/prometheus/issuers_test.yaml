@@ -17,7 +17,7 @@ tests:
           - exp_labels: {severity: page, instance: "1", issuer: idp}
             exp_annotations:
               summary: 1 has no signing key of idp. Applications can't get or renew credentials there.
-              runbook_url: docs/alerts.md#shardstreamissuerwithoutkeys
+              runbook_url: docs/runbooks/alerts.md#shardstreamissuerwithoutkeys
       - {eval_time: 14m, alertname: ShardstreamIssuerKeysOld, exp_alerts: []}
       - eval_time: 21m
         alertname: ShardstreamIssuerKeysOld
@@ -25,6 +25,6 @@ tests:
           - exp_labels: {severity: ticket, instance: "2", issuer: idp}
             exp_annotations:
               summary: 2 has not been able to fetch the signing keys of idp for 20m 0s. A revoked key still works.
-              runbook_url: docs/alerts.md#shardstreamissuerkeysold
+              runbook_url: docs/runbooks/alerts.md#shardstreamissuerkeysold
       - {eval_time: 41m, alertname: ShardstreamIssuerWithoutKeys, exp_alerts: []}
       - {eval_time: 41m, alertname: ShardstreamIssuerKeysOld, exp_alerts: []}

@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: page, job: b, stream: orders}
             exp_annotations:
               summary: "Mirror orders has stopped permanently."
-              runbook_url: docs/alerts.md#shardstreammirrorbroken
+              runbook_url: docs/runbooks/alerts.md#shardstreammirrorbroken
     promql_expr_test:
       - {eval_time: 4m, expr: ALERTS, exp_samples: []}
       - {eval_time: 40m, expr: count(ALERTS), exp_samples: [{value: 1}]}

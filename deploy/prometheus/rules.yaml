@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/alerts.md explains what to do about each.
+# Alerts for Prometheus. docs/runbooks/alerts.md explains what to do about each.
 #
 # The alerts need the jobs "shardstream-broker" (admin port 7073) and "shardstream-gateway"
 # (admin port 7083), and assume that all targets of a job belong to one cluster. If you scrape
@@ -16,7 +16,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.instance }} does not respond. If another broker fails too, some shards may stop."
-          runbook_url: docs/alerts.md#shardstreambrokerdown
+          runbook_url: docs/runbooks/alerts.md#shardstreambrokerdown
 
       - alert: ShardstreamBrokersDown
         # The second part is for a single node.
@@ -27,14 +27,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} brokers do not respond."
-          runbook_url: docs/alerts.md#shardstreambrokersdown
+          runbook_url: docs/runbooks/alerts.md#shardstreambrokersdown
 
       - alert: ShardstreamRestarts
         expr: changes(process_start_time_seconds{job=~"shardstream-.+"}[15m]) > 2
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times within 15 minutes."
-          runbook_url: docs/alerts.md#shardstreamrestarts
+          runbook_url: docs/runbooks/alerts.md#shardstreamrestarts
 
       - alert: ShardstreamShardsOffline
         # All brokers report the same shards, but a broker with old metadata may report too few.
@@ -43,14 +43,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} shards have no leader. Clients can neither write nor read them."
-          runbook_url: docs/alerts.md#shardstreamshardsoffline
+          runbook_url: docs/runbooks/alerts.md#shardstreamshardsoffline
 
       - alert: ShardstreamLastCopy
         expr: max by (job) (shardstream_last_copies) > 0
         labels: {severity: page}
         annotations:
           summary: "Shards have lost acknowledged records. {{ $value }} copies still have them, and need to be salvaged."
-          runbook_url: docs/alerts.md#shardstreamlastcopy
+          runbook_url: docs/runbooks/alerts.md#shardstreamlastcopy
 
       - alert: ShardstreamLeaderLacksRecords
         expr: shardstream_shards_lacking_records > 0
@@ -58,21 +58,21 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} shards whose leader lacks acknowledged records of another copy."
-          runbook_url: docs/alerts.md#shardstreamleaderlacksrecords
+          runbook_url: docs/runbooks/alerts.md#shardstreamleaderlacksrecords
 
       - alert: ShardstreamCopyLackedRecords
         expr: shardstream_replica_alarms > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has found that a broker's disk did not keep its last writes."
-          runbook_url: docs/alerts.md#shardstreamcopylackedrecords
+          runbook_url: docs/runbooks/alerts.md#shardstreamcopylackedrecords
 
       - alert: ShardstreamShardsForgotten
         expr: shardstream_shards_forgotten > 0
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has lost its newest shards, because its metadata is older than its records."
-          runbook_url: docs/alerts.md#shardstreamshardsforgotten
+          runbook_url: docs/runbooks/alerts.md#shardstreamshardsforgotten
 
       - alert: ShardstreamPutsWait
         expr: max by (job) (shardstream_shards_below_min_in_sync) > 0
@@ -80,7 +80,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Puts to {{ $value }} shards wait, because too few of their replicas are in sync."
-          runbook_url: docs/alerts.md#shardstreamputswait
+          runbook_url: docs/runbooks/alerts.md#shardstreamputswait
 
       - alert: ShardstreamUnderReplicated
         expr: max by (job) (shardstream_shards_under_replicated) > 0
@@ -89,14 +89,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} shards have fewer in-sync replicas than they should."
-          runbook_url: docs/alerts.md#shardstreamunderreplicated
+          runbook_url: docs/runbooks/alerts.md#shardstreamunderreplicated
 
       - alert: ShardstreamDiskStalls
         expr: shardstream_disk_stalled == 1
         labels: {severity: ticket}
         annotations:
           summary: "The disk of {{ $labels.instance }} does not respond. Other brokers take over as shard leaders, and the node stops after 10 s."
-          runbook_url: docs/alerts.md#shardstreamdiskstalls
+          runbook_url: docs/runbooks/alerts.md#shardstreamdiskstalls
 
       - alert: ShardstreamDiskSlow
         # The second condition ignores the few syncs of an idle broker.
@@ -107,7 +107,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow: 10 % of its syncs take longer than {{ $value | humanizeDuration }}."
-          runbook_url: docs/alerts.md#shardstreamdiskslow
+          runbook_url: docs/runbooks/alerts.md#shardstreamdiskslow
 
       - alert: ShardstreamBrokerSlow
         expr: max by (job, broker) (shardstream_slow_broker_ratio) > 0
@@ -115,7 +115,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.broker }} takes {{ $value | humanize }} times as long as its peers, so puts avoid it."
-          runbook_url: docs/alerts.md#shardstreambrokerslow
+          runbook_url: docs/runbooks/alerts.md#shardstreambrokerslow
 
       - alert: ShardstreamGatewayPathBad
         expr: shardstream_gateway_bad_paths > 0
@@ -123,14 +123,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Gateway {{ $labels.instance }} has no good direct path to {{ $value }} of the running brokers."
-          runbook_url: docs/alerts.md#shardstreamgatewaypathbad
+          runbook_url: docs/runbooks/alerts.md#shardstreamgatewaypathbad
 
       - alert: ShardstreamElections
         expr: changes(shardstream_raft_term[15m]) > 3
         labels: {severity: ticket}
         annotations:
           summary: "Raft had {{ $value }} leader elections within 15 minutes."
-          runbook_url: docs/alerts.md#shardstreamelections
+          runbook_url: docs/runbooks/alerts.md#shardstreamelections
 
       - alert: ShardstreamClockWrong
         expr: abs(shardstream_clock_skew_seconds) > 1 or abs(shardstream_gateway_clock_skew_seconds) > 1
@@ -138,14 +138,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from cluster time by {{ $value }} s."
-          runbook_url: docs/alerts.md#shardstreamclockwrong
+          runbook_url: docs/runbooks/alerts.md#shardstreamclockwrong
 
       - alert: ShardstreamDiskFull
         expr: shardstream_disk_full == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} refuses puts, because its disk is almost full."
-          runbook_url: docs/alerts.md#shardstreamdiskfull
+          runbook_url: docs/runbooks/alerts.md#shardstreamdiskfull
 
       - alert: ShardstreamDiskFillsUp
         expr: >-
@@ -155,7 +155,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "At the current rate, the disk of {{ $labels.instance }} will be full within a day."
-          runbook_url: docs/alerts.md#shardstreamdiskfillsup
+          runbook_url: docs/runbooks/alerts.md#shardstreamdiskfillsup
 
       - alert: ShardstreamDamagedRecords
         expr: shardstream_damaged_ranges > 0
@@ -164,7 +164,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} corrupt ranges of records, and does not serve them."
-          runbook_url: docs/alerts.md#shardstreamdamagedrecords
+          runbook_url: docs/runbooks/alerts.md#shardstreamdamagedrecords
 
       - alert: ShardstreamMetadataBehind
         expr: >-
@@ -174,7 +174,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The metadata of {{ $labels.instance }} is {{ $value }} entries behind."
-          runbook_url: docs/alerts.md#shardstreammetadatabehind
+          runbook_url: docs/runbooks/alerts.md#shardstreammetadatabehind
 
       - alert: ShardstreamMetadataDiffers
         expr: shardstream_metadata_differs > 0
@@ -182,7 +182,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The metadata of {{ $labels.instance }} differs from that of other voters."
-          runbook_url: docs/alerts.md#shardstreammetadatadiffers
+          runbook_url: docs/runbooks/alerts.md#shardstreammetadatadiffers
 
       - alert: ShardstreamLeadsNothing
         # In a gathered group, all brokers but one lead nothing by design.
@@ -194,7 +194,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} leads no shards, while the other brokers lead several each."
-          runbook_url: docs/alerts.md#shardstreamleadsnothing
+          runbook_url: docs/runbooks/alerts.md#shardstreamleadsnothing
 
       - alert: ShardstreamJournalGrows
         # The default of --journal-budget is 2 GiB. Bursts may exceed it for a short time.
@@ -203,7 +203,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The journal (write-ahead log) of {{ $labels.instance }} is far above its budget. A restart would take longer."
-          runbook_url: docs/alerts.md#shardstreamjournalgrows
+          runbook_url: docs/runbooks/alerts.md#shardstreamjournalgrows
 
       - alert: ShardstreamOpenFiles
         expr: process_open_fds{job=~"shardstream-.+"} / process_max_fds > 0.8
@@ -211,7 +211,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has opened more than 80 % of the files and connections that its limit allows."
-          runbook_url: docs/alerts.md#shardstreamopenfiles
+          runbook_url: docs/runbooks/alerts.md#shardstreamopenfiles
 
       - alert: ShardstreamArchiveFails
         expr: shardstream_archive_failing > 0
@@ -219,7 +219,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} can't use the archive. Its disk can fill up, and readers of old records can wait."
-          runbook_url: docs/alerts.md#shardstreamarchivefails
+          runbook_url: docs/runbooks/alerts.md#shardstreamarchivefails
 
       - alert: ShardstreamArchiveReadsFail
         expr: shardstream_archive_reads_failing > 0
@@ -227,7 +227,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Reads of archived records keep failing at {{ $labels.instance }}, so consumers are delayed or blocked."
-          runbook_url: docs/alerts.md#shardstreamarchivereadsfail
+          runbook_url: docs/runbooks/alerts.md#shardstreamarchivereadsfail
 
       - alert: ShardstreamArchiveReadsSlow
         expr: shardstream_archive_reader_wait_seconds > 15 or rate(shardstream_archive_repeated_downloads_total[5m]) > 0.1
@@ -235,7 +235,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Reads from the archive are slow at {{ $labels.instance }}, or it downloads the same chunks repeatedly."
-          runbook_url: docs/alerts.md#shardstreamarchivereadsslow
+          runbook_url: docs/runbooks/alerts.md#shardstreamarchivereadsslow
 
       - alert: ShardstreamArchiveBehind
         expr: shardstream_archive_behind_seconds > 3600
@@ -243,7 +243,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The uploads of {{ $labels.instance }} to the archive are {{ $value | humanizeDuration }} overdue."
-          runbook_url: docs/alerts.md#shardstreamarchivebehind
+          runbook_url: docs/runbooks/alerts.md#shardstreamarchivebehind
 
   - name: shardstream-gateways
     rules:
@@ -253,7 +253,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Gateway {{ $labels.instance }} does not respond."
-          runbook_url: docs/alerts.md#shardstreamgatewaydown
+          runbook_url: docs/runbooks/alerts.md#shardstreamgatewaydown
 
       - alert: ShardstreamRequestsFail
         expr: >-
@@ -263,7 +263,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the {{ $labels.operation }} requests fail because of the server."
-          runbook_url: docs/alerts.md#shardstreamrequestsfail
+          runbook_url: docs/runbooks/alerts.md#shardstreamrequestsfail
 
       - alert: ShardstreamPutsFail
         expr: >-
@@ -274,7 +274,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the records that clients put were not stored."
-          runbook_url: docs/alerts.md#shardstreamputsfail
+          runbook_url: docs/runbooks/alerts.md#shardstreamputsfail
 
       - alert: ShardstreamKeysRefused
         expr: sum by (job, outcome) (rate(shardstream_gateway_key_service_calls_total{call="unwrap",outcome!="ok"}[5m])) > 0
@@ -283,7 +283,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "A gateway can't get data keys, so clients can neither write nor read encrypted streams. Reason: {{ $labels.outcome }}."
-          runbook_url: docs/alerts.md#shardstreamkeysrefused
+          runbook_url: docs/runbooks/alerts.md#shardstreamkeysrefused
 
       - alert: ShardstreamPutsSlow
         expr: >-
@@ -293,7 +293,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "1 % of the puts take longer than {{ $value | humanizeDuration }}."
-          runbook_url: docs/alerts.md#shardstreamputsslow
+          runbook_url: docs/runbooks/alerts.md#shardstreamputsslow
 
       - alert: ShardstreamThrottled
         expr: sum by (job, operation) (rate(shardstream_gateway_throttled_total[5m])) > 1
@@ -301,7 +301,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.operation }}: {{ $value | humanize }} requests and records per second are throttled."
-          runbook_url: docs/alerts.md#shardstreamthrottled
+          runbook_url: docs/runbooks/alerts.md#shardstreamthrottled
 
       - alert: ShardstreamReadersBehind
         # The retention period is at least a day, so this leaves time before records expire.
@@ -310,7 +310,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The readers of stream {{ $labels.stream }} are {{ $value | humanizeDuration }} behind."
-          runbook_url: docs/alerts.md#shardstreamreadersbehind
+          runbook_url: docs/runbooks/alerts.md#shardstreamreadersbehind
 
       - alert: ShardstreamMetadataWatchBreaks
         expr: rate(shardstream_gateway_metadata_watch_breaks_total[10m]) * 600 > 10
@@ -318,7 +318,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Gateway {{ $labels.instance }} has lost its connection to the brokers' metadata {{ $value | humanize }} times within 10 minutes."
-          runbook_url: docs/alerts.md#shardstreammetadatawatchbreaks
+          runbook_url: docs/runbooks/alerts.md#shardstreammetadatawatchbreaks
 
   # Only the raft leader exports these series. The range bridges a change of the leader.
   # Queues have their own alerts.
@@ -331,7 +331,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} has stopped or is slow: it is {{ $value | humanizeDuration }} behind."
-          runbook_url: docs/alerts.md#shardstreamconsumerbehind
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumerbehind
 
       - alert: ShardstreamConsumerRecordsAboutToExpire
         expr: >-
@@ -341,7 +341,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The oldest unfinished record of consumer {{ $labels.consumer }} has reached {{ $value | humanizePercentage }} of the retention of stream {{ $labels.stream }}."
-          runbook_url: docs/alerts.md#shardstreamconsumerrecordsabouttoexpire
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumerrecordsabouttoexpire
 
       - alert: ShardstreamConsumerNearSizeLimit
         # It covers queues and channels too. It does not wait, because a burst can fill the rest of a limit within minutes.
@@ -349,7 +349,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Consumer {{ $labels.consumer }} is behind by {{ $value | humanizePercentage }} of the size limit of stream {{ $labels.stream }}."
-          runbook_url: docs/alerts.md#shardstreamconsumernearsizelimit
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumernearsizelimit
 
       - alert: ShardstreamConsumerLosesRecords
         # Mirrors, and the dead letters of queues and channels, have their own alerts.
@@ -361,7 +361,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.consumer }} of stream {{ $labels.stream }} has lost records: {{ or $labels.cause $labels.reason }}."
-          runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumerlosesrecords
 
       - alert: ShardstreamConsumerStandsStill
         # A sound call can take 15 minutes. ShardstreamMappingStuck reports the mappings that fail or have no gateway.
@@ -373,7 +373,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} is stalled while records are waiting."
-          runbook_url: docs/alerts.md#shardstreamconsumerstandsstill
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumerstandsstill
 
       - alert: ShardstreamConsumerLagUnknown
         # The second part finds consumers without a total, whose shards may not be counted.
@@ -385,7 +385,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The lag of consumer {{ $labels.consumer }} is unknown, so its records could expire without another alert."
-          runbook_url: docs/alerts.md#shardstreamconsumerlagunknown
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumerlagunknown
 
       - alert: ShardstreamConsumersMissing
         expr: max by (job) (max_over_time(shardstream_consumer_list_incomplete[5m])) > 0
@@ -393,7 +393,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The lag of some consumers is not measured, because the lease store does not respond or there are too many."
-          runbook_url: docs/alerts.md#shardstreamconsumersmissing
+          runbook_url: docs/runbooks/alerts.md#shardstreamconsumersmissing
 
   # "max by" merges the series of an old and a new queue leader.
   - name: shardstream-queues
@@ -406,7 +406,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value | humanize }} dead letters."
-          runbook_url: docs/alerts.md#shardstreamqueuedeadletters
+          runbook_url: docs/runbooks/alerts.md#shardstreamqueuedeadletters
 
       - alert: ShardstreamQueueRecordsAboutToExpire
         expr: max by (job, stream, queue) (shardstream_queue_retention_used_ratio) > 0.75
@@ -414,7 +414,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The oldest unacknowledged record of queue {{ $labels.queue }} has reached {{ $value | humanizePercentage }} of its retention."
-          runbook_url: docs/alerts.md#shardstreamqueuerecordsabouttoexpire
+          runbook_url: docs/runbooks/alerts.md#shardstreamqueuerecordsabouttoexpire
 
       - alert: ShardstreamQueueHeldBack
         # Each acknowledgement makes room for a moment, so the gauge does not stay at 1.
@@ -423,7 +423,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Queue {{ $labels.queue }} holds back new records, because too many records are unacknowledged or dead letters."
-          runbook_url: docs/alerts.md#shardstreamqueueheldback
+          runbook_url: docs/runbooks/alerts.md#shardstreamqueueheldback
 
       - alert: ShardstreamLeaseStoreNearlyFull
         expr: max by (job, resource) (shardstream_lease_store_used / shardstream_lease_store_limit) > 0.8
@@ -431,7 +431,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The lease store uses more than 80% of its limit of {{ $labels.resource }}."
-          runbook_url: docs/alerts.md#shardstreamleasestorenearlyfull
+          runbook_url: docs/runbooks/alerts.md#shardstreamleasestorenearlyfull
 
   # "max by" merges the series of all brokers.
   - name: shardstream-channels
@@ -442,21 +442,21 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Channel {{ $labels.channel }} has failed {{ $value }} times in a row."
-          runbook_url: docs/alerts.md#shardstreamchannelfailing
+          runbook_url: docs/runbooks/alerts.md#shardstreamchannelfailing
 
       - alert: ShardstreamChannelFailed
         expr: max by (job, stream, channel) (shardstream_channel_status{status="FAILED"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: "Channel {{ $labels.channel }} is FAILED and delivers nothing."
-          runbook_url: docs/alerts.md#shardstreamchannelfailed
+          runbook_url: docs/runbooks/alerts.md#shardstreamchannelfailed
 
       - alert: ShardstreamChannelWarning
         expr: max by (job, stream, channel) (shardstream_channel_warning) > 0
         labels: {severity: ticket}
         annotations:
           summary: "Channel {{ $labels.channel }} has noticed a copy of the cluster or of its destination."
-          runbook_url: docs/alerts.md#shardstreamchannelwarning
+          runbook_url: docs/runbooks/alerts.md#shardstreamchannelwarning
 
       - alert: ShardstreamChannelBehind
         expr: max by (job, stream, channel) (shardstream_channel_retention_used_ratio) > 0.5
@@ -464,14 +464,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The oldest undelivered record of channel {{ $labels.channel }} has reached {{ $value | humanizePercentage }} of its retention."
-          runbook_url: docs/alerts.md#shardstreamchannelbehind
+          runbook_url: docs/runbooks/alerts.md#shardstreamchannelbehind
 
       - alert: ShardstreamChannelRecordsExpired
         expr: max by (job, stream, channel) (increase(shardstream_channel_expired_records_total[1h])) > 0
         labels: {severity: page}
         annotations:
           summary: "Records expired or were lost before channel {{ $labels.channel }} delivered them."
-          runbook_url: docs/alerts.md#shardstreamchannelrecordsexpired
+          runbook_url: docs/runbooks/alerts.md#shardstreamchannelrecordsexpired
 
       - alert: ShardstreamChannelDeadLetters
         # increase() misses what a new channel has refused before the first scrape. The second part covers that.
@@ -483,7 +483,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Channel {{ $labels.channel }} has refused about {{ $value | humanize }} records in the last hour."
-          runbook_url: docs/alerts.md#shardstreamchanneldeadletters
+          runbook_url: docs/runbooks/alerts.md#shardstreamchanneldeadletters
 
   # Only the raft leader exports these series. The range bridges a change of the leader.
   - name: shardstream-mappings
@@ -494,7 +494,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A tenant's quota keeps mapping {{ $labels.consumer }} of stream {{ $labels.stream }} behind."
-          runbook_url: docs/alerts.md#shardstreammappingthrottled
+          runbook_url: docs/runbooks/alerts.md#shardstreammappingthrottled
 
       - alert: ShardstreamMappingStuck
         expr: >-
@@ -504,7 +504,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The mapping from {{ $labels.stream }} to function {{ $labels.function }} keeps failing, or no gateway works on it."
-          runbook_url: docs/alerts.md#shardstreammappingstuck
+          runbook_url: docs/runbooks/alerts.md#shardstreammappingstuck
 
   # Only the raft leader exports these series. The range bridges a change of the leader.
   - name: shardstream-mirrors
@@ -514,7 +514,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Mirror {{ $labels.stream }} has stopped permanently."
-          runbook_url: docs/alerts.md#shardstreammirrorbroken
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorbroken
 
       - alert: ShardstreamMirrorStuck
         # A mirror whose status is unreadable has no lag, and counts as unattended.
@@ -523,7 +523,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Mirror {{ $labels.stream }} keeps failing, no gateway copies it, or its state is unknown."
-          runbook_url: docs/alerts.md#shardstreammirrorstuck
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorstuck
 
       - alert: ShardstreamMirrorBehind
         # A mirror polls at least once a minute.
@@ -534,7 +534,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Mirror {{ $labels.stream }} is {{ $value | humanizeDuration }} behind its source."
-          runbook_url: docs/alerts.md#shardstreammirrorbehind
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorbehind
 
       - alert: ShardstreamMirrorTableOld
         expr: >-
@@ -544,7 +544,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The checkpoints in table {{ $labels.table }} of mirror {{ $labels.stream }} are {{ $value | humanizeDuration }} old."
-          runbook_url: docs/alerts.md#shardstreammirrortableold
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrortableold
 
       - alert: ShardstreamMirrorStandbyStalled
         expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="stalled"}[2m])) > 0
@@ -552,7 +552,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A standby consumer of mirror {{ $labels.stream }} does not follow the source."
-          runbook_url: docs/alerts.md#shardstreammirrorstandbystalled
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorstandbystalled
 
       - alert: ShardstreamMirrorIncomplete
         # An operator who creates a stream or a consumer needs time to repeat that at the second site.
@@ -561,14 +561,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A failover would miss streams, consumers or a policy of the source of mirror {{ $labels.stream }}: {{ $labels.reason }}."
-          runbook_url: docs/alerts.md#shardstreammirrorincomplete
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorincomplete
 
       - alert: ShardstreamMirrorGap
         expr: max by (job, stream) (max_over_time(shardstream_consumer_trouble{kind="mirror", reason="expired"}[5m])) > 0
         labels: {severity: page}
         annotations:
           summary: "Records may have expired at the source before mirror {{ $labels.stream }} copied them."
-          runbook_url: docs/alerts.md#shardstreammirrorgap
+          runbook_url: docs/runbooks/alerts.md#shardstreammirrorgap
 
   # All brokers report the same backups. "min by" ignores a broker with old metadata.
   - name: shardstream-backups
@@ -580,7 +580,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The last backup to {{ $labels.location }} has failed or is incomplete."
-          runbook_url: docs/alerts.md#shardstreambackupfails
+          runbook_url: docs/runbooks/alerts.md#shardstreambackupfails
 
       - alert: ShardstreamBackupTooOld
         expr: min by (job, location) (shardstream_backup_age_seconds) > max by (job, location) (shardstream_backup_max_age_seconds)
@@ -588,14 +588,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.location }} has had no complete backup for {{ $value | humanizeDuration }}."
-          runbook_url: docs/alerts.md#shardstreambackuptooold
+          runbook_url: docs/runbooks/alerts.md#shardstreambackuptooold
 
       - alert: ShardstreamBackupLocationShared
         expr: min by (job, location) (shardstream_backup_location_shared) > 0
         labels: {severity: ticket}
         annotations:
           summary: "Another cluster also backs up to {{ $labels.location }}, or this cluster has gone back in time."
-          runbook_url: docs/alerts.md#shardstreambackuplocationshared
+          runbook_url: docs/runbooks/alerts.md#shardstreambackuplocationshared
 
   - name: shardstream-security
     rules:
@@ -604,14 +604,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
-          runbook_url: docs/alerts.md#shardstreamcertificateexpires
+          runbook_url: docs/runbooks/alerts.md#shardstreamcertificateexpires
 
       - alert: ShardstreamCertificateAboutToExpire
         expr: shardstream_certificate_expiry_timestamp_seconds - time() < 2 * 86400
         labels: {severity: page}
         annotations:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. After that, new connections fail."
-          runbook_url: docs/alerts.md#shardstreamcertificateabouttoexpire
+          runbook_url: docs/runbooks/alerts.md#shardstreamcertificateabouttoexpire
 
       - alert: ShardstreamCredentialsFileFaulty
         expr: shardstream_credentials_file_faulty > 0
@@ -619,7 +619,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} can't use all of its credentials file. Removed keys and roles may still work."
-          runbook_url: docs/alerts.md#shardstreamcredentialsfilefaulty
+          runbook_url: docs/runbooks/alerts.md#shardstreamcredentialsfilefaulty
 
       - alert: ShardstreamAccessWarnings
         # The window bridges a restart.
@@ -628,7 +628,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The {{ $labels.source }} have warnings. Somebody may have more permissions than you intended."
-          runbook_url: docs/alerts.md#shardstreamaccesswarnings
+          runbook_url: docs/runbooks/alerts.md#shardstreamaccesswarnings
 
       - alert: ShardstreamIssuerWithoutKeys
         expr: shardstream_issuer_keys == 0
@@ -636,7 +636,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has no signing key of {{ $labels.issuer }}. Applications can't get or renew credentials there."
-          runbook_url: docs/alerts.md#shardstreamissuerwithoutkeys
+          runbook_url: docs/runbooks/alerts.md#shardstreamissuerwithoutkeys
 
       - alert: ShardstreamIssuerKeysOld
         expr: time() - shardstream_issuer_last_fetch_timestamp_seconds > 600 and shardstream_issuer_keys > 0
@@ -644,7 +644,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has not been able to fetch the signing keys of {{ $labels.issuer }} for {{ $value | humanizeDuration }}. A revoked key still works."
-          runbook_url: docs/alerts.md#shardstreamissuerkeysold
+          runbook_url: docs/runbooks/alerts.md#shardstreamissuerkeysold
 
       - alert: ShardstreamPeersRefused
         expr: increase(shardstream_refused_peers_total[10m]) > 0
@@ -653,7 +653,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} keeps refusing peers whose certificate is missing or wrong."
-          runbook_url: docs/alerts.md#shardstreampeersrefused
+          runbook_url: docs/runbooks/alerts.md#shardstreampeersrefused
 
       - alert: ShardstreamAuditLinesDropped
         # The log limits the lines about refusals on purpose, and anyone can reach that limit.
@@ -661,4 +661,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The audit log of {{ $labels.instance }} has lost {{ $value | humanize }} {{ $labels.event }} lines within 15 minutes."
-          runbook_url: docs/alerts.md#shardstreamauditlinesdropped
+          runbook_url: docs/runbooks/alerts.md#shardstreamauditlinesdropped

@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: ticket, job: b, stream: orders, consumer: m, kind: mapping, reason: discarded}
             exp_annotations:
               summary: "The mapping m of stream orders has lost records: discarded."
-              runbook_url: docs/alerts.md#shardstreamconsumerlosesrecords
+              runbook_url: docs/runbooks/alerts.md#shardstreamconsumerlosesrecords
     promql_expr_test:
       - {eval_time: 16m, expr: count(ALERTS), exp_samples: [{value: 1}]}
       - {eval_time: 30m, expr: count(ALERTS), exp_samples: [{value: 2}]}

@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: ticket, job: g, source: policies}
             exp_annotations:
               summary: "The policies have warnings. Somebody may have more permissions than you intended."
-              runbook_url: docs/alerts.md#shardstreamaccesswarnings
+              runbook_url: docs/runbooks/alerts.md#shardstreamaccesswarnings
       - {eval_time: 25m, alertname: ShardstreamAccessWarnings, exp_alerts: []}
 
   - name: a quota that keeps a mapping behind alerts, but a burst does not
@@ -35,4 +35,4 @@ tests:
           - exp_labels: {severity: ticket, job: b, stream: orders, consumer: m}
             exp_annotations:
               summary: "A tenant's quota keeps mapping m of stream orders behind."
-              runbook_url: docs/alerts.md#shardstreammappingthrottled
+              runbook_url: docs/runbooks/alerts.md#shardstreammappingthrottled

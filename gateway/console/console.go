@@ -159,7 +159,7 @@ func (s *Console) find(method, path string) (route, map[string]string) {
 		}
 	}
 	return route{name: "none", needs: anyKey, readOnly: true, serve: func(*operation.Call, Request) (any, *kinesis.Error) {
-		return nil, refuse(http.StatusNotFound, "UnknownRoute", "The console's API has no such method and path. See docs/console-api.md.")
+		return nil, refuse(http.StatusNotFound, "UnknownRoute", "The console's API has no such method and path. See docs/reference/http-api.md.")
 	}}, nil
 }
 

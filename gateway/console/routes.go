@@ -2,7 +2,7 @@ package console
 
 import "shardstream/gateway/mirrors"
 
-// routes returns the API, except for kinesis/OPERATION and mappings/ID. docs/console-api.md describes each route.
+// routes returns the API, except for kinesis/OPERATION and mappings/ID. docs/reference/http-api.md describes each route.
 func (s *Console) routes() []route {
 	return []route{
 		// Access

@@ -37,7 +37,7 @@ type node struct {
 	alternatives [][]*node // of "$or", for the object itself
 }
 
-// ParsePattern parses a pattern such as {"status":["failed"]}. docs/patterns.md has the syntax.
+// ParsePattern parses a pattern such as {"status":["failed"]}. docs/reference/formats.md has the syntax.
 func ParsePattern(s string) (*Pattern, error) {
 	const example = `write it like {"status":["failed"],"order":{"total":[{"numeric":[">",10]}]}}`
 	pattern := jsonscan.Trim([]byte(s))

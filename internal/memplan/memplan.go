@@ -1,7 +1,7 @@
 // Package memplan computes the sizes of all memory budgets of a server from its memory limit.
 //
 // The budgets are ceilings for different kinds of load, which rarely peak together, so their sum exceeds the limit.
-// A test bounds that overcommit. docs/sizing.md lists the sizes for operators.
+// A test bounds that overcommit. docs/reference/limits.md lists the sizes for operators.
 package memplan
 
 import (

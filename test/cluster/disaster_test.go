@@ -18,7 +18,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// disaster is a cluster under load, to which a test does what docs/recovery.md describes.
+// disaster is a cluster under load, to which a test does what docs/runbooks/recovery.md describes.
 type disaster struct {
 	*cluster
 	t    *testing.T

@@ -15,7 +15,7 @@ import (
 )
 
 // TestScaleLoop grows a cluster from three brokers to seven and shrinks it to any three of
-// them, again and again. It follows the steps of docs/operations.md without a pause. In each
+// them, again and again. It follows the steps of docs/operate/operations.md without a pause. In each
 // round, one broker is killed during one of the steps and starts again at once. Removed brokers
 // join the next round with empty disks. The test prints how long the metadata had no leader, and
 // each command that had to be repeated.

@@ -68,7 +68,7 @@ func (m machines) wantSpread(t *testing.T, when string, gone ...*broker) map[str
 	return voters
 }
 
-// replaceDisks starts brokers that are down on empty disks, and rebalances, as docs/operations.md says.
+// replaceDisks starts brokers that are down on empty disks, and rebalances, as docs/operate/operations.md says.
 func (m machines) replaceDisks(t *testing.T, nodes ...*broker) {
 	t.Helper()
 	for _, n := range nodes {

@@ -81,7 +81,7 @@ func (g *gaps) take(t *testing.T) (longest []time.Duration) {
 
 // TestMeasureFailover kills or pauses a leader of shards SHARDSTREAM_ROUNDS times, for each value of
 // --acknowledge. In about four rounds of five, the victim is also the raft leader. The test prints
-// the longest gap of puts in each round, and then the table for docs/performance.md.
+// the longest gap of puts in each round, and then the table for docs/reference/performance.md.
 func TestMeasureFailover(t *testing.T) {
 	table := "| `--acknowledge` | the leader is | times | of them the raft leader | median, s | worst, s | aim, s |\n" +
 		"| --- | --- | ---: | ---: | ---: | ---: | --- |\n"

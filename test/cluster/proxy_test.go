@@ -25,7 +25,7 @@ import (
 
 var proxyFiles = []string{"nginx.conf", "haproxy.cfg"}
 
-// gatewayName is the example name in the proxies' files and in docs/cluster.md. Nothing resolves it.
+// gatewayName is the example name in the proxies' files and in docs/deploy/cluster.md. Nothing resolves it.
 const gatewayName = "kinesis.example.org"
 
 func needsProxies(t *testing.T) {

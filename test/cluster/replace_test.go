@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestReplaceDisksAndBrokers follows the steps of docs/operations.md without a pause, while writers
+// TestReplaceDisksAndBrokers follows the steps of docs/operate/operations.md without a pause, while writers
 // put. It replaces
 //   - the disk of each broker,
 //   - a broker whose machine is lost with a new one,

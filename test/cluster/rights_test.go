@@ -82,7 +82,7 @@ func storedBelow(t *testing.T, s3 lake.MinIO, location string) (all string) {
 
 func TestLakeRightsOfChannels(t *testing.T) {
 	s3 := lake.StartMinIO(t, "lake")
-	policy, rights := documentedPolicy(t, "channels.md")
+	policy, rights := documentedPolicy(t, "develop/channels.md")
 	const create = "channel create c --stream s --bucket lake --from trim-horizon --freshness 1s "
 	const own = "--key-template team/data/o --dead-letter-prefix team/errors/"
 	ownPolicy := strings.ReplaceAll(policy, "kinesis-channel/", "team/")
@@ -126,7 +126,7 @@ func TestLakeRightsOfChannels(t *testing.T) {
 
 func TestLakeRightsOfBackups(t *testing.T) {
 	s3 := lake.StartMinIO(t, "backups")
-	policy, rights := documentedPolicy(t, "backup.md")
+	policy, rights := documentedPolicy(t, "operate/backup.md")
 	for i, right := range append(rights, "nothing") {
 		t.Run("without "+right, func(t *testing.T) {
 			d, location := startKeyedDev(t, s3, without(policy, right)), fmt.Sprint("s3://backups/shardstream/", i)
@@ -145,7 +145,7 @@ func TestLakeRightsOfBackups(t *testing.T) {
 
 func TestLakeRightsOfTheArchive(t *testing.T) {
 	s3 := lake.StartMinIO(t, "backups")
-	policy, rights := documentedPolicy(t, "backup.md") // archive.md refers to it
+	policy, rights := documentedPolicy(t, "operate/backup.md") // the section on the archive refers to it
 	for i, right := range append(rights, "nothing") {
 		t.Run("without "+right, func(t *testing.T) {
 			location := fmt.Sprint("s3://backups/shardstream/", i)

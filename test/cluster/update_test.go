@@ -43,7 +43,7 @@ func levelOf(t *testing.T, binary string) uint32 {
 	return 0
 }
 
-// TestUpdateAndRollback updates a cluster by the steps of docs/upgrades.md without a pause, while
+// TestUpdateAndRollback updates a cluster by the steps of docs/operate/upgrades.md without a pause, while
 // writers put through a gateway of each release. It updates two of three brokers and rolls them back.
 // Then it updates all three, and finishes the upgrade. After that, a broker that starts with the previous release must be refused,
 // and must serve again with the new release. No client may get an error, and no other process may exit.

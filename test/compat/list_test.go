@@ -50,7 +50,7 @@ func (f facts) property(subject, name string) string {
 }
 
 // exceptions are the secure defaults of release ba39108, which end things that the first release
-// offered. docs/upgrades.md has the cure for each. An exception that no longer applies fails the test.
+// offered. UPGRADING.md has the cure for each. An exception that no longer applies fails the test.
 //
 // One more secure default has no fact, because these tests listen only on loopback: on other addresses,
 // `broker`, `gateway` and `dev` need authentication or --insecure. Their flags' defaults are unchanged.

@@ -26,7 +26,7 @@ type ruleFile struct {
 var (
 	wholeName = regexp.MustCompile(`"(shardstream_[a-z0-9_]+)"`)
 	// gatewayName matches calls of the gateway's helpers, which add a prefix to the metric name.
-	gatewayName = regexp.MustCompile(`(?:= opts|\b(?:counter|gauge))\("([a-z0-9_]+)"`)
+	gatewayName = regexp.MustCompile(`(?:= opts|\b(?:counter|gauge|quotaDesc))\("([a-z0-9_]+)"`)
 	quoted      = regexp.MustCompile(`"[^"]*"`)
 	selectors   = regexp.MustCompile(`\{[^}]*\}|\b(?:by|on|without|ignoring|group_left|group_right) ?\([^)]*\)`)
 	metricName  = regexp.MustCompile(`[a-z_][a-z0-9_]*`)
@@ -119,24 +119,24 @@ func checkRules(text, operations string, known, codes []string) (problems []stri
 			if s := r.Labels["severity"]; s != "page" && s != "ticket" {
 				bad("severity %q", s)
 			}
-			if r.Annotations["summary"] == "" || r.Annotations["runbook_url"] != "docs/alerts.md#"+strings.ToLower(r.Alert) {
-				bad("needs a summary, and a runbook_url with its own heading in docs/alerts.md")
+			if r.Annotations["summary"] == "" || r.Annotations["runbook_url"] != "docs/runbooks/alerts.md#"+strings.ToLower(r.Alert) {
+				bad("needs a summary, and a runbook_url with its own heading in docs/runbooks/alerts.md")
 			}
 			if !slices.Contains(runbook, r.Alert) {
-				bad("docs/alerts.md does not say what to do")
+				bad("docs/runbooks/alerts.md does not say what to do")
 			}
 		}
 	}
 	for _, title := range runbook {
 		if !slices.Contains(alerts, title) {
-			problems = append(problems, "docs/alerts.md has "+title+", which is no alert")
+			problems = append(problems, "docs/runbooks/alerts.md has "+title+", which is no alert")
 		}
 	}
 	return problems
 }
 
 func TestPrometheus(t *testing.T) {
-	known, operations := metrics(t), read(t, "docs/alerts.md")
+	known, operations := metrics(t), read(t, "docs/runbooks/alerts.md")
 	var codes []string
 	for _, m := range regexp.MustCompile(`Code\w+ += "(\w+)"`).FindAllStringSubmatch(read(t, "gateway/kinesis/errors.go"), -1) {
 		codes = append(codes, m[1])
@@ -154,7 +154,7 @@ func TestPrometheus(t *testing.T) {
 		{"a runbook without an alert", "alert: ShardstreamThrottled", "alert: ShardstreamDiskFull", "has ShardstreamThrottled"},
 	})
 	// The runbooks and the lists of metrics name metrics too.
-	for _, page := range []string{"docs/alerts.md", "docs/metrics.md", "docs/monitoring.md"} {
+	for _, page := range []string{"docs/runbooks/alerts.md", "docs/reference/metrics.md", "docs/operate/monitoring.md", "docs/reference/mirrors.md"} {
 		for _, m := range regexp.MustCompile("shardstream_[a-z0-9_]+").FindAllString(read(t, page), -1) {
 			if unknown := unknownMetrics(m, known); len(unknown) > 0 {
 				t.Errorf("%s names %s, which does not exist", page, m)

@@ -35,8 +35,8 @@ func TestVersionHasOneSource(t *testing.T) {
 		t.Errorf("package.json lacks %s", member)
 	}
 	// The pages name files and images, such as shardstream-linux-x64-1.0.0.tgz.
-	pages, _ := fs.Glob(os.DirFS(root), "docs/*.md")
-	for _, page := range append(pages, "README.md") {
+	pages, _ := fs.Glob(os.DirFS(root), "docs/*/*.md")
+	for _, page := range append(pages, "README.md", "docs/README.md") {
 		for _, m := range regexp.MustCompile(`shardstream[-_:](?:\w+-)*(\d+\.\d+\.\d+)`).FindAllStringSubmatch(read(t, page), -1) {
 			if m[1] != version {
 				t.Errorf("%s names %s, want %s", page, m[0], version)

@@ -57,24 +57,25 @@ func pattern(expects string) *regexp.Regexp {
 // the tutorial's Java program to test/realclients.
 func TestGuides(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"README.md", "docs/tutorial.md", "docs/tour.md", "docs/concepts.md", "docs/consuming.md"})
+	followPages(t, []string{"README.md", "docs/start/tutorial.md", "docs/start/concepts.md"})
 }
 
 // TestQueuesPage runs the AWS CLI with the API model of a newer botocore, because version 1 of the CLI
 // has no queues.
 func TestQueuesPage(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"docs/queues.md"}, "HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
+	followPages(t, []string{"docs/develop/queues.md", "docs/reference/consumers.md"},
+		"HOME="+t.TempDir(), "DIR="+proctest.Repository(".cache", "venv", "queues"))
 }
 
 func TestChannelsPage(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"docs/channels.md"})
+	followPages(t, []string{"docs/develop/channels.md"})
 }
 
 func TestRecordsPage(t *testing.T) {
 	t.Parallel()
-	followPages(t, []string{"docs/records.md"})
+	followPages(t, []string{"docs/develop/records.md"})
 }
 
 // followPages starts a node, and follows each page in a new shell.

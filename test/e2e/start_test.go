@@ -39,7 +39,7 @@ func TestEphemeralNodeWritesLittle(t *testing.T) {
 	}
 }
 
-// TestMeasureStart prints the figures of docs/performance.md. SHARDSTREAM_PROGRAM names another binary.
+// TestMeasureStart prints the figures of docs/reference/performance.md. SHARDSTREAM_PROGRAM names another binary.
 // `make bench ONLY=start` runs it.
 func TestMeasureStart(t *testing.T) {
 	if os.Getenv("SHARDSTREAM_MEASURE") != "1" {

@@ -7,9 +7,9 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-const clusterPage = "docs/cluster.md"
+const clusterPage = "docs/deploy/cluster.md"
 
-// TestInit follows docs/cluster.md#machines-with-systemd.
+// TestInit follows docs/deploy/cluster.md#install-on-machines-with-systemd.
 func TestInit(t *testing.T) {
 	s := newBareSite(t, currentDeb)
 	m, fourth := s.machines[1], s.newMachine(t, currentDeb, 4)

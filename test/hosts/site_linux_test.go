@@ -62,10 +62,10 @@ func (s *site) newMachine(t *testing.T, deb string, n int) *machine {
 	return m
 }
 
-// newSite configures the machines manually, as docs/cluster.md shows. The shipped settings already have their addresses.
+// newSite configures the machines manually, as docs/deploy/cluster.md shows. The shipped settings already have their addresses.
 func newSite(t *testing.T, deb string) *site {
 	s := newBareSite(t, deb)
-	s.operator.run(t, listing(t, "docs/cluster.md", "deploy/setup.sh"))
+	s.operator.run(t, listing(t, "docs/deploy/cluster.md", "deploy/setup.sh"))
 	for _, m := range s.machines {
 		m.run(t, `sed -i "s/zone: a/zone: rack-$1/" /etc/shardstream/broker.yaml`, m.name)
 	}
@@ -83,7 +83,7 @@ func (s *site) uploadSecrets(t *testing.T) {
 
 // startCommands returns the commands that start a manually configured machine.
 func startCommands(t *testing.T) string {
-	return listing(t, "docs/cluster.md", "systemctl enable --now")
+	return listing(t, "docs/deploy/cluster.md", "systemctl enable --now")
 }
 
 // start runs the commands on each machine, waits for the cluster, and creates the stream. port is the gRPC port of brokers.

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The scenarios in this file read their commands from the docs. Section names refer to docs/kubernetes.md.
+// The scenarios in this file read their commands from the docs.
 
 // deleteNamespace removes the installation with its claims and Secrets.
 func (in *installation) deleteNamespace(t *testing.T) {
@@ -28,8 +28,8 @@ func (in *installation) installPackage(t *testing.T) {
 	in.deleteNamespace(t)
 	w := newWorkstation(t)
 	w.shell("helm package deploy/helm/shardstream; mv shardstream-*.tgz shardstream_VERSION_chart.tgz")
-	twoCores := example(t, "kubernetes.md", "broker.separateNodes=preferred")
-	out := w.follow("kubernetes.md", "_chart.tgz", "skopeo", "# skopeo", "REGISTRY", "docker.io/library", "--wait", "--wait --set "+twoCores)
+	twoCores := example(t, "deploy/kubernetes.md", "broker.separateNodes=preferred")
+	out := w.follow("deploy/kubernetes.md", "_chart.tgz", "skopeo", "# skopeo", "REGISTRY", "docker.io/library", "--wait", "--wait --set "+twoCores)
 	wantOutput(t, out, ": healthy", "none lost")
 	run(t, restrictPods)
 	in.createStream(t)
@@ -38,28 +38,28 @@ func (in *installation) installPackage(t *testing.T) {
 // inspect runs the examples that change nothing.
 func (in *installation) inspect(t *testing.T) {
 	w := newWorkstation(t)
-	wantOutput(t, w.follow("upgrades.md", "helm history"), "deployed")
-	wantOutput(t, w.follow("identities.md", "kubectl get --raw"), `"keys"`)
-	w.follow("monitoring.md", "kubectl exec", "shardstream support-bundle --gateway", "#")
+	wantOutput(t, w.follow("operate/upgrades.md", "helm history"), "deployed")
+	wantOutput(t, w.follow("reference/credentials-file.md", "kubectl get --raw"), `"keys"`)
+	w.follow("operate/monitoring.md", "kubectl exec", "shardstream support-bundle --gateway", "#")
 	wantOutput(t, w.shell("tar -tzf bundle.tar.gz"), "shardstream-broker-0", "shardstream-broker-1", "shardstream-broker-2")
 
 	if _, err := exec.LookPath("aws"); err != nil {
 		t.Skip("the last example needs the AWS CLI")
 	}
-	w.serve("127.0.0.1:4567", example(t, "kubernetes.md", "kubectl port-forward"))
-	wantOutput(t, w.follow("kubernetes.md", "aws kinesis list-streams"), stream)
+	w.serve("127.0.0.1:4567", example(t, "deploy/kubernetes.md", "kubectl port-forward"))
+	wantOutput(t, w.follow("deploy/kubernetes.md", "aws kinesis list-streams"), stream)
 }
 
-// mirror follows "Configure the sources of mirrors", and then the example for the chart in docs/channels.md.
+// mirror follows "Configure delivery roles".
 func (in *installation) mirror(t *testing.T) {
 	const source = "10.90.0.1:4567"
 	w := newWorkstation(t)
 	w.write("keys.yaml", "keys: [{access-key: AKIDMIRROR, secret-key: secret-of-the-mirror}]")
 	w.serve(source, dir+"/shardstream dev --auth sigv4 --credentials keys.yaml --tls --tls-host 10.90.0.1 --listen "+source)
 	w.shell("cp shardstream-data/tls/cert.pem site-a.crt")
-	w.write("roles.yaml", strings.NewReplacer("site-a.example.org:4567", source, "SECRET", "secret-of-the-mirror").Replace(example(t, "kubernetes.md", "AKIDMIRROR")))
+	w.write("roles.yaml", strings.NewReplacer("site-a.example.org:4567", source, "SECRET", "secret-of-the-mirror").Replace(example(t, "deploy/kubernetes.md", "AKIDMIRROR")))
 
-	w.follow("kubernetes.md", "channels.secret=shardstream-roles")
+	w.follow("deploy/kubernetes.md", "channels.secret=shardstream-roles")
 	in.awaitHealthy(t, 3)
 	w.shell(`export AWS_ACCESS_KEY_ID=AKIDMIRROR AWS_SECRET_ACCESS_KEY=secret-of-the-mirror AWS_CA_BUNDLE=site-a.crt
 		echo from-site-a | shardstream put orders --create 1 --endpoint https://` + source)
@@ -69,8 +69,8 @@ func (in *installation) mirror(t *testing.T) {
 		shardstream stream delete copy --yes`), "from-site-a")
 
 	w.write("roles.yaml", `roles: [{arn: "arn:aws:iam::000000000000:role/lake", endpoint: "http://10.90.0.1:9000", access-key: a, secret-key: b, buckets: [lake]}]`)
-	w.write("click.json", example(t, "tables.md", `"properties"`))
-	w.follow("channels.md", "kubectl create configmap schemas")
+	w.write("click.json", example(t, "develop/channels.md", `"properties"`))
+	w.follow("deploy/kubernetes.md", "kubectl create configmap schemas")
 	w.applyValues("--set channels.secret=lake,channels.schemas=schemas")
 	in.awaitHealthy(t, 3)
 	mounted, err := filepath.Glob("/proc/*/root/etc/shardstream/schemas/default/click.json") // only the processes of this test
@@ -92,19 +92,19 @@ func (in *installation) practiseRestore(t *testing.T) {
 	w.shell("mkdir -p buckets/backups")
 	w.serve(store, fmt.Sprintf("env MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=%s MINIO_ROOT_PASSWORD=%[1]s %s server buckets --address %s", key, minio, store))
 	// A scheduled Job must not run at the same time as the example's Job.
-	values := strings.Replace(example(t, "kubernetes.md", "backup: {enabled"), "s3: {", "schedule: '@yearly', s3: {endpoint: 'http://"+store+"', ", 1)
+	values := strings.Replace(example(t, "operate/backup.md", "backup: {enabled"), "s3: {", "schedule: '@yearly', s3: {endpoint: 'http://"+store+"', ", 1)
 	w.write("your-values.yaml", smallValues+values)
 	w.asAdmin("shardstream", "echo early | shardstream put drill --create 1")
 	until := time.Now().UTC().Format(time.RFC3339Nano)
 	w.asAdmin("shardstream", "echo late | shardstream put drill")
-	t.Log(w.follow("kubernetes.md", "kubectl create job backup-now", "...", key))
+	t.Log(w.follow("operate/backup.md", "kubectl create job backup-now", "...", key))
 
 	defer run(t, "kubectl config set-context --current --namespace shardstream")
-	w.follow("kubernetes.md", "kubectl create namespace restore-test", "...", key)
+	w.follow("operate/backup.md", "kubectl create namespace restore-test", "...", key)
 	for _, flag := range []string{"--list", "--until=" + until} {
-		t.Log(w.follow("kubernetes.md", "restore.extraArgs={--list}", "helm upgrade", "helm upgrade --install", "--list", flag))
+		t.Log(w.follow("operate/backup.md", "restore.extraArgs={--list}", "helm upgrade", "helm upgrade --install", "--list", flag))
 	}
-	w.applyValues(example(t, "kubernetes.md", "--no-deliver"))
+	w.applyValues(example(t, "operate/backup.md", "{--no-deliver}"))
 	in.awaitHealthy(t, 3)
 	if out := w.asAdmin("restore-test", "shardstream tail drill --from trim-horizon --until now"); !strings.Contains(out, "early") || strings.Contains(out, "late") {
 		t.Errorf("want only the record from before %s:\n%s", until, out)
@@ -112,17 +112,17 @@ func (in *installation) practiseRestore(t *testing.T) {
 	if jobs := run(t, "kubectl get cronjobs -o name"); strings.Contains(jobs, "backup") {
 		t.Errorf("the restored cluster would write backups: %s", jobs)
 	}
-	w.follow("kubernetes.md", "helm uninstall")
+	w.follow("deploy/kubernetes.md", "helm uninstall")
 }
 
 // installWithOwnSecrets follows "Provide your own Secrets".
 func (in *installation) installWithOwnSecrets(t *testing.T) {
 	in.deleteNamespace(t)
 	w := newWorkstation(t)
-	w.follow("kubernetes.md", "deploy/setup.sh")
+	w.follow("reference/kubernetes.md", "deploy/setup.sh")
 	run(t, restrictPods)
-	w.shell("helm install shardstream deploy/helm/shardstream --wait --values your-values.yaml " + example(t, "kubernetes.md", "auth.createAdminKey=false"))
-	w.follow("kubernetes.md", "kubectl create secret generic shardstream-admin")
+	w.shell("helm install shardstream deploy/helm/shardstream --wait --values your-values.yaml " + example(t, "reference/kubernetes.md", "auth.createAdminKey=false"))
+	w.follow("reference/kubernetes.md", "kubectl create secret generic shardstream-admin")
 	if secrets := run(t, "kubectl get secrets -o name"); strings.Contains(secrets, "authority") {
 		t.Errorf("the CA's private key is in Kubernetes: %s", secrets)
 	}
@@ -142,14 +142,14 @@ func (in *installation) startWithoutTLS(t *testing.T) {
 	in.uninstall(t)
 	w := withSmallManifests(t)
 	w.shell("sed -i 's/- --certs=.*/- --insecure/; /SHARDSTREAM_CERTS/d' deploy/kubernetes/*.yaml")
-	w.follow("kubernetes.md", "kubectl apply -k")
+	w.follow("reference/kubernetes.md", "kubectl apply -k")
 	in.awaitHealthy(t, 3)
 }
 
-// moveToTLS follows the steps for Kubernetes in docs/tls.md, and then "Move from the plain manifests to the chart".
+// moveToTLS follows the steps for Kubernetes in docs/reference/certificates.md, and then "Move from the plain manifests to the chart".
 func (in *installation) moveToTLS(t *testing.T) {
 	w := withSmallManifests(t)
-	all, exceptGateways := example(t, "kubernetes.md", "kubectl apply -k"), example(t, "tls.md", "component!=gateway")
+	all, exceptGateways := example(t, "reference/kubernetes.md", "kubectl apply -k"), example(t, "reference/certificates.md", "component!=gateway")
 	for _, step := range []struct{ edit, apply, kind, component string }{
 		{`s/\( *- \)--certs=.*/&\n\1--insecure\n\1--tls-mode=accept/`, exceptGateways, "statefulset", "broker"},
 		{"s/--tls-mode=accept/--tls-mode=prefer/", exceptGateways, "statefulset", "broker"},
@@ -163,7 +163,7 @@ func (in *installation) moveToTLS(t *testing.T) {
 		})
 	}
 	w.write("your-values.yaml", "broker: {cpu: 50m}\ngateway: {cpu: 50m}\n")
-	w.follow("kubernetes.md", "--take-ownership")
+	w.follow("reference/kubernetes.md", "--take-ownership")
 	in.awaitHealthy(t, 3)
 }
 
@@ -176,9 +176,9 @@ func (in *installation) deleteNode(t *testing.T) {
 	}
 	in.nodes.kill(t, "node3")
 	run(t, "kubectl wait --timeout=5m --for=condition=Ready=Unknown node/node3")
-	w.follow("kubernetes.md", "kubectl delete node", "NAME", "node3")
+	w.follow("deploy/kubernetes.md", "kubectl delete node", "NAME", "node3")
 	// Without the grace period, the preStop hook would wait for 5 minutes.
-	w.follow("kubernetes.md", "--grace-period=30", "NAME", brokers["node2"]+" --timeout=2m")
+	w.follow("deploy/kubernetes.md", "--grace-period=30", "NAME", brokers["node2"]+" --timeout=2m")
 	await(t, func() error { // the new pod is pending, because its volume is local
 		_, err := try("kubectl", "wait", "--for=condition=PodScheduled=False", "pod/"+brokers["node3"])
 		return err

@@ -21,7 +21,7 @@ func (in *installation) usePreviousRelease(t *testing.T) {
 	in.install(t, previousTree+"/deploy/helm/shardstream")
 }
 
-// holdUpdate follows "Try a release first" in docs/upgrades.md, and goes back once before it finishes.
+// holdUpdate follows "Try a release first" in docs/operate/upgrades.md, and goes back once before it finishes.
 func (in *installation) holdUpdate(t *testing.T) {
 	shows := func(command, want string, times int) {
 		t.Helper()

@@ -16,7 +16,7 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// signInPods follows "Pods without keys" in docs/kubernetes.md, with the role and the pod of that section.
+// signInPods follows "Pods without keys" in docs/deploy/kubernetes.md, with the role and the pod of that section.
 // It also gives the brokers an annotated account.
 func (in *installation) signInPods(t *testing.T) {
 	role, manifest := examples(t)
@@ -70,7 +70,7 @@ func (in *installation) signInPods(t *testing.T) {
 // examples returns the two YAML blocks of "Pods without keys".
 func examples(t *testing.T) (role, manifest string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/kubernetes.md")
+	page, err := os.ReadFile("../../docs/deploy/kubernetes.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "### Pods without keys\n")
 	section, _, _ = strings.Cut(section, "\n### ")

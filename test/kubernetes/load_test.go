@@ -31,7 +31,7 @@ import (
 const (
 	stream = "orders"
 	pace   = 10 * time.Millisecond // of all writers together, so 100 puts per second
-	// maxAttempts is what "A lost node" in docs/kubernetes.md recommends. The SDK's default is 3.
+	// maxAttempts is what "A lost node" in docs/deploy/kubernetes.md recommends. The SDK's default is 3.
 	maxAttempts = 10
 )
 
@@ -92,7 +92,7 @@ func (c *clients) client(transport http.RoundTripper, options ...func(*kinesis.O
 		append(options, func(o *kinesis.Options) { o.Credentials = c.key })...)
 }
 
-// connectWithRetries returns a client with the settings of "A lost node" in docs/kubernetes.md.
+// connectWithRetries returns a client with the settings of "A lost node" in docs/deploy/kubernetes.md.
 // The client adds each request to attempts.
 func (c *clients) connectWithRetries(t *testing.T, protocol string, attempts *int) *kinesis.Client {
 	transport := c.transport(t, protocol)

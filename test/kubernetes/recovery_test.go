@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// loseTwoVolumes follows "Two lost volumes" in docs/recovery.md.
+// loseTwoVolumes follows "Two lost volumes" in docs/runbooks/recovery.md.
 func (in *installation) loseTwoVolumes(t *testing.T) {
 	run(t, "kubectl delete pvc data-shardstream-broker-0 data-shardstream-broker-1 --wait=false")
 	killBroker(t, "shardstream-broker-0")
@@ -58,7 +58,7 @@ func (p *person) Write(output []byte) (n int, err error) {
 	return len(output), err
 }
 
-// restore follows "Backups" in docs/kubernetes.md. The first backup runs under load. The writers
+// restore follows "Back up and restore on Kubernetes" in docs/operate/backup.md. The first backup runs under load. The writers
 // pause from the second backup to the end of the restore, so the cluster must get every record back.
 func (in *installation) restore(t *testing.T) {
 	createSharedClaim(t, "backups")

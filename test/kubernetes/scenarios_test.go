@@ -335,7 +335,7 @@ func (in *installation) scaleBack(t *testing.T) {
 	in.awaitShrunk(t)
 }
 
-// loseVolume follows "A lost volume" in docs/kubernetes.md.
+// loseVolume follows "A lost volume" in docs/deploy/kubernetes.md.
 func (in *installation) loseVolume(t *testing.T) {
 	const volume = "kubectl get pvc data-shardstream-broker-1 -o jsonpath={.spec.volumeName}"
 	lost := run(t, volume)
@@ -409,7 +409,7 @@ func (in *installation) rotate(t *testing.T) {
 // uninstall removes the chart, and leaves the disks and Secrets.
 func (in *installation) uninstall(t *testing.T) {
 	in.timed(t, "uninstall", func() {
-		// See "Stopping everything" in docs/kubernetes.md.
+		// See "Stopping everything" in docs/deploy/kubernetes.md.
 		run(t, "kubectl delete statefulset shardstream-broker --cascade=orphan")
 		run(t, "kubectl delete pod -l app.kubernetes.io/component=broker --grace-period=15")
 		run(t, "helm uninstall shardstream")
@@ -434,7 +434,7 @@ patches:
 	})
 }
 
-// adopt follows "From the plain manifests to the chart" in docs/kubernetes.md.
+// adopt follows "From the plain manifests to the chart" in docs/reference/kubernetes.md.
 func (in *installation) adopt(t *testing.T) {
 	in.replaced(t, "broker,gateway", func() {
 		run(t, "helm install shardstream "+chart+" --take-ownership --force-conflicts --wait --set tls.issuer=existing,broker.cpu=50m,gateway.cpu=50m")

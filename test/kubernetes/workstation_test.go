@@ -64,10 +64,10 @@ func (w workstation) follow(page, text string, replacements ...string) string {
 	return w.shell(strings.NewReplacer(replacements...).Replace(example(w.t, page, text)))
 }
 
-// applyValues runs the command of "Change values" in docs/kubernetes.md with additional flags.
+// applyValues runs the command of "Change values" in docs/deploy/kubernetes.md with additional flags.
 func (w workstation) applyValues(flags string) {
 	w.t.Helper()
-	w.shell(example(w.t, "kubernetes.md", "your-values.yaml --wait --timeout 1h") + " " + flags)
+	w.shell(example(w.t, "deploy/kubernetes.md", "your-values.yaml --wait --timeout 1h") + " " + flags)
 }
 
 // serve starts a command that runs until the test ends, and waits until it listens at address.
@@ -88,7 +88,7 @@ func (w workstation) serve(address, command string) {
 // asAdmin runs commands with the endpoint, the CA certificate and the first access key of a namespace's cluster.
 func (w workstation) asAdmin(namespace, commands string) string {
 	w.t.Helper()
-	credentials, _, _ := strings.Cut(example(w.t, "kubernetes.md", "aws kinesis list-streams"), "aws kinesis")
+	credentials, _, _ := strings.Cut(example(w.t, "deploy/kubernetes.md", "aws kinesis list-streams"), "aws kinesis")
 	return w.shell(credentials + "export AWS_ENDPOINT_URL=https://shardstream." + namespace + ".svc:4567\n" + commands)
 }
 

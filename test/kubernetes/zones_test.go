@@ -16,12 +16,12 @@ import (
 	"shardstream/test/harness/history"
 )
 
-// useThreeZones follows "On Kubernetes" in docs/zones.md. Each node is a zone, and the clients are in the zone of node1.
+// useThreeZones follows "On Kubernetes" in docs/deploy/network.md. Each node is a zone, and the clients are in the zone of node1.
 func (in *installation) useThreeZones(t *testing.T) {
 	w := newWorkstation(t)
-	w.follow("zones.md", "values-three-zones.yaml")
+	w.follow("deploy/network.md", "values-three-zones.yaml")
 	gateways := awaitGatewayPerZone(t)
-	wantOutput(t, w.follow("operations.md", "kubectl exec", "docker", "# docker"), "zone1", "zone2", "zone3")
+	wantOutput(t, w.follow("operate/operations.md", "kubectl exec", "docker", "# docker"), "zone1", "zone2", "zone3")
 
 	for range 20 {
 		_, err := in.connect(t, "h2").DescribeLimits(t.Context(), nil)
@@ -50,7 +50,7 @@ func (in *installation) useThreeZones(t *testing.T) {
 	run(t, "kubectl rollout status deployment/shardstream-gateway")
 	in.history.AwaitMore(t, 200)
 	run(t, "kubectl uncordon node1")
-	w.follow("zones.md", "kubectl rollout restart")
+	w.follow("deploy/network.md", "kubectl rollout restart")
 	run(t, "kubectl rollout status deployment/shardstream-gateway")
 	awaitGatewayPerZone(t)
 

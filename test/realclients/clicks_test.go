@@ -13,13 +13,13 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestClicksPage runs the commands of docs/clicks.md with free ports, and compares their output.
+// TestClicksPage runs the commands of examples/clicks/README.md with free ports, and compares their output.
 // test/clients/install.sh has done what the page's pip does.
 func TestClicksPage(t *testing.T) {
-	r := trial(t, "awslambdaric (Python), with boto3", "Lambda's runtime API", "the example of docs/clicks.md, without signatures: windows, a filter, a table and a channel")
+	r := trial(t, "awslambdaric (Python), with boto3", "Lambda's runtime API", "the example of examples/clicks/README.md, without signatures: windows, a filter, a table and a channel")
 	r.needs(t, "lambda")
 	r.version = versionIn("examples/clicks/requirements.txt", "awslambdaric==")(t)
-	text, err := os.ReadFile(proctest.Repository("docs", "clicks.md"))
+	text, err := os.ReadFile(proctest.Repository("examples", "clicks", "README.md"))
 	dir, at := t.TempDir(), proctest.Addresses(t, 3)
 	for link, target := range map[string]string{
 		"bin": filepath.Dir(program), "examples": proctest.Repository("examples"), ".cache/clicks": proctest.Repository(".cache", "clients", "lambda"),

@@ -15,13 +15,13 @@ import (
 	"shardstream/test/harness/proctest"
 )
 
-// TestTutorialKCL runs the Java program of docs/tutorial.md. It must print the stream's records, and
+// TestTutorialKCL runs the Java program of docs/start/tutorial.md. It must print the stream's records, and
 // leave a checkpoint at the last one.
 func TestTutorialKCL(t *testing.T) {
 	r := trial(t, "KCL 3 (Java)", "CBOR, HTTP/2 (h2c)", "the tutorial's program; every record processed and checkpointed")
 	r.needs(t, "kcl3")
 	r.version = jarVersion(t, "kcl3", "amazon-kinesis-client")
-	page, err := os.ReadFile(proctest.Repository("docs", "tutorial.md"))
+	page, err := os.ReadFile(proctest.Repository("docs", "start/tutorial.md"))
 	must(t, err)
 	if !strings.Contains(string(page), "amazon-kinesis-client</artifactId> <version>"+r.version+"<") {
 		t.Errorf("the tutorial's pom.xml does not name the tested KCL, %s", r.version)

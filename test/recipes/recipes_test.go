@@ -1,4 +1,4 @@
-// Package recipes runs the shell, Go and Java code of docs/testing.md as the page has it. The tests
+// Package recipes runs the shell, Go and Java code of docs/develop/testing.md as the page has it. The tests
 // in deploy/python and deploy/npm run the page's other code.
 package recipes
 
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { os.Exit(proctest.Run(&program, m.Run)) }
 // recipe returns the first block of code after a heading of the page.
 func recipe(t *testing.T, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile(proctest.Repository("docs", "testing.md"))
+	page, err := os.ReadFile(proctest.Repository("docs", "develop/testing.md"))
 	found := regexp.MustCompile("(?s)# " + heading + "\n.*?```\\w+\n(.*?)```").FindSubmatch(page)
 	if found == nil {
 		t.Fatalf("the page has no code below %q: %v", heading, err)

@@ -114,7 +114,7 @@ func (w week) loseBucket(ctx context.Context) error {
 	return w.hold(ctx, func(m *machines) { m.storeCut = true }, func(m *machines) { m.storeCut = false }, bucketAway)
 }
 
-// addBrokers follows docs/disk-space.md. The rebalance goes on by itself.
+// addBrokers follows docs/operate/disk-space.md. The rebalance goes on by itself.
 func (w week) addBrokers(ctx context.Context) error {
 	if err := w.change(func(m *machines) { m.inService = append(m.inService, w.spares...) }); err != nil {
 		return err

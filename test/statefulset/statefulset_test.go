@@ -69,7 +69,7 @@ func TestAllPodsAtOnce(t *testing.T) {
 	h.Verify(t, c.kinesis(t), stream)
 }
 
-// TestPodsMoveToTLS follows "Move a running cluster to TLS" in docs/tls.md. Clients sign and
+// TestPodsMoveToTLS follows "Move a running cluster to TLS" in docs/reference/certificates.md. Clients sign and
 // use HTTPS from the start, and must get no error.
 func TestPodsMoveToTLS(t *testing.T) {
 	c := startCluster(t, mtls.Off)

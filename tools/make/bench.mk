@@ -1,4 +1,4 @@
-# The benchmarks. docs/performance.md has their results.
+# The benchmarks. docs/reference/performance.md has their results.
 
 .PHONY: bench
 ## * Measure puts, reads and the time from put to read. Other parts compare, and measure single features.

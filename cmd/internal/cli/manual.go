@@ -13,7 +13,7 @@ import (
 
 // ManualCmd is `shardstream manual`.
 type ManualCmd struct {
-	Format string `enum:"man,markdown" default:"man" env:"-" help:"man for the man page, or markdown for docs/commands.md."`
+	Format string `enum:"man,markdown" default:"man" env:"-" help:"man for the man page, or markdown for tables of all commands and flags."`
 }
 
 func (c *ManualCmd) Run(e *Env, command *kong.Context) error {

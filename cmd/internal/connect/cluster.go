@@ -19,7 +19,7 @@ import (
 
 // ClusterFlags serve the commands for streams and consumers, which can reach a cluster through a
 // gateway or through its brokers. With the same settings, all these commands reach the same cluster,
-// or they fail. docs/streams.md has the rules.
+// or they fail. docs/reference/settings.md has the rules.
 type ClusterFlags struct {
 	EndpointFlags
 	Broker []string `default:"127.0.0.1:7070" aliases:"brokers" placeholder:"HOST:PORT" help:"For operators: gRPC addresses of the cluster's brokers, repeatable or comma-separated (${default})."`

@@ -157,7 +157,7 @@ func (f *BrokerFlags) AfterApply(command *kong.Context) error {
 		return err
 	}
 	if f.from.Rank == cli.ByDefault && cli.OriginOf(command, "profile").Rank == cli.ByFlag && f.Profile != "" && p.BrokerErr == nil {
-		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/streams.md shows", f.Profile)
+		return fmt.Errorf("profile %s names no brokers: add --broker, or add them to the profile as docs/reference/settings.md shows", f.Profile)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ const (
 const (
 	adminKey       = "admin"
 	operatorHolder = "operator"
-	initialRoles   = "# The delivery roles of channels, mappings and mirrors: see docs/channels.md.\nroles:\n"
+	initialRoles   = "# The delivery roles of channels, mappings and mirrors: see docs/reference/delivery-roles.md.\nroles:\n"
 )
 
 // Directory is a deployment on the operator's workstation.

@@ -62,7 +62,7 @@ func (c *clusterInstallCmd) Run(e *cli.Env, command *kong.Context) error {
 		fmt.Fprintf(e.Stderr, "warning: kept %s, which was edited on this machine: make the same change in the cluster's directory\n", path)
 	}
 	for _, unit := range result.NeedsRestart {
-		fmt.Fprintf(e.Stderr, "warning: %s uses its previous settings until it restarts: see docs/operations.md#maintenance\n", unit)
+		fmt.Fprintf(e.Stderr, "warning: %s uses its previous settings until it restarts: see docs/operate/operations.md#do-a-rolling-restart-with-maintenance-mode\n", unit)
 	}
 	for _, unit := range result.Stopped {
 		fmt.Fprintf(e.Stderr, "warning: %s is stopped; to start it, run: systemctl enable --now %[1]s\n", unit)

@@ -52,7 +52,7 @@ Each shard that was open is closed where the backup ends, and a new shard takes 
 is used twice, and consumers continue as after a reshard.
 
 A restore always includes all streams. To get one stream back, first try 'shardstream stream undelete'. Otherwise restore
-into a temporary directory, run 'shardstream dev' on it, and copy the stream: see "Restore one stream" in docs/backup.md.
+into a temporary directory, run 'shardstream dev' on it, and copy the stream: see "Restore one stream" in docs/operate/backup.md.
 
 Examples:
   shardstream restore s3://backups/shardstream --list

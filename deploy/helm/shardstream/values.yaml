@@ -1,5 +1,5 @@
 # The objects have fixed names, so install each cluster in its own namespace.
-# docs/kubernetes.md has the steps.
+# docs/deploy/kubernetes.md has the steps.
 
 image:
   repository: shardstream
@@ -32,14 +32,14 @@ broker:
   # "required" leaves a broker pending if it would make the zones uneven, or if the nodes have no
   # label topology.kubernetes.io/zone.
   spreadZones: preferred
-  # Which disks a put waits for: "all" in-sync replicas, or any "two" of three. docs/operations.md
+  # Which disks a put waits for: "all" in-sync replicas, or any "two" of three. docs/operate/operations.md
   # explains the trade-offs of "two".
   acknowledge: all
   # "by-load" lets one broker lead the shards of its group until it is busy. "spread" always gives
   # each broker an equal share.
   leaders: by-load
   # Keeps the storage formats of the previous release, so that `helm rollback` works after an upgrade. New
-  # features wait for `shardstream cluster upgrade finish`. docs/upgrades.md has the steps.
+  # features wait for `shardstream cluster upgrade finish`. docs/operate/upgrades.md has the steps.
   holdUpgrade: false
   # Before a broker stops, it waits up to this long until all shards can stay available without it.
   restartCheckSeconds: 300
@@ -64,7 +64,7 @@ gateway:
   # As for the brokers: "preferred" or "required".
   spreadZones: preferred
   # The HTTP status of a PutRecords call in which no record succeeded: 200 or 503. Use 503 in production,
-  # so that SDKs retry the call. See "Retry failed records" in docs/clients.md.
+  # so that SDKs retry the call. See "Retry failed records" in docs/develop/clients.md.
   failedBatchStatus: 200
   service:
     type: ClusterIP
@@ -106,10 +106,10 @@ auth:
   # access. It also stores that key in the Secret of secrets.admin.
   createAdminKey: true
   # If set, such as shardstream, the gateways accept this Kubernetes cluster's tokens for that audience.
-  # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/kubernetes.md.
+  # List the pods' roles as "identities" in keys.yaml. See "Pods without keys" in docs/deploy/kubernetes.md.
   kubernetesAudience: ""
 
-# Where channels may deliver, and which streams mirrors may copy. docs/channels.md and docs/kubernetes.md have the steps.
+# Where channels may deliver, and which streams mirrors may copy. docs/deploy/kubernetes.md has the steps.
 channels:
   # Your Secret with roles.yaml. Empty means that the gateways refuse to create channels and mirrors.
   # All its keys are files in /etc/shardstream/channels, so it can also hold a source's ca-file.
@@ -119,10 +119,10 @@ channels:
 
 # Functions that event source mappings may call, at servers for the Lambda Invoke API, such as {charge: "http://charge:9100"}.
 # A URL can begin with the protocol rie+, http+ or http-status+.
-# For forwarding, credentials or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/mappings.md.
+# For forwarding, credentials or failure buckets, name the functions in the roles.yaml of channels.secret. See docs/reference/delivery-roles.md.
 functions: {}
 
-# Tiered storage: moves older records to a bucket. Once records are there, never clear or change url. See docs/archive.md.
+# Tiered storage: moves older records to a bucket. Once records are there, never clear or change url. See docs/operate/disk-space.md.
 archive:
   # Such as s3://archive/shardstream. Empty means no archive.
   url: ""
@@ -133,7 +133,7 @@ archive:
   # How long records stay on the brokers' disks.
   after: 24h
 
-# A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/kubernetes.md has the steps.
+# A CronJob that runs "shardstream backup". Set either s3.url or claim. docs/operate/backup.md has the steps.
 backup:
   enabled: false
   # A restore loses everything after the last backup.
@@ -159,7 +159,7 @@ backup:
   claim: ""
 
 # If enabled, the brokers' pods restore a backup to their empty volumes, and start no broker.
-# Set these values only on the command line, as docs/kubernetes.md shows.
+# Set these values only on the command line, as docs/operate/backup.md shows.
 restore:
   enabled: false
   # More flags of "shardstream restore", such as [--list] or [--backup=NAME].
@@ -176,7 +176,7 @@ secrets:
   gossip: shardstream-gossip
   # The CA's private key. No broker or gateway mounts it.
   authority: shardstream-authority
-  # The credentials file, keys.yaml, as in docs/access.md.
+  # The credentials file, keys.yaml, as in docs/deploy/access.md.
   keys: shardstream-keys
   # AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, with which "helm test" puts records.
   admin: shardstream-admin

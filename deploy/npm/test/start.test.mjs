@@ -38,8 +38,8 @@ function setEnv(t, variables) {
   t.after(() => (process.env = original));
 }
 
-test("the example of docs/testing.md passes", () => {
-  const [, example] = /```js\n(.*?)```/s.exec(readFileSync("../../docs/testing.md", "utf8"));
+test("the example of docs/develop/testing.md passes", () => {
+  const [, example] = /```js\n(.*?)```/s.exec(readFileSync("../../docs/develop/testing.md", "utf8"));
   const run = spawnSync(process.execPath, ["--input-type=module", "--test-reporter=tap"], { input: example });
   assert.match(String(run.stdout), /# pass 1\n# fail 0/, `${run.stdout}${run.stderr}`);
 });

@@ -44,7 +44,7 @@ const (
 	writeEvery = 200 * time.Millisecond
 )
 
-// Line is described in docs/audit.md. The log sets Time, Event and Gateway.
+// Line is described in docs/reference/audit-log.md. The log sets Time, Event and Gateway.
 type Line struct {
 	Time      string        `json:"time"`
 	Event     Event         `json:"event"`

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// These limits keep all histories below 30 MB. docs/reference.md repeats them.
+// These limits keep all histories below 30 MB. docs/reference/limits.md repeats them.
 const (
 	maxStreams, streamPoints = 256, 512
 	maxShards, shardPoints   = 1024, 160

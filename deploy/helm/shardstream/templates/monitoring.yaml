@@ -56,7 +56,7 @@ spec:
           labels: {severity: ticket}
           annotations:
             summary: Backups are enabled, but no job has reported one to the cluster.
-            runbook_url: docs/alerts.md#shardstreambackuptooold
+            runbook_url: docs/runbooks/alerts.md#shardstreambackuptooold
   {{- end }}
 {{- end }}
 {{- if $m.dashboard.enabled }}

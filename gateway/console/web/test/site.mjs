@@ -61,25 +61,30 @@ test("each page loads only the site's files, and shows no raw Markdown", async (
   assert.deepEqual(problems, []);
 });
 
+test("the page of commands is generated from the program's help", async () => {
+  assert.match(await readFile(join(folder, "reference/commands/index.html"), "utf8"), /--data-dir/);
+});
+
 for (const [query, target] of [
-  ["throttled", "/troubleshooting/#puts-are-throttled"],
-  ["disk full", "/troubleshooting/#disk-full"],
-  ["ExpiredIteratorException", "/troubleshooting/#expirediteratorexception"],
-  ["quorum", "/recovery/"],
-  ["write-ahead log", "/concepts/"],
-  ["mTLS", "/tls/"],
-  ["corruption", "/recovery/"],
-  ["replication factor", "/concepts/"],
-  ["high availability", "/concepts/"],
-  ["disaster recovery", "/mirrors/"],
-  ["RPO", "/mirrors/"],
-  ["deduplication", "/concepts/"],
-  ["OIDC", "/identities/"],
-  ["dead-letter queue", "/queues/"],
-  ["rollback", "/upgrades/"],
-  ["permissions", "/access/"],
-  ["tiered storage", "/archive/"],
-  ["load balancer", "/network/"],
+  ["throttled", "/runbooks/troubleshooting/#puts-are-throttled"],
+  ["disk full", "/runbooks/troubleshooting/#disk-full"],
+  ["ExpiredIteratorException", "/runbooks/troubleshooting/#expirediteratorexception"],
+  ["quorum", "/runbooks/recovery/"],
+  ["write-ahead log", "/start/concepts/"],
+  ["mTLS", "/deploy/tls/"],
+  ["corruption", "/runbooks/recovery/"],
+  ["replication factor", "/start/concepts/"],
+  ["high availability", "/start/concepts/"],
+  ["disaster recovery", "/operate/disaster-recovery/"],
+  ["RPO", "/operate/disaster-recovery/"],
+  ["deduplication", "/start/concepts/"],
+  ["OIDC", "/deploy/identities/"],
+  ["dead-letter queue", "/develop/queues/"],
+  ["rollback", "/operate/upgrades/"],
+  ["permissions", "/reference/permissions/"],
+  ["tiered storage", "/operate/disk-space/"],
+  ["load balancer", "/deploy/network/"],
+  ["RateLimit", "/develop/clients/"],
 ]) {
   test(`a search for "${query}" has ${target} among the first three results`, async (t) => {
     const { page, problems } = await open(t);

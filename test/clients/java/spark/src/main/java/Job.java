@@ -14,7 +14,7 @@ import scala.reflect.ClassTag;
  * input is closed.
  *
  * <p>ENDPOINT applies to Kinesis only. The KCL sends its leases and metrics to AWS, unless the class path has the file
- * endpoints.json that docs/clients.md describes.
+ * endpoints.json that docs/reference/libraries.md describes.
  */
 public final class Job {
     public static void main(String[] args) throws Exception {

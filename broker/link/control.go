@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -16,6 +17,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 
 	"shardstream/internal/rpc"
+	"shardstream/internal/wait"
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/raftfsm"
@@ -64,9 +66,8 @@ const (
 	ProposeTimeout = 10 * time.Second
 	// retryPause is the average pause before the next attempt at the raft leader.
 	retryPause = 25 * time.Millisecond
-	// tryTimeout limits one attempt of a call that may be repeated, so that a raft leader
-	// that hangs does not use up the caller's whole deadline.
-	tryTimeout = 1500 * time.Millisecond
+	// checkLeaderEvery is how often an attempt that may be repeated checks whether its raft leader was replaced.
+	checkLeaderEvery = 1500 * time.Millisecond
 )
 
 // Propose sends a command to the raft leader and waits until it is applied. The raft leader
@@ -205,11 +206,30 @@ func (c *Control) tryLeader(ctx context.Context, repeat bool, f func(ctx context
 		}
 	}
 	if repeat {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, tryTimeout)
-		defer cancel()
+		return c.untilReplaced(ctx, leader, f)
 	}
 	return f(ctx, leader)
+}
+
+// untilReplaced calls f, and cancels it if the raft leader is replaced, so that a leader that hangs does not use up the
+// caller's deadline. A leader that is only slow keeps the call, because a retry would queue behind it.
+func (c *Control) untilReplaced(ctx context.Context, leader string, f func(ctx context.Context, leader string) error) error {
+	attempt, cancel := context.WithTimeout(ctx, ProposeTimeout)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		for wait.For(attempt, checkLeaderEvery) == nil {
+			if c.leader() != leader {
+				cancel()
+			}
+		}
+	})
+	err := f(attempt, leader)
+	if err != nil && attempt.Err() != nil && ctx.Err() == nil {
+		return stream.Errorf(stream.Timeout, "broker.control", "raft leader %s did not respond in time", leader)
+	}
+	return err
 }
 
 func (c *Control) submit(ctx context.Context, leader string, cmd *pb.Command) (*pb.CommandResult, error) {

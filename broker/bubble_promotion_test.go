@@ -19,7 +19,7 @@ func (m mirrored) promote() (second int64) {
 
 // own returns a client's put of one record.
 func (m mirrored) own(request byte, second int64) stream.Batch {
-	b := stream.NewBatch(nil, m.id(sourceShard), [16]byte{request}, [16]byte{}, 0).WithRenewed(second)
+	b := stream.NewBatch(nil, m.id(sourceShard), [16]byte{request}, [16]byte{}, 0).WithPromotedSecond(second)
 	b = b.AppendRecord(stream.Record{Data: make([]byte, 150)})
 	stream.FinishBatch(b, 1)
 	return b
@@ -47,7 +47,7 @@ func TestBubblePromotedShardTakesOnlyRenewedPuts_M6(t *testing.T) {
 			c.awaitHealthy()
 		}
 
-		older := &pb.ReadRequest{Shard: m.ref, Offset: 6, MaxRecords: 9, MaxBytes: 1 << 20, KnownFlags: stream.KnownFlags &^ stream.FlagRenewed}
+		older := &pb.ReadRequest{Shard: m.ref, Offset: 6, MaxRecords: 9, MaxBytes: 1 << 20, KnownFlags: stream.KnownFlags &^ stream.FlagPromotedSecond}
 		r, err := m.leader(sourceShard).broker().Data().Read(c.t.Context(), older)
 		if err != nil || len(r.Batches) > 0 || !strings.Contains(r.Detail, "upgrade it") {
 			c.t.Errorf("an earlier release reads %v, %v", r, err)

@@ -569,11 +569,11 @@ func (d fakeData) Read(ctx context.Context, in *pb.ReadRequest, _ ...grpc.CallOp
 		if b.End() <= max(stream.Offset(in.Offset), log.start) || records >= int(in.MaxRecords) {
 			continue
 		}
-		if len(out.Batches) > 0 && size+b.UnpackedLen() > int(in.MaxBytes) {
+		if len(out.Batches) > 0 && size+b.UncompressedLen() > int(in.MaxBytes) {
 			break
 		}
 		out.Batches = append(out.Batches, b)
-		size += b.UnpackedLen()
+		size += b.UncompressedLen()
 		records += int(b.End() - max(stream.Offset(in.Offset), b.Base()))
 	}
 	return out, nil

@@ -18,7 +18,7 @@ import (
 //	  8    4  CRC32C of bytes 12..length
 //	 12    1  version (1)
 //	 13    1  flags: 1 = records are encrypted (encrypted.go); 2 = S2, 4 = zstd (compressed.go);
-//	          8 = origins, or 16 = a renewed second extends the header (origin.go)
+//	          8 = origins, or 16 = a promoted second extends the header (origin.go)
 //	 14    2  attempt of the SDK (amz-sdk-request), 0 if it sent none
 //	 16    8  stream id
 //	 24    4  shard number
@@ -60,11 +60,11 @@ const (
 	// FlagOrigins marks a batch of a mirrored shard.
 	FlagOrigins = 8
 
-	// FlagRenewed marks a batch that clients have put into a promoted shard.
-	FlagRenewed = 16
+	// FlagPromotedSecond marks a batch that clients have put into a promoted shard.
+	FlagPromotedSecond = 16
 
 	// KnownFlags has the flags of a batch that this release can read.
-	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins | FlagRenewed
+	KnownFlags = FlagEncrypted | uint32(S2|Zstd) | FlagOrigins | FlagPromotedSecond
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -306,7 +306,7 @@ func (b Batch) checkRecords() error {
 	if uint32(b[13])&^KnownFlags != 0 || b.Codec() == S2|Zstd || b.Encrypted() != (b.DataKey() != 0) {
 		return fmt.Errorf("flags %#x with data key %d", b[13], b.DataKey())
 	}
-	if b.HasOrigins() && b.IsRenewed() {
+	if b.HasOrigins() && b.HasPromotedSecond() {
 		return fmt.Errorf("flags %#x with both origins and a renewed second", b[13])
 	}
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
@@ -314,7 +314,7 @@ func (b Batch) checkRecords() error {
 		return b.walkRecords()
 	case count == 0 || rest < 0 || b.Encrypted() && rest < encryptedNonce+encryptedTag:
 		return fmt.Errorf("%d records in a batch of %d bytes", count, len(b))
-	case b.DataBytes() < 0 || b.UnpackedLen() > MaxBatchSize:
+	case b.DataBytes() < 0 || b.UncompressedLen() > MaxBatchSize:
 		return fmt.Errorf("%d records of %d bytes", count, b.RecordBytes())
 	case b.Encrypted():
 		return nil

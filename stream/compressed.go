@@ -26,8 +26,8 @@ func (b Batch) Codec() Codec { return Codec(b[13]) & (S2 | Zstd) }
 // Compressed reports whether the batch has a codec.
 func (b Batch) Compressed() bool { return b.Codec() != NoCodec }
 
-// UnpackedLen returns the length that the batch would have without compression. Budgets and page sizes count it.
-func (b Batch) UnpackedLen() int {
+// UncompressedLen returns the length that the batch would have without compression. Budgets and page sizes count it.
+func (b Batch) UncompressedLen() int {
 	switch {
 	case !b.Compressed():
 		return len(b)
@@ -59,18 +59,18 @@ func (b Batch) Compress(space []byte, codec Codec) Batch {
 	return out
 }
 
-// UnpackSpace returns the capacity with which Unpack needs no other memory.
-func (b Batch) UnpackSpace() int { return b.UnpackedLen() + decodeSlack }
+// DecompressSpace returns the capacity with which Decompress needs no other memory.
+func (b Batch) DecompressSpace() int { return b.UncompressedLen() + decodeSlack }
 
-// Unpack returns the records of a compressed batch that is not encrypted. It overwrites the capacity of
+// Decompress returns the records of a compressed batch that is not encrypted. It overwrites the capacity of
 // space. The result is for reading only, because it keeps the checksum of b. Errors have Kind Corrupt.
-func (b Batch) Unpack(space []byte) (Batch, error) {
+func (b Batch) Decompress(space []byte) (Batch, error) {
 	const op = "stream.Unpack"
 	packed, err := b.packedRecords()
 	if err != nil {
 		return nil, &Error{Kind: Corrupt, Op: op, Err: err}
 	}
-	plain := Batch(slices.Grow(space[:0], b.UnpackSpace())[:b.UnpackedLen():b.UnpackSpace()])
+	plain := Batch(slices.Grow(space[:0], b.DecompressSpace())[:b.UncompressedLen():b.DecompressSpace()])
 	copy(plain, b[:b.headerLen()])
 	plain[13] &^= byte(b.Codec())
 	FinishBatch(plain, b.Count())
@@ -89,7 +89,7 @@ func (b Batch) Plain() (Batch, error) {
 	if !b.Compressed() || b.Encrypted() {
 		return b, nil
 	}
-	plain, err := b.Unpack(nil)
+	plain, err := b.Decompress(nil)
 	if err == nil {
 		plain.Stamp(b.Epoch(), b.Base(), b.Arrival())
 	}

@@ -24,8 +24,8 @@ func TestEachFormHasTheSameRecords(t *testing.T) {
 		if codec != NoCodec {
 			b = b.Compress(nil, codec)
 		}
-		if b.Codec() != codec || b.UnpackedLen() != len(plain) || !slices.Equal(slices.Collect(b.Sizes()), slices.Collect(plain.Sizes())) {
-			t.Fatalf("codec %d, length %d, sizes %v", b.Codec(), b.UnpackedLen(), slices.Collect(b.Sizes()))
+		if b.Codec() != codec || b.UncompressedLen() != len(plain) || !slices.Equal(slices.Collect(b.Sizes()), slices.Collect(plain.Sizes())) {
+			t.Fatalf("codec %d, length %d, sizes %v", b.Codec(), b.UncompressedLen(), slices.Collect(b.Sizes()))
 		}
 		if rapid.Bool().Draw(t, "encrypted") {
 			b = b.EncryptCopy(aead, 3)
@@ -72,13 +72,13 @@ func TestStatedSizeBoundsTheMemory(t *testing.T) {
 		bomb := Batch(codec.encode(slices.Clone(small[:len(small)-len(packed)]), make([]byte, 10<<20)))
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := bomb.Unpack(nil)
+		_, err := bomb.Decompress(nil)
 		if runtime.ReadMemStats(&after); KindOf(err) != Corrupt || after.TotalAlloc-before.TotalAlloc > 1<<20 {
 			t.Errorf("codec %d: %v after %d bytes", codec, err, after.TotalAlloc-before.TotalAlloc)
 		}
 		huge := build(ShardID{}, []Record{{Data: make([]byte, MaxBatchSize)}}).Compress(nil, codec)
 		if _, err := CheckUnstamped(huge); err == nil {
-			t.Errorf("codec %d: a batch may unpack to %d bytes", codec, huge.UnpackedLen())
+			t.Errorf("codec %d: a batch may unpack to %d bytes", codec, huge.UncompressedLen())
 		}
 	}
 }
@@ -108,8 +108,8 @@ func FuzzUnpack(f *testing.F) {
 			_, _ = b.Decrypt(nil, aead)
 		}
 		if got, err := b.Plain(); err == nil {
-			if _, err := CheckUnstamped(got); err != nil || got.UnpackedLen() != b.UnpackedLen() {
-				t.Fatalf("%d bytes, want %d: %v", len(got), b.UnpackedLen(), err)
+			if _, err := CheckUnstamped(got); err != nil || got.UncompressedLen() != b.UncompressedLen() {
+				t.Fatalf("%d bytes, want %d: %v", len(got), b.UncompressedLen(), err)
 			}
 		}
 	})

@@ -18,10 +18,10 @@ import (
 // decides when the records expire.
 const originSize = 32
 
-// A batch with FlagRenewed has records that clients have put after a mirror's promotion. RenewedSize bytes extend its
+// A batch with FlagPromotedSecond has records that clients have put after a mirror's promotion. PromotedSecondSize bytes extend its
 // header: the creation second of their sequence numbers, which is later than that of each copied record (M6). Each batch
 // carries that second, so its numbers stay the same even if a recovery or a restore loses the promotion in the metadata.
-const RenewedSize = 8
+const PromotedSecondSize = 8
 
 // Origin is what clients know a record by, besides its shard. In a shard, numbers increase, and arrival
 // times never decrease.
@@ -54,20 +54,20 @@ func NewMirroredBatch(shard ShardID, request [16]byte, base Offset, origins []Or
 	return b
 }
 
-// WithRenewed adds a renewed second to a batch that NewBatch or NewEncryptedBatch has begun, before its first record.
-func (b Batch) WithRenewed(second int64) Batch {
-	b = append(b, make([]byte, RenewedSize)...) // what an encrypted batch has after its header is still unwritten
-	b[13] |= FlagRenewed
+// WithPromotedSecond adds a promoted second to a batch that NewBatch or NewEncryptedBatch has begun, before its first record.
+func (b Batch) WithPromotedSecond(second int64) Batch {
+	b = append(b, make([]byte, PromotedSecondSize)...) // what an encrypted batch has after its header is still unwritten
+	b[13] |= FlagPromotedSecond
 	binary.LittleEndian.PutUint64(b[BatchHeaderSize:], uint64(second))
 	return b
 }
 
-// IsRenewed reports whether the batch has a renewed second.
-func (b Batch) IsRenewed() bool { return b[13]&FlagRenewed != 0 }
+// HasPromotedSecond reports whether the batch has a promoted second.
+func (b Batch) HasPromotedSecond() bool { return b[13]&FlagPromotedSecond != 0 }
 
-// Renewed returns the batch's renewed second, or 0.
-func (b Batch) Renewed() int64 {
-	if !b.IsRenewed() {
+// PromotedSecond returns the batch's promoted second, or 0.
+func (b Batch) PromotedSecond() int64 {
+	if !b.HasPromotedSecond() {
 		return 0
 	}
 	return int64(binary.LittleEndian.Uint64(b[BatchHeaderSize:]))
@@ -78,8 +78,8 @@ func (b Batch) HasOrigins() bool { return b[13]&FlagOrigins != 0 }
 
 // fixedLen returns the length of the header without its origins.
 func (b Batch) fixedLen() int {
-	if b.IsRenewed() {
-		return BatchHeaderSize + RenewedSize
+	if b.HasPromotedSecond() {
+		return BatchHeaderSize + PromotedSecondSize
 	}
 	return BatchHeaderSize
 }
@@ -96,7 +96,7 @@ func (b Batch) headerLen() int {
 // must take numbers and times from here, because a mirrored record has those of its source (M2).
 func (b Batch) Origin(o Offset) Origin {
 	if !b.HasOrigins() {
-		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival(), Created: b.Renewed()}
+		return Origin{Counter: uint64(o) + 1, Second: b.Arrival() / 1000, ArrivalMs: b.Arrival(), Created: b.PromotedSecond()}
 	}
 	at := b[BatchHeaderSize+originSize*int(o-b.Base()):]
 	return Origin{

@@ -27,12 +27,12 @@ func Import(
 		return b.Put(ctx, key, content)
 	}
 	err := batches(func(batch stream.Batch) error {
-		if size > 0 && size+batch.UnpackedLen() > defaultChunkBytes {
+		if size > 0 && size+batch.UncompressedLen() > defaultChunkBytes {
 			if err := store(uint64(open[len(open)-1].End())); err != nil {
 				return err
 			}
 		}
-		open, size = append(open, batch), size+batch.UnpackedLen()
+		open, size = append(open, batch), size+batch.UncompressedLen()
 		return nil
 	})
 	if err != nil {

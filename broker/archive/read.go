@@ -256,11 +256,11 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 			if uint64(b.Base()) >= min(c.To, p.end) {
 				break
 			}
-			if len(batches) > 0 && (maxBytes < b.UnpackedLen() || maxRecords <= 0) {
+			if len(batches) > 0 && (maxBytes < b.UncompressedLen() || maxRecords <= 0) {
 				return batches, nil
 			}
 			batches = append(batches, b)
-			maxBytes -= b.UnpackedLen()
+			maxBytes -= b.UncompressedLen()
 			maxRecords -= int(b.End() - max(stream.Offset(from), b.Base()))
 		}
 		if from = c.To; maxRecords >= 0 { // otherwise the reader comes back for the rest of the last batch
@@ -388,7 +388,7 @@ func (a *Archive) loadOf(c object) load {
 			return 0, lostChunk(fmt.Errorf("%s %w", c.key, errDamaged))
 		}
 		for _, b := range e.batches {
-			e.bytes += b.UnpackedLen()
+			e.bytes += b.UncompressedLen()
 		}
 		return int64(max(e.bytes, cap(content)) + cap(e.batches)*batchCost), nil
 	}}

@@ -177,7 +177,7 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 				}
 			}
 			c.progress.Done.Add(int64(uint64(b.End()) - next))
-			batches, size, next = append(batches, b), size+b.UnpackedLen(), uint64(b.End())
+			batches, size, next = append(batches, b), size+b.UncompressedLen(), uint64(b.End())
 		}
 		switch {
 		case len(r.RawBatches) == 0 && r.LogStart > next:

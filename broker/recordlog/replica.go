@@ -179,7 +179,7 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 		}
 		l.inReserve.Store(true)
 	}
-	if (b.Compressed() || b.HasOrigins() || b.IsRenewed()) && l.cfg.BeforeCompressed != nil {
+	if (b.Compressed() || b.HasOrigins() || b.HasPromotedSecond()) && l.cfg.BeforeCompressed != nil {
 		if err := l.mustNotFail(l.cfg.BeforeCompressed()); errors.Is(err, errFull) {
 			return stream.Errorf(stream.DiskFull, op, "%w", err)
 		} else if err != nil {

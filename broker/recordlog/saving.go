@@ -24,7 +24,7 @@ type tally struct {
 }
 
 func (t *tally) add(b stream.Batch) {
-	n := b.UnpackedLen()
+	n := b.UncompressedLen()
 	t.end, t.unpacked, t.saved = b.End(), t.unpacked+int64(n), t.saved+int64(max(0, n-len(b)))
 }
 

@@ -420,15 +420,15 @@ func (r *Replica) Append(b stream.Batch, o AppendOptions, done func(error)) (str
 }
 
 // checkNumbering refuses a batch whose sequence numbers could sort before those in the log. A mirrored shard takes only
-// copies until its promotion, and then only puts with its renewed second (M3, M6).
+// copies until its promotion, and then only puts with its promoted second (M3, M6).
 func (r *Replica) checkNumbering(b stream.Batch) error {
 	const op = "replica.Append"
 	switch {
-	case b.IsRenewed() && r.view.Mirrored:
+	case b.HasPromotedSecond() && r.view.Mirrored:
 		return stream.Errorf(stream.Stale, op, "the leader of shard %s does not know its promotion yet", r.key.Shard)
 	case b.HasOrigins() != r.view.Mirrored:
 		return stream.Errorf(stream.Invalid, op, "only a mirror's copy goes into a mirrored shard, and shard %s does not fit", r.key.Shard)
-	case b.Renewed() != r.view.Renewed: // clients retry a 500, maybe at another gateway
+	case b.PromotedSecond() != r.view.Renewed: // clients retry a 500, maybe at another gateway
 		return stream.Errorf(stream.Internal, op, "shard %s was promoted, and this gateway can't number its records: upgrade the gateway", r.key.Shard)
 	}
 	return nil

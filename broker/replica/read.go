@@ -237,15 +237,15 @@ func (r *Replica) ReadWith(readLog func(from, limit stream.Offset, maxBytes int)
 			}
 			break
 		}
-		r.saving.Store(int32(max(0, savingUnit*(batches[0].UnpackedLen()-len(batches[0]))/batches[0].UnpackedLen())))
+		r.saving.Store(int32(max(0, savingUnit*(batches[0].UncompressedLen()-len(batches[0]))/batches[0].UncompressedLen())))
 		for _, b := range batches {
-			if len(res.Batches) > 0 && (maxBytes < b.UnpackedLen() || maxRecords <= 0) {
+			if len(res.Batches) > 0 && (maxBytes < b.UncompressedLen() || maxRecords <= 0) {
 				return res, nil
 			}
 			res.Batches = append(res.Batches, b)
-			maxBytes -= b.UnpackedLen()
+			maxBytes -= b.UncompressedLen()
 			maxRecords -= int(b.End() - max(from, b.Base()))
-			from, recordSize = b.End(), b.UnpackedLen()/b.Count()+1
+			from, recordSize = b.End(), b.UncompressedLen()/b.Count()+1
 		}
 	}
 	return res, nil

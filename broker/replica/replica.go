@@ -128,7 +128,7 @@ type View struct {
 	CreatedMs int64         // no record of the shard may have an earlier arrival time
 	Open      bool          // the shard accepts puts
 	Mirrored  bool          // the shard takes only batches with origins, and other shards take none (M3)
-	Renewed   int64         // the renewed second that each batch must have after a promotion (M6); otherwise 0
+	Renewed   int64         // the promoted second that each batch must have after a promotion (M6); otherwise 0
 	Sealing   bool          // the shard accepts no more puts, and its leader must propose its end (I21)
 	// Stranded reports that the shard has too few replicas to acknowledge puts, and can't get
 	// more (see metadata.Stranded). It can only be read and closed. Repeats are not acknowledged

@@ -184,7 +184,7 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	}
 	if m := of.GetMirror(); m != nil && !b.HasOrigins() {
 		kind := stream.Invalid
-		if m.Promoting || m.Broken != "" || b.IsRenewed() { // the gateway may already know the promotion's end
+		if m.Promoting || m.Broken != "" || b.HasPromotedSecond() { // the gateway may already know the promotion's end
 			kind = stream.Stale
 		}
 		return stream.Errorf(kind, "broker.Append", "stream %s is a mirror, and is read-only until an operator promotes it", of.Name)
@@ -254,7 +254,7 @@ func (s *Data) ReadHolding(ctx context.Context, req *pb.ReadRequest, space *rpc.
 	}
 	if isTooLarge(req, r) {
 		s.Host.Archive.Retain(shardOf(req.Shard), r.Batches[0].Base())
-		return &pb.ReadResponse{NeedsBytes: uint32(r.Batches[0].UnpackedLen())}, nil
+		return &pb.ReadResponse{NeedsBytes: uint32(r.Batches[0].UncompressedLen())}, nil
 	}
 	response := &pb.ReadResponse{
 		LogStart: uint64(r.Start), HighWatermark: uint64(r.HighWatermark), LastArrivalMs: r.LastArrival,
@@ -265,7 +265,7 @@ func (s *Data) ReadHolding(ctx context.Context, req *pb.ReadRequest, space *rpc.
 }
 
 func isTooLarge(req *pb.ReadRequest, r replica.ReadResult) bool {
-	return req.MaxBatchBytes > 0 && len(r.Batches) > 0 && r.Batches[0].UnpackedLen() > int(req.MaxBatchBytes)
+	return req.MaxBatchBytes > 0 && len(r.Batches) > 0 && r.Batches[0].UncompressedLen() > int(req.MaxBatchBytes)
 }
 
 func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (replica.ReadResult, error) {

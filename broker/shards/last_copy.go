@@ -184,7 +184,7 @@ func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadC
 	response, room := &pb.ReadCopyResponse{}, copyReadBytes
 	for _, b := range batches {
 		response.Batches = append(response.Batches, b)
-		if room -= b.UnpackedLen(); room <= 0 { // the caller unpacks the whole answer at once
+		if room -= b.UncompressedLen(); room <= 0 { // the caller unpacks the whole answer at once
 			break
 		}
 	}

@@ -27,7 +27,7 @@ func forReader(batches []stream.Batch, known uint32) (_ []stream.Batch, err erro
 			continue
 		}
 		batches[i], err = b.Plain()
-		if b.IsRenewed() && unknown&stream.FlagRenewed != 0 {
+		if b.HasPromotedSecond() && unknown&stream.FlagPromotedSecond != 0 {
 			err = stream.Errorf(stream.Internal, "broker.Read", "shard %s has records from after a mirror's promotion, "+
 				"which this gateway or command can't read: upgrade it to the brokers' release", b.Shard())
 		} else if err == nil && batches[i].Flags()&unknown != 0 {

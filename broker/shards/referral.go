@@ -57,7 +57,7 @@ func newReferral(node stream.NodeID, batches []stream.Batch) *pb.Referral {
 	}
 	for _, b := range batches {
 		r.StoredBytes += uint32(len(b))
-		r.DecompressedBytes += uint32(b.UnpackedLen())
+		r.DecompressedBytes += uint32(b.UncompressedLen())
 	}
 	return r
 }

@@ -288,7 +288,7 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 		}
 		slot := &p.slots[to.Index]
 		if *slot == 0 {
-			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, route: to.Index, size: stream.BatchHeaderSize + stream.RenewedSize})
+			p.groups = append(p.groups, putGroup{shard: to.Shard, node: to.Node, route: to.Index, size: stream.BatchHeaderSize + stream.PromotedSecondSize})
 			*slot = int32(len(p.groups))
 			prefetch.Value(to.Shard) // for build
 		}
@@ -345,7 +345,7 @@ func (p *put) build(v *metadata.Stream, codec stream.Codec) bool {
 			g.batch = stream.NewBatch(make([]byte, 0, g.size+decodeSlack), id, p.request, p.invocation, p.attempt)
 		}
 		if g.shard.Promoted {
-			g.batch = g.batch.WithRenewed(g.created)
+			g.batch = g.batch.WithPromotedSecond(g.created)
 		}
 	}
 	for i := range p.records {

@@ -145,7 +145,7 @@ func MeanRecordBytes(e *pb.TailEvent) int {
 	if err != nil { // Open reports it
 		return 0
 	}
-	return b.UnpackedLen() / max(b.Count(), 1)
+	return b.UncompressedLen() / max(b.Count(), 1)
 }
 
 // OfEvent returns the answer in an event of a subscription. An event without batches does not prove a hole

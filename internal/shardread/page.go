@@ -81,7 +81,7 @@ func (a Answer) open(from uint64, l Limits, decrypt Decrypt, unpack bool) (Page,
 		}
 		end := max(from, uint64(b.Base())) + uint64(records)
 		if b.Compressed() {
-			p.Unpacked += b.UnpackedLen()
+			p.Unpacked += b.UncompressedLen()
 		}
 		if b.Compressed() && unpack {
 			if b, err = a.unpack(b, uint64(b.Base()) >= from, end == uint64(b.End())); err != nil {

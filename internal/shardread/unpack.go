@@ -34,9 +34,9 @@ func (a Answer) unpack(b stream.Batch, begins, ends bool) (stream.Batch, error) 
 		}
 	}
 	if ends {
-		return b.Unpack(a.loan.Take(b.UnpackSpace()))
+		return b.Decompress(a.loan.Take(b.DecompressSpace()))
 	}
-	plain, err := b.Unpack(nil)
+	plain, err := b.Decompress(nil)
 	if err == nil {
 		unfinished.add(header(b), plain)
 	}

@@ -65,7 +65,7 @@ func Encode(from, to uint64, batches []stream.Batch, mayCompress bool) (Chunk, [
 	for _, b := range batches {
 		content = append(content, b...)
 	}
-	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec || len(batches) > 0 && (batches[0].HasOrigins() || batches[0].IsRenewed()) {
+	if c.CRC = crc32.Checksum(content, castagnoli); c.Codec != stream.NoCodec || len(batches) > 0 && (batches[0].HasOrigins() || batches[0].HasPromotedSecond()) {
 		c.BatchBytes = uint32(size)
 	}
 	return c, content

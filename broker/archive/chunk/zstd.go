@@ -53,7 +53,7 @@ func compress(space []byte, batches []stream.Batch, limit int) (content []byte, 
 		if b.Encrypted() {
 			size, ciphertext = size+len(b), ciphertext+len(b)-stream.BatchHeaderSize
 		} else {
-			size += b.UnpackedLen()
+			size += b.UncompressedLen()
 		}
 	}
 	if ciphertext >= limit || size > maxUnpacked {

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-func TestRenewedBatchKeepsItsSecondInEachForm_M6(t *testing.T) {
+func TestBatchKeepsItsPromotedSecondInEachForm_M6(t *testing.T) {
 	const second, count = 1_900_000_000, 3
 	block, _ := aes.NewCipher(make([]byte, 32))
 	aead, _ := cipher.NewGCMWithNonceSize(block, encryptedNonce)
 	data := bytes.Repeat([]byte("record "), 100)
 	fill := func(b Batch) Batch {
-		b = b.WithRenewed(second)
+		b = b.WithPromotedSecond(second)
 		for i := range count {
 			b = b.AppendRecord(Record{PartitionKey: []byte("k"), Data: data, Ordinal: uint16(i)})
 		}
@@ -37,14 +37,14 @@ func TestRenewedBatchKeepsItsSecondInEachForm_M6(t *testing.T) {
 			b, err = b.Decrypt(nil, aead)
 		}
 		if err == nil && b.Compressed() {
-			b, err = b.Unpack(nil)
+			b, err = b.Decompress(nil)
 		}
 		if err != nil {
 			t.Fatal(name, err)
 		}
 		rest := b.Excerpt(11, len(b))
-		if rest.Count() != 2 || rest.Renewed() != second {
-			t.Fatalf("%s: the excerpt has %d records of the second %d", name, rest.Count(), rest.Renewed())
+		if rest.Count() != 2 || rest.PromotedSecond() != second {
+			t.Fatalf("%s: the excerpt has %d records of the second %d", name, rest.Count(), rest.PromotedSecond())
 		}
 		for _, r := range rest.Records() {
 			if !bytes.Equal(r.Data, data) {
@@ -54,11 +54,11 @@ func TestRenewedBatchKeepsItsSecondInEachForm_M6(t *testing.T) {
 	}
 }
 
-func TestRenewedFlagNeedsItsBytes(t *testing.T) {
+func TestPromotedSecondFlagNeedsItsBytes(t *testing.T) {
 	short := NewBatch(nil, ShardID{1, 2}, [16]byte{}, [16]byte{}, 0)
-	short[13] = FlagRenewed
+	short[13] = FlagPromotedSecond
 	both := NewMirroredBatch(ShardID{1, 2}, [16]byte{}, 0, []Origin{{}}, 0).AppendRecord(Record{})
-	both[13] |= FlagRenewed
+	both[13] |= FlagPromotedSecond
 	for _, b := range []Batch{short, both} {
 		FinishBatch(b, 1)
 		if _, err := CheckUnstamped(b); err == nil {

@@ -138,7 +138,7 @@ func TestMovesTable(t *testing.T) {
 		{"few at a time", []Shard{abc(0), abc(1), abc(2), abc(3), abc(4), abc(5)}, true, brokers, "[0d 0e 0f 1d 1e 1f]"},
 	} {
 		got := []string{}
-		moves := NewMover(c.shards, groups).Plan(c.rebalance, func(stream.ShardID) bool { return true }, c.brokers, nil)
+		moves := NewCountBalancer(c.shards, groups).Plan(c.rebalance, func(stream.ShardID) bool { return true }, c.brokers, nil)
 		places, _ := Start(moves, nil, Limits{Total: 100, PerBroker: 2})
 		for _, p := range places {
 			got = append(got, fmt.Sprint(p.Shard.Number, p.Node))

@@ -134,7 +134,7 @@ func (c *followedCluster) leaders() (text string) {
 func TestFollowLoadTable(t *testing.T) {
 	busy := func(c *followedCluster) { c.saturate("a") }
 	calm := func(c *followedCluster) { c.calm(firstCalm) }
-	hold := func(h Hold) func(*followedCluster) { return func(c *followedCluster) { calm(c); c.Hold = h } }
+	hold := func(h SpreadReason) func(*followedCluster) { return func(c *followedCluster) { calm(c); c.Hold = h } }
 	wasGathered := func(c *followedCluster) {
 		_, c.groups = FollowLoad(ledShards("Abc"), nil, c.Conditions)
 	}
@@ -262,7 +262,7 @@ func TestFollowLoadComesToRest(t *testing.T) {
 		c := newFollowedCluster(drawShards(t, rapid.IntRange(1, 6).Draw(t, "nodes")))
 		for range 3 {
 			c.calm(rapid.SampledFrom([]time.Duration{0, longestCalm}).Draw(t, "calm"))
-			c.Hold = rapid.SampledFrom([]Hold{"", "", "", HoldSetting, HoldRebalance}).Draw(t, "hold")
+			c.Hold = rapid.SampledFrom([]SpreadReason{"", "", "", HoldSetting, HoldRebalance}).Draw(t, "hold")
 			for _, node := range slices.Sorted(maps.Keys(c.Loads)) {
 				if rapid.IntRange(0, 4).Draw(t, "busy") == 0 {
 					c.saturate(node)

@@ -18,19 +18,19 @@ const (
 	MaxGathered = 1000
 )
 
-// Hold is a reason to keep the leaders of all groups spread, whatever the load.
-type Hold string
+// SpreadReason is a reason to keep the leaders of all groups spread, whatever the load.
+type SpreadReason string
 
 const (
-	HoldSetting   Hold = "setting"   // the operator wants it
-	HoldUpdate    Hold = "update"    // a broker of an older release reports no load
-	HoldRebalance Hold = "rebalance" // the operator has asked for even brokers
+	HoldSetting   SpreadReason = "setting"   // the operator wants it
+	HoldUpdate    SpreadReason = "update"    // a broker of an older release reports no load
+	HoldRebalance SpreadReason = "rebalance" // the operator has asked for even brokers
 )
 
 // Conditions is what decides between gathered and spread leaders.
 type Conditions struct {
 	Now   time.Time
-	Hold  Hold                   // "": the leaders follow the load
+	Hold  SpreadReason           // "": the leaders follow the load
 	Loads map[stream.NodeID]Load // of the brokers that can lead
 }
 
@@ -41,7 +41,7 @@ type LeaderGroup struct {
 	Spread bool
 	Leader stream.NodeID // the one leader, unless Spread is set
 
-	held    bool          // a Hold or the number of shards keeps the leaders spread
+	held    bool          // a SpreadReason or the number of shards keeps the leaders spread
 	since   time.Time     // when Spread or held last changed; zero if that is unknown
 	calm    time.Duration // the calm that the next gathering needs; 0 means firstCalm
 	emptyAt time.Time     // since when FollowLoad has got no shard of the group

@@ -30,7 +30,7 @@ func leadersOf(v *View, raftLeader string) *Leaders {
 	if l.Gathered+l.Spread == 0 {
 		return nil
 	}
-	switch placement.Hold(l.HeldBy) {
+	switch placement.SpreadReason(l.HeldBy) {
 	case placement.HoldSetting:
 		l.Summary = "spread, because the raft leader runs with --leaders spread"
 	case placement.HoldUpdate:

@@ -157,18 +157,18 @@ func (p *planner) startMoves(moves []placement.Relocation, perNode int) {
 	})
 }
 
-// mover returns the plan's Mover. Only a plan that has something to move pays for it.
-func (p *planner) mover() *placement.Mover {
+// mover returns the plan's CountBalancer. Only a plan that has something to move pays for it.
+func (p *planner) mover() *placement.CountBalancer {
 	if p.shardMover == nil {
-		p.shardMover = placement.NewMover(p.placedShards(), p.groups)
+		p.shardMover = placement.NewCountBalancer(p.placedShards(), p.groups)
 	}
 	return p.shardMover
 }
 
-// balancer is like mover for the plan's Balancer.
-func (p *planner) balancer() *placement.Balancer {
+// balancer is like mover for the plan's DiskBalancer.
+func (p *planner) balancer() *placement.DiskBalancer {
 	if p.shardBalancer == nil {
-		p.shardBalancer = placement.NewBalancer(p.placedShards(), p.groups, p.capacities())
+		p.shardBalancer = placement.NewDiskBalancer(p.placedShards(), p.groups, p.capacities())
 	}
 	return p.shardBalancer
 }

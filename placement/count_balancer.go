@@ -7,10 +7,10 @@ import (
 	"shardstream/stream"
 )
 
-// A Mover moves shards into groups, and evens out the groups' numbers of shards. A shard moves in two steps. First
+// A CountBalancer moves shards into groups, and evens out the groups' numbers of shards. A shard moves in two steps. First
 // it gets all the replicas that it lacks in its new group. When those are in sync, the controller
 // drops the others. So the replicas of a shard show where it is going, and a move needs no other state.
-type Mover struct {
+type CountBalancer struct {
 	groups groupIndex
 	shards []Shard // sorted by id
 	homes  []int   // for each shard, the group that it is in or going to, or -1
@@ -25,9 +25,9 @@ type streamGroup struct {
 	group  int
 }
 
-// NewMover returns a Mover for all shards of a cluster. Their replicas must be listed the oldest first.
-func NewMover(shards []Shard, groups []Group) *Mover {
-	m := &Mover{groups: indexGroups(groups), wants: make([]int, len(groups)), uses: make(map[streamGroup]bool)}
+// NewCountBalancer returns a CountBalancer for all shards of a cluster. Their replicas must be listed the oldest first.
+func NewCountBalancer(shards []Shard, groups []Group) *CountBalancer {
+	m := &CountBalancer{groups: indexGroups(groups), wants: make([]int, len(groups)), uses: make(map[streamGroup]bool)}
 	m.shards = slices.DeleteFunc(slices.Clone(shards), func(sh Shard) bool { return len(groups) == 0 || sh.Factor != len(groups[0]) })
 	slices.SortFunc(m.shards, func(x, y Shard) int { return compareIDs(x.ID, y.ID) })
 	var brokers []Broker
@@ -69,7 +69,7 @@ func (x groupIndex) homeOf(sh Shard, load func(group int) float64) int {
 }
 
 // settle makes group g the home of the shard at position i.
-func (m *Mover) settle(i, g int) {
+func (m *CountBalancer) settle(i, g int) {
 	if old := m.homes[i]; old >= 0 {
 		m.wants[old]++
 	}
@@ -80,7 +80,7 @@ func (m *Mover) settle(i, g int) {
 }
 
 // differs reports whether the division that even has made is more even than the present one, or a shard is in no group.
-func (m *Mover) differs(even *Placer) bool {
+func (m *CountBalancer) differs(even *Placer) bool {
 	counts := make([]int, len(even.brokers))
 	for g, members := range even.members {
 		for _, i := range members {
@@ -96,7 +96,7 @@ func (m *Mover) differs(even *Placer) bool {
 }
 
 // Home returns the group that a shard is in or going to, or nil.
-func (m *Mover) Home(id stream.ShardID) Group {
+func (m *CountBalancer) Home(id stream.ShardID) Group {
 	i, ok := m.find(id)
 	if !ok || m.homes[i] < 0 {
 		return nil
@@ -108,7 +108,7 @@ func (m *Mover) Home(id stream.ShardID) Group {
 // many. Only shards for which movable returns true move, and only to brokers that are listed and have room.
 //
 // A shard goes to a group that lacks shards. The moves that copy least come first.
-func (m *Mover) Plan(rebalance bool, movable func(stream.ShardID) bool, brokers []Broker, space *Space) (moves []Relocation) {
+func (m *CountBalancer) Plan(rebalance bool, movable func(stream.ShardID) bool, brokers []Broker, space *Space) (moves []Relocation) {
 	brokers = sortBrokers(brokers)
 	var waiting []int
 	for i, sh := range m.shards {
@@ -136,8 +136,8 @@ func (m *Mover) Plan(rebalance bool, movable func(stream.ShardID) bool, brokers 
 	return moves
 }
 
-// Assume counts the moves that a Balancer has planned.
-func (m *Mover) Assume(moves []Relocation) {
+// Assume counts the moves that a DiskBalancer has planned.
+func (m *CountBalancer) Assume(moves []Relocation) {
 	for _, move := range moves {
 		if i, ok := m.find(move.ID); ok {
 			m.settle(i, slices.IndexFunc(m.groups.all, func(g Group) bool { return slices.Equal(g, move.To) }))
@@ -145,13 +145,13 @@ func (m *Mover) Assume(moves []Relocation) {
 	}
 }
 
-func (m *Mover) find(id stream.ShardID) (int, bool) {
+func (m *CountBalancer) find(id stream.ShardID) (int, bool) {
 	return slices.BinarySearchFunc(m.shards, id, func(sh Shard, id stream.ShardID) int { return compareIDs(sh.ID, id) })
 }
 
 // destination returns a group that lacks shards, and that the shard reaches with this many copies to
 // brokers, or -1. It prefers the groups of the shard's stream, and then the group that lacks most.
-func (m *Mover) destination(sh Shard, copies int, brokers []Broker, space *Space) int {
+func (m *CountBalancer) destination(sh Shard, copies int, brokers []Broker, space *Space) int {
 	best := -1
 	for g, nodes := range m.groups.all {
 		if m.wants[g] <= 0 || len(nodes)-sh.overlap(nodes) != copies || slices.ContainsFunc(nodes, func(node stream.NodeID) bool {

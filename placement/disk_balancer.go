@@ -11,13 +11,13 @@ import (
 const (
 	// littleData is the share of the smallest disk up to which all shards together are too small for their sizes to matter.
 	littleData = 0.05
-	// lightShard is the share of the average size below which a shard is left to the Mover.
+	// lightShard is the share of the average size below which a shard is left to the CountBalancer.
 	lightShard = 0.01
 )
 
-// A Balancer plans moves by disk usage. It models each disk as it will be when the running moves have ended. Shards that
-// are too small to matter are left to the Mover, which evens out their number.
-type Balancer struct {
+// A DiskBalancer plans moves by disk usage. It models each disk as it will be when the running moves have ended. Shards that
+// are too small to matter are left to the CountBalancer, which evens out their number.
+type DiskBalancer struct {
 	groups groupIndex
 	disks  map[stream.NodeID]*modelDisk // of the groups' brokers
 	sets   [][]*modelDisk               // for each group, its disks
@@ -42,10 +42,10 @@ func SizesMatter(bytes int64, capacities map[string]int64) bool {
 	return len(capacities) > 0 && float64(bytes) > littleData*float64(slices.Min(slices.Collect(maps.Values(capacities))))
 }
 
-// NewBalancer returns a Balancer for all shards of a cluster. Their replicas must be listed the oldest first. A broker that
+// NewDiskBalancer returns a DiskBalancer for all shards of a cluster. Their replicas must be listed the oldest first. A broker that
 // capacities lacks counts with the median.
-func NewBalancer(shards []Shard, groups []Group, capacities map[string]int64) *Balancer {
-	b := &Balancer{groups: indexGroups(groups), disks: make(map[stream.NodeID]*modelDisk), heavy: make(map[stream.ShardID]*heavyShard)}
+func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64) *DiskBalancer {
+	b := &DiskBalancer{groups: indexGroups(groups), disks: make(map[stream.NodeID]*modelDisk), heavy: make(map[stream.ShardID]*heavyShard)}
 	for node := range b.groups.of {
 		b.disks[node] = &modelDisk{Disk: Disk{Capacity: WeightOf(capacities, string(node))}}
 	}
@@ -97,18 +97,18 @@ func (sh *heavyShard) countOn(disks []*modelDisk) {
 }
 
 // load returns the sum of the usages of a group's disks.
-func (b *Balancer) load(group int) (sum float64) {
+func (b *DiskBalancer) load(group int) (sum float64) {
 	for _, d := range b.sets[group] {
 		sum += d.Usage()
 	}
 	return sum
 }
 
-// Decides reports whether the Balancer places a shard.
-func (b *Balancer) Decides(id stream.ShardID) bool { return b.heavy[id] != nil }
+// Decides reports whether the DiskBalancer places a shard.
+func (b *DiskBalancer) Decides(id stream.ShardID) bool { return b.heavy[id] != nil }
 
 // Home returns the group that a shard is in or going to, or nil. Decides must be true for the shard.
-func (b *Balancer) Home(id stream.ShardID) Group {
+func (b *DiskBalancer) Home(id stream.ShardID) Group {
 	if g := b.heavy[id].home; g >= 0 {
 		return b.groups.all[g]
 	}
@@ -116,7 +116,7 @@ func (b *Balancer) Home(id stream.ShardID) Group {
 }
 
 // Used returns the bytes on each broker of the groups, after the running moves and those of Plan.
-func (b *Balancer) Used() map[string]int64 {
+func (b *DiskBalancer) Used() map[string]int64 {
 	used := make(map[string]int64)
 	for node, d := range b.disks {
 		used[string(node)] = d.Used
@@ -126,7 +126,7 @@ func (b *Balancer) Used() map[string]int64 {
 
 // interleaved returns the shards that may move, in an order that mixes the streams. So each stream moves in
 // proportion, and a large one ends up spread.
-func (b *Balancer) interleaved(movable func(stream.ShardID) bool) (shards []*heavyShard) {
+func (b *DiskBalancer) interleaved(movable func(stream.ShardID) bool) (shards []*heavyShard) {
 	for id, sh := range b.heavy {
 		if len(sh.Replicas) == sh.Factor && movable(id) {
 			shards = append(shards, sh)

@@ -22,7 +22,7 @@ const (
 	copyCost = 0.2
 )
 
-// A Goal says which moves a Balancer plans.
+// A Goal says which moves a DiskBalancer plans.
 type Goal struct {
 	// Rebalance evens out all disks. Otherwise shards only leave the brokers in Shedding, until those are at HighWater.
 	Rebalance bool
@@ -35,7 +35,7 @@ type Goal struct {
 }
 
 type balancePlan struct {
-	*Balancer
+	*DiskBalancer
 	Goal
 	limit     float64 // no move takes a disk above this usage
 	tolerance float64
@@ -49,8 +49,8 @@ type balancePlan struct {
 //
 // In a rebalance, each move between groups lowers the sum of used² / capacity over all disks. So the moves end, and no
 // sequence of them returns to an earlier state.
-func (b *Balancer) Plan(goal Goal) (moves []Relocation) {
-	p := &balancePlan{Balancer: b, Goal: goal, limit: goal.HighWater - reliefGap}
+func (b *DiskBalancer) Plan(goal Goal) (moves []Relocation) {
+	p := &balancePlan{DiskBalancer: b, Goal: goal, limit: goal.HighWater - reliefGap}
 	if goal.Rebalance {
 		p.limit = CopyLimit
 	}

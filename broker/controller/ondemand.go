@@ -131,7 +131,7 @@ func (s *scaler) look(state *metadata.State, nowMs int64) (reshards []*pb.Reshar
 			if metadata.CommitmentInForce(state.Cluster(), nowMs) {
 				need.WarmRate = int64(st.WarmMibps) << 20
 			}
-			plan := h.Look(s.rules, openShards(state.Shards(st.Id)), need, nowMs)
+			plan := h.NextReshard(s.rules, openShards(state.Shards(st.Id)), need, nowMs)
 			if re := reshardOf(st.Id, plan); re != nil {
 				room -= len(plan.Splits)
 				tenantRoom[q] -= len(plan.Splits)

@@ -32,9 +32,9 @@ type Need struct {
 	Even     bool  // gateways spread the records evenly, so only the total demand counts
 }
 
-// Look updates the peaks with the current load and returns the next reshard, which is
+// NextReshard updates the peaks with the current load and returns the next reshard, which is
 // empty if none is due. shards are all open shards of the stream.
-func (h *History) Look(r Rules, shards []Shard, need Need, nowMs int64) Plan {
+func (h *History) NextReshard(r Rules, shards []Shard, need Need, nowMs int64) Plan {
 	h.forgetExcept(shards)
 	if len(shards) == 0 || !h.measured(r, shards, nowMs) {
 		return Plan{}

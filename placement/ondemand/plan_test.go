@@ -253,7 +253,7 @@ func TestLookNeedsRecentMeasurements(t *testing.T) {
 	much := Written{Bytes: 1 << 30, Over: time.Minute}
 	h := NewHistory([]Peak{{FromMs: simStart, Demand: 1e9, Shards: 2}})
 	now := int64(simStart)
-	look := func() int { return len(h.Look(r, shards, Need{Room: 100}, now).Splits) }
+	look := func() int { return len(h.NextReshard(r, shards, Need{Room: 100}, now).Splits) }
 	h.Measure(r, 0, much, now)
 	if n := look(); n != 0 {
 		t.Errorf("%d splits while one shard has no measurement", n)

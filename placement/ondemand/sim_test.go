@@ -94,7 +94,7 @@ func (s *sim) interval(load spread) Plan {
 	for _, o := range s.open {
 		shards = append(shards, o.Shard)
 	}
-	plan := s.h.Look(s.rules, shards, s.need, s.ms())
+	plan := s.h.NextReshard(s.rules, shards, s.need, s.ms())
 	s.carryOut(plan)
 	return plan
 }

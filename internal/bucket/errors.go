@@ -56,8 +56,8 @@ var (
 	}
 )
 
-// Definite reports whether a retry would fail too, until somebody changes a setting, a right or the bucket.
-func Definite(err error) bool {
+// IsPermanent reports whether a retry would fail too, until somebody changes a setting, a right or the bucket.
+func IsPermanent(err error) bool {
 	r, answered := errors.AsType[*refusal](err)
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, ErrNoKMS) ||
 		answered && (r.status == http.StatusNotImplemented || slices.Contains(regionCodes, r.code) || slices.Contains(requestCodes, r.code))

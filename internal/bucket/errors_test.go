@@ -68,8 +68,8 @@ func TestErrorsNameTheirCure(t *testing.T) {
 			w.WriteHeader(c.status)
 			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", c.code)
 		}).Put(t.Context(), "k", nil)
-		if err == nil || !strings.Contains(foreign.Reveal(err), c.want) || strings.Contains(err.Error(), ": no") || Definite(err) == c.passes {
-			t.Errorf("%+v: got %v; definite: %v", c, err, Definite(err))
+		if err == nil || !strings.Contains(foreign.Reveal(err), c.want) || strings.Contains(err.Error(), ": no") || IsPermanent(err) == c.passes {
+			t.Errorf("%+v: got %v; definite: %v", c, err, IsPermanent(err))
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestTrialNamesEachRight(t *testing.T) {
 				w.WriteHeader(http.StatusForbidden)
 			}
 		})
-		if err := Try(t.Context(), s, Trial{Key: "k", List: true, Get: true, Delete: true}); !Definite(err) || !strings.Contains(err.Error(), right) {
+		if err := Try(t.Context(), s, Trial{Key: "k", List: true, Get: true, Delete: true}); !IsPermanent(err) || !strings.Contains(err.Error(), right) {
 			t.Errorf("without %s: got %v", right, err)
 		}
 		if err := Try(t.Context(), s, Trial{Key: "k"}); (err != nil) != (right == "s3:PutObject") {
@@ -118,7 +118,7 @@ func TestConnectionErrorsNameTheirCure(t *testing.T) {
 			s.client = s3.New(s.client.Options(), withoutRetries)
 			err = b.Delete(t.Context(), "k")
 		}
-		if err == nil || !strings.Contains(err.Error(), want) || Definite(err) {
+		if err == nil || !strings.Contains(err.Error(), want) || IsPermanent(err) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

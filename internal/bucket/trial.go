@@ -24,7 +24,7 @@ type Trial struct {
 // ErrNoKMS means that a store has accepted Options.KMSKey and ignored it.
 var ErrNoKMS = errors.New("the store does not encrypt objects with KMS keys")
 
-// Try makes the calls of a trial, and removes the test object if it may. See Definite for its errors.
+// Try makes the calls of a trial, and removes the test object if it may. See IsPermanent for its errors.
 func Try(ctx context.Context, s Store, t Trial) error {
 	if t.Lacks == nil {
 		t.Lacks = func(error) {}

@@ -55,7 +55,7 @@ func (s store) try(ctx context.Context, location, file string) error {
 			return &delivery.Fatal{Reason: "can't use the table's location: " + err.Error()}
 		}
 		trial.Key, trial.Options.KMSKey = key, s.kmsKey
-		if err := bucket.Try(ctx, b, trial); bucket.Definite(err) {
+		if err := bucket.Try(ctx, b, trial); bucket.IsPermanent(err) {
 			return delivery.FatalOf(err)
 		} else if err != nil {
 			return err

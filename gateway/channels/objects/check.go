@@ -83,7 +83,7 @@ func definite(err error, member string) error {
 		return &delivery.Fatal{Reason: "shorten " + member + ": " + err.Error()}
 	case errors.Is(err, bucket.ErrNoKMS):
 		return &delivery.Fatal{Reason: bucket.ErrNoKMS.Error() + ": create the channel without EncryptionConfiguration"}
-	case bucket.Definite(err):
+	case bucket.IsPermanent(err):
 		return delivery.FatalOf(err)
 	}
 	return err

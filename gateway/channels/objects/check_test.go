@@ -101,7 +101,7 @@ func TestCheckFindsAnUnknownStorageClass(t *testing.T) {
 // A 400 without a known code can be about a damaged body.
 func TestUnclearAnswerIsNotFatal(t *testing.T) {
 	sink := (&smallS3{refuse: answers(http.StatusBadRequest, "partNumber")}).sink(t)
-	if err := sink.Check(t.Context()); err == nil || errors.As(err, new(*delivery.Fatal)) || bucket.Definite(err) {
+	if err := sink.Check(t.Context()); err == nil || errors.As(err, new(*delivery.Fatal)) || bucket.IsPermanent(err) {
 		t.Errorf("got %#v", err)
 	}
 }

@@ -248,23 +248,23 @@ func damageOf(d *pb.Damage) recordlog.Damage {
 type inProcessCluster struct{ service *clusterService }
 
 func (c inProcessCluster) Propose(ctx context.Context, in *pb.ProposeRequest, _ ...grpc.CallOption) (*pb.ProposeResponse, error) {
-	return rpc.Answer(c.service.Propose(ctx, in))
+	return rpc.Respond(c.service.Propose(ctx, in))
 }
 
 func (c inProcessCluster) ReadIndex(ctx context.Context, in *pb.ReadIndexRequest, _ ...grpc.CallOption) (*pb.ReadIndexResponse, error) {
-	return rpc.Answer(c.service.ReadIndex(ctx, in))
+	return rpc.Respond(c.service.ReadIndex(ctx, in))
 }
 
 func (c inProcessCluster) NodeStatus(ctx context.Context, in *pb.NodeStatusRequest, _ ...grpc.CallOption) (*pb.NodeStatusResponse, error) {
-	return rpc.Answer(c.service.NodeStatus(ctx, in))
+	return rpc.Respond(c.service.NodeStatus(ctx, in))
 }
 
 func (c inProcessCluster) ListDamage(ctx context.Context, in *pb.ListDamageRequest, _ ...grpc.CallOption) (*pb.ListDamageResponse, error) {
-	return rpc.Answer(c.service.ListDamage(ctx, in))
+	return rpc.Respond(c.service.ListDamage(ctx, in))
 }
 
 func (c inProcessCluster) AcceptDamage(ctx context.Context, in *pb.AcceptDamageRequest, _ ...grpc.CallOption) (*pb.AcceptDamageResponse, error) {
-	return rpc.Answer(c.service.AcceptDamage(ctx, in))
+	return rpc.Respond(c.service.AcceptDamage(ctx, in))
 }
 
 // WatchMetadata runs the service's method in a goroutine, which ends with ctx or when the

@@ -78,9 +78,9 @@ func (b *Broker) serveGRPC(l net.Listener) {
 
 func (b *Broker) serveCall(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	if t := b.cfg.Tracer; t != nil {
-		return rpc.Answer(t.Serve(ctx, method, req, handler))
+		return rpc.Respond(t.Serve(ctx, method, req, handler))
 	}
-	return rpc.Answer(handler(ctx, req))
+	return rpc.Respond(handler(ctx, req))
 }
 
 // serveRead keeps the response's memory reserved until it is sent. The generated handler can't return an rpc.Held.

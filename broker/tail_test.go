@@ -71,7 +71,7 @@ func (r *tailClient) kind() stream.Kind {
 	r.t.Helper()
 	for {
 		_, err := r.stream.Recv()
-		if kind := rpc.SaidKind(err); kind != 0 {
+		if kind := rpc.ExplicitKind(err); kind != 0 {
 			return kind
 		} else if err != nil {
 			r.t.Fatalf("ended with %v", err)

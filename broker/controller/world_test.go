@@ -287,7 +287,7 @@ func (w *controlWorld) start(name string) *controlNode {
 	ctx, n.stop = context.WithCancel(w.ctx)
 	n.server = grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			return rpc.Answer(handler(ctx, req))
+			return rpc.Respond(handler(ctx, req))
 		}),
 		grpc.StreamInterceptor(func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 			return rpc.ToStatus(handler(srv, mutable{ss, &n.mute}))

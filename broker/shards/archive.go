@@ -28,9 +28,9 @@ func (s *Data) CheckArchive(ctx context.Context, req *pb.CheckArchiveRequest) (a
 }
 
 func (c inProcessData) FindStamp(ctx context.Context, in *pb.FindStampRequest, _ ...grpc.CallOption) (*pb.FindStampResponse, error) {
-	return rpc.Answer(c.service.FindStamp(ctx, in))
+	return rpc.Respond(c.service.FindStamp(ctx, in))
 }
 
 func (c inProcessData) CheckArchive(ctx context.Context, in *pb.CheckArchiveRequest, _ ...grpc.CallOption) (*pb.CheckArchiveResponse, error) {
-	return rpc.Answer(c.service.CheckArchive(ctx, in))
+	return rpc.Respond(c.service.CheckArchive(ctx, in))
 }

@@ -379,41 +379,41 @@ func (s *Data) Client() pb.DataClient { return inProcessData{s} }
 type inProcessData struct{ service *Data }
 
 func (c inProcessData) Append(ctx context.Context, in *pb.AppendRequest, _ ...grpc.CallOption) (*pb.AppendResponse, error) {
-	return rpc.Answer(c.service.Append(ctx, in))
+	return rpc.Respond(c.service.Append(ctx, in))
 }
 
 func (c inProcessData) Read(ctx context.Context, in *pb.ReadRequest, options ...grpc.CallOption) (*pb.ReadResponse, error) {
-	return rpc.Answer(c.service.readInto(ctx, in, rpc.SpaceOf(options)))
+	return rpc.Respond(c.service.readInto(ctx, in, rpc.SpaceOf(options)))
 }
 
 func (c inProcessData) Locate(ctx context.Context, in *pb.LocateRequest, _ ...grpc.CallOption) (*pb.LocateResponse, error) {
-	return rpc.Answer(c.service.Locate(ctx, in))
+	return rpc.Respond(c.service.Locate(ctx, in))
 }
 
 func (c inProcessData) FindRepeat(ctx context.Context, in *pb.FindRepeatRequest, _ ...grpc.CallOption) (*pb.FindRepeatResponse, error) {
-	return rpc.Answer(c.service.FindRepeat(ctx, in))
+	return rpc.Respond(c.service.FindRepeat(ctx, in))
 }
 
 func (c inProcessData) Stored(ctx context.Context, in *pb.StoredRequest, _ ...grpc.CallOption) (*pb.StoredResponse, error) {
-	return rpc.Answer(c.service.Stored(ctx, in))
+	return rpc.Respond(c.service.Stored(ctx, in))
 }
 
 func (c inProcessData) Progress(ctx context.Context, in *pb.ProgressRequest, _ ...grpc.CallOption) (*pb.ProgressResponse, error) {
-	return rpc.Answer(c.service.Progress(ctx, in))
+	return rpc.Respond(c.service.Progress(ctx, in))
 }
 
 func (c inProcessData) Receive(ctx context.Context, in *pb.ReceiveRequest, _ ...grpc.CallOption) (*pb.ReceiveResponse, error) {
-	return rpc.Answer(c.service.Receive(ctx, in))
+	return rpc.Respond(c.service.Receive(ctx, in))
 }
 
 func (c inProcessData) Settle(ctx context.Context, in *pb.SettleRequest, _ ...grpc.CallOption) (*pb.SettleResponse, error) {
-	return rpc.Answer(c.service.Settle(ctx, in))
+	return rpc.Respond(c.service.Settle(ctx, in))
 }
 
 func (c inProcessData) Backlog(ctx context.Context, in *pb.BacklogRequest, _ ...grpc.CallOption) (*pb.BacklogResponse, error) {
-	return rpc.Answer(c.service.Backlog(ctx, in))
+	return rpc.Respond(c.service.Backlog(ctx, in))
 }
 
 func (c inProcessData) Lease(ctx context.Context, in *pb.LeaseRequest, _ ...grpc.CallOption) (*pb.LeaseResponse, error) {
-	return rpc.Answer(c.service.Lease(ctx, in))
+	return rpc.Respond(c.service.Lease(ctx, in))
 }

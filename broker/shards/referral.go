@@ -152,7 +152,7 @@ func (c inProcessData) ReadReferred(ctx context.Context, in *pb.Referral, _ ...g
 	}()
 	select {
 	case <-done:
-		return rpc.Answer(response, err)
+		return rpc.Respond(response, err)
 	case <-ctx.Done():
 		return nil, rpc.ToStatus(ctx.Err())
 	}

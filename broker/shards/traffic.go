@@ -77,5 +77,5 @@ func (s *Data) Traffic(context.Context, *pb.TrafficRequest) (*pb.TrafficResponse
 }
 
 func (c inProcessData) Traffic(ctx context.Context, in *pb.TrafficRequest, _ ...grpc.CallOption) (*pb.TrafficResponse, error) {
-	return rpc.Answer(c.service.Traffic(ctx, in))
+	return rpc.Respond(c.service.Traffic(ctx, in))
 }

@@ -121,7 +121,7 @@ func (p *Pool) Propose(ctx context.Context, in *pb.ProposeRequest, o ...grpc.Cal
 		out, err = pb.NewClusterClient(c).Propose(whole, in, o...)
 		k := stream.Kind(0)
 		if err != nil {
-			k = rpc.SaidKind(err)
+			k = rpc.ExplicitKind(err)
 		}
 		return k != stream.NotLeader && k != stream.Unavailable, err
 	})

@@ -413,7 +413,7 @@ func TestLargestMessage(t *testing.T) {
 	}
 }
 
-// TestKinds checks that rpc.KindOf classifies local and gRPC errors, and that rpc.SaidKind returns 0 for gRPC's
+// TestKinds checks that rpc.KindOf classifies local and gRPC errors, and that rpc.ExplicitKind returns 0 for gRPC's
 // own errors.
 func TestKinds(t *testing.T) {
 	for _, c := range []struct {
@@ -434,8 +434,8 @@ func TestKinds(t *testing.T) {
 		if got := rpc.KindOf(c.err); got != c.kind {
 			t.Errorf("%v: kind %v", c.err, got)
 		}
-		if c.err != nil && rpc.SaidKind(c.err) != c.said {
-			t.Errorf("%v: said %v", c.err, rpc.SaidKind(c.err))
+		if c.err != nil && rpc.ExplicitKind(c.err) != c.said {
+			t.Errorf("%v: said %v", c.err, rpc.ExplicitKind(c.err))
 		}
 	}
 }

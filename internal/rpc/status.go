@@ -62,8 +62,8 @@ func ToStatus(err error) error {
 	return s.Err()
 }
 
-// Answer converts the error of a service's method with ToStatus.
-func Answer[T any](out T, err error) (T, error) { return out, ToStatus(err) }
+// Respond converts the error of a service's method with ToStatus.
+func Respond[T any](out T, err error) (T, error) { return out, ToStatus(err) }
 
 // FromStatus converts the error of a call to another broker to an error with a Kind. A status
 // without a Kind comes from gRPC itself, which cannot know whether the call had an effect. Such a
@@ -99,7 +99,7 @@ func KindOf(err error) stream.Kind {
 	if err == nil {
 		return 0
 	}
-	if k := SaidKind(err); k != 0 {
+	if k := ExplicitKind(err); k != 0 {
 		return k
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -118,9 +118,9 @@ func KindOf(err error) stream.Kind {
 	return stream.Internal
 }
 
-// SaidKind returns the kind that a broker or this process has put into err, or 0. gRPC's own errors have
+// ExplicitKind returns the kind that a broker or this process has put into err, or 0. gRPC's own errors have
 // no kind, because they do not show what the broker has done.
-func SaidKind(err error) stream.Kind {
+func ExplicitKind(err error) stream.Kind {
 	if ours, ok := errors.AsType[*stream.Error](err); ok {
 		return ours.Kind
 	}

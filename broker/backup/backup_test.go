@@ -231,11 +231,11 @@ func (s *scripted) Locate(ctx context.Context, id stream.ShardID, p pb.Position)
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error) {
+func (s *scripted) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error) {
 	s.trimmed = true
 	r, err := s.Source.Read(ctx, id, max(from, s.start))
 	if err != nil {
-		return shardread.Answer{}, err
+		return shardread.Response{}, err
 	}
 	r.RawBatches = slices.DeleteFunc(r.RawBatches, func(b []byte) bool { return strings.Contains(s.hole, string(b[len(b)-1:])) })
 	if r.RawBatches, r.LogStart = r.RawBatches[:min(1, len(r.RawBatches))], s.start; len(r.RawBatches) == 0 {
@@ -314,9 +314,9 @@ func TestUnrelatedClustersAndWrongClocksAreRefused(t *testing.T) {
 // vanishing deletes the stream at the first read.
 type vanishing struct{ *node }
 
-func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (shardread.Answer, error) {
+func (s vanishing) Read(ctx context.Context, _ stream.ShardID, _ uint64) (shardread.Response, error) {
 	_, err := s.broker.Cluster().Propose(ctx, &pb.ProposeRequest{Command: &pb.Command{Op: &pb.Command_DeleteStream{DeleteStream: &pb.DeleteStream{StreamId: 1}}}})
-	return shardread.Answer{}, errors.Join(err, ErrGone)
+	return shardread.Response{}, errors.Join(err, ErrGone)
 }
 
 func TestStreamDeletedDuringABackupIsLeftOut(t *testing.T) {

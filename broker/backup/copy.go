@@ -138,7 +138,7 @@ func (c *creator) copy(ctx context.Context, p *part, next, end uint64, ledger bo
 		return store()
 	}
 	for next < end {
-		var r shardread.Answer
+		var r shardread.Response
 		if r, err = c.source.Read(ctx, p.Shard, next); err != nil {
 			break
 		}

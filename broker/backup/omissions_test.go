@@ -49,9 +49,9 @@ func (s faulty) Locate(ctx context.Context, id stream.ShardID, p pb.Position) (u
 	return s.Source.Locate(ctx, id, p)
 }
 
-func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error) {
+func (s faulty) Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error) {
 	if id == first && (s.offline || s.unreadable != nil && s.unreadable(from)) {
-		return shardread.Answer{}, errFault
+		return shardread.Response{}, errFault
 	}
 	r, err := s.Source.Read(ctx, id, from)
 	if err == nil {

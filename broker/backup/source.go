@@ -40,7 +40,7 @@ type Source interface {
 	// Locate and Read call a shard's leader. They return ErrGone if the shard has expired, or its
 	// stream was deleted. An error matches ErrUnreadable if it concerns only this shard.
 	Locate(context.Context, stream.ShardID, pb.Position) (uint64, error)
-	Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Answer, error)
+	Read(ctx context.Context, id stream.ShardID, from uint64) (shardread.Response, error)
 	// Note stores a note in the metadata. It returns ErrNoNotes if a broker's release is too old.
 	Note(context.Context, *pb.NoteBackup) error
 }
@@ -215,7 +215,7 @@ func (c *Cluster) Locate(ctx context.Context, id stream.ShardID, p pb.Position) 
 	return r.GetOffset(), err
 }
 
-func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r shardread.Answer, err error) {
+func (c *Cluster) Read(ctx context.Context, id stream.ShardID, from uint64) (r shardread.Response, err error) {
 	err = c.atLeader(ctx, id, func(ctx context.Context, data pb.DataClient) (err error) {
 		r, err = shardread.Read(ctx, data, shardread.Request{Shard: id, From: from, Records: readBytes, Bytes: readBytes})
 		if r.IsEarly() {

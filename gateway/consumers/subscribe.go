@@ -387,8 +387,8 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		return nil
 	}
 	size := run.Bytes*4/3 + run.Records*256 + 1024
-	if max(size, run.Unpacked) > smallEvent {
-		raw := stored.Size() + run.Unpacked
+	if max(size, run.Uncompressed) > smallEvent {
+		raw := stored.Size() + run.Uncompressed
 		budget := s.c.ReadMemory.SmallEvents
 		if size+raw > largeEvent {
 			budget = s.c.ReadMemory.LargeEvents
@@ -403,7 +403,7 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 		}
 		defer hold.Release()
 	}
-	if run.Unpacked > 0 {
+	if run.Uncompressed > 0 {
 		if run, err = stored.Open(run.From, limits, decrypt); err != nil {
 			return s.c.Fail(err, operation.SubjectOf(s.t))
 		}

@@ -66,7 +66,7 @@ func onShard(ctx context.Context, s *operation.Service, id stream.ShardID, f fun
 
 // readLast is copier.Config.Last.
 func readLast(c *operation.Call, t leaders.Target) (end stream.Offset, last stream.Batch, _ error) {
-	var answer shardread.Answer
+	var answer shardread.Response
 	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
 	err := c.AtLeader(t, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {

@@ -154,7 +154,7 @@ func (r *reader) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	return found, 0, nil
 }
 
-func (r *reader) read(from *pb.Receipt, count uint32, large *shardread.LargeBatch) (stored shardread.Answer, _ error) {
+func (r *reader) read(from *pb.Receipt, count uint32, large *shardread.LargeBatch) (stored shardread.Response, _ error) {
 	source := r.queue.Source
 	id := stream.ShardID{Stream: stream.StreamID(source.Id), Number: from.Shard}
 	err := r.OnceAtLeader(r.queue.Metadata, id, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {

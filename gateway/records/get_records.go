@@ -160,7 +160,7 @@ func answerRead(
 	var space rpc.Space
 	defer loan.Return()
 	defer space.Return()
-	var stored shardread.Answer
+	var stored shardread.Response
 	held, about := 0, operation.SubjectOf(t)
 	atTip := c.ReadMemory.Tips.Has(t.ID(), i.Offset)
 	reads, large := c.ReadMemory.Reads.ForReader(c.Owner, atTip), c.ReadMemory.LargeBatch(c.Owner, atTip)

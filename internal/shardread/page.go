@@ -23,13 +23,13 @@ type Limits struct {
 // batch may have other records too.
 type Page struct {
 	Tip
-	Batches   []stream.Batch
-	From, End uint64
-	Records   int
-	Bytes     int   // of the data and the partition keys
-	Unpacked  int   // bytes of the batches that were compressed, in addition to the answer's
-	ArrivalMs int64 // of the last record
-	More      bool  // the answer has records after End
+	Batches      []stream.Batch
+	From, End    uint64
+	Records      int
+	Bytes        int   // of the data and the partition keys
+	Uncompressed int   // bytes of the batches that were compressed, in addition to the answer's
+	ArrivalMs    int64 // of the last record
+	More         bool  // the answer has records after End
 }
 
 // First returns the offset of the page's first record, or End if it has none.
@@ -43,17 +43,17 @@ func (p Page) First() uint64 {
 // Open turns the stored batches into records: it verifies each batch (I14), decrypts it and unpacks it. Plain batches
 // stay in the answer's memory. The page begins at from or at the shard's start, and has at least one record if the answer has any.
 // With an error, the page has the records before the failed batch.
-func (a Answer) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
+func (a Response) Open(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 	return a.open(from, l, decrypt, true)
 }
 
 // Measure is like Open, but unpacks nothing. A reader that reserves memory by the page's size calls it first,
-// and then Open if Unpacked is not 0.
-func (a Answer) Measure(from uint64, l Limits, decrypt Decrypt) (Page, error) {
+// and then Open if Uncompressed is not 0.
+func (a Response) Measure(from uint64, l Limits, decrypt Decrypt) (Page, error) {
 	return a.open(from, l, decrypt, false)
 }
 
-func (a Answer) open(from uint64, l Limits, decrypt Decrypt, unpack bool) (Page, error) {
+func (a Response) open(from uint64, l Limits, decrypt Decrypt, decompress bool) (Page, error) {
 	from = max(from, a.LogStart) // a trim can end inside a batch
 	p := Page{Tip: a.Tip, Batches: make([]stream.Batch, 0, len(a.RawBatches)), From: from, End: max(from, a.goneTo), More: true}
 	maxRecords, maxBytes := cmp.Or(l.Records, math.MaxInt), cmp.Or(l.Bytes, math.MaxInt)
@@ -81,10 +81,10 @@ func (a Answer) open(from uint64, l Limits, decrypt Decrypt, unpack bool) (Page,
 		}
 		end := max(from, uint64(b.Base())) + uint64(records)
 		if b.Compressed() {
-			p.Unpacked += b.UncompressedLen()
+			p.Uncompressed += b.UncompressedLen()
 		}
-		if b.Compressed() && unpack {
-			if b, err = a.unpack(b, uint64(b.Base()) >= from, end == uint64(b.End())); err != nil {
+		if b.Compressed() && decompress {
+			if b, err = a.decompress(b, uint64(b.Base()) >= from, end == uint64(b.End())); err != nil {
 				return p, err
 			}
 		}

@@ -198,7 +198,7 @@ func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 		if len(answer.Batches) == 0 {
 			break
 		}
-		page, err := shardread.Answer{RawBatches: answer.Batches}.Open(next, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
+		page, err := shardread.Response{RawBatches: answer.Batches}.Open(next, shardread.Limits{}, func(b stream.Batch) (stream.Batch, error) {
 			return s.decrypt(ctx, l, b)
 		})
 		for _, b := range page.Batches {

@@ -22,7 +22,7 @@ var allMutants = []mutants.Mutant{
 	}}},
 	{Name: "incomplete-range-replaces", Rule: "D5", Edits: []mutants.Edit{{"gateway/channels/objects/sink.go", "d.Bucket.commit(ctx, key, upload)", "upload.Commit(true)"}}},
 	{Name: "settling-is-expiry", Rule: "D3", Edits: []mutants.Edit{{
-		"internal/shardread/answer.go", "max(out.LogStart, out.HighWatermark)", "r.From + uint64(r.Records)",
+		"internal/shardread/response.go", "max(out.LogStart, out.HighWatermark)", "r.From + uint64(r.Records)",
 	}}},
 	{Name: "reads-past-recovery", Rule: "D1", Edits: []mutants.Edit{{"gateway/channels/rounds/shards.go", "end := metadata.RangeEnd(r, sh)", "end := r.End"}}},
 	{Name: "reads-newer-epoch", Rule: "D1", Edits: []mutants.Edit{{"gateway/leaders/page.go", "Limits{Epoch: sh.Epoch}", "Limits{}"}}},

@@ -111,7 +111,7 @@ func (w *scanner) advance(ctx context.Context) error {
 // read returns the shard's next records, verified and decrypted.
 func (w *scanner) read(ctx context.Context) (shardread.Page, error) {
 	sh, limit := w.shard, int(min(w.shard.end-w.shard.next, readRecords))
-	var stored shardread.Answer
+	var stored shardread.Response
 	err := w.atLeader(ctx, sh, func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
 		request := shardread.Request{Shard: w.target(sh.Shard).ID(), From: sh.next, Records: limit, Bytes: w.call.Payer().ReadLimit(readBytes)}
 		request.Counted = true

@@ -114,7 +114,7 @@ func (p *poll) target(s *shard) leaders.Target {
 // read sets s.records and s.readTo. The cost is the unpacked size of the leader's batches or the weight of the
 // records, whichever is larger.
 func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes int) (cost int, err error) {
-	var answer shardread.Answer
+	var answer shardread.Response
 	large := c.ReadMemory.LargeBatch(c.Owner, false)
 	defer large.Release()
 	err = c.OnceAtLeader(p.view, p.target(s).ID(), func(ctx context.Context, data pb.DataClient) (_ pb.ErrorKind, _ string, err error) {
@@ -147,5 +147,5 @@ func (p *poll) read(ctx context.Context, c *operation.Call, s *shard, maxBytes i
 			}
 		}
 	}
-	return max(cost, run.Unpacked, weight), nil
+	return max(cost, run.Uncompressed, weight), nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // megabyte returns an answer with 100 records, whose bytes are their offsets.
-func megabyte(request byte) Answer {
+func megabyte(request byte) Response {
 	b := stream.NewBatch(nil, stream.ShardID{Stream: 1}, [16]byte{request}, [16]byte{}, 1)
 	for i := range byte(100) {
 		b = b.AppendRecord(stream.Record{Data: bytes.Repeat([]byte{i}, 10_000)})
@@ -19,7 +19,7 @@ func megabyte(request byte) Answer {
 	stream.FinishBatch(b, 100)
 	b = b.Compress(nil, stream.S2)
 	b.Stamp(1, 0, 1)
-	return Answer{RawBatches: [][]byte{b}}
+	return Response{RawBatches: [][]byte{b}}
 }
 
 func TestUnfinishedBatches(t *testing.T) {
@@ -67,7 +67,7 @@ func memoryIsBounded(t *testing.T) {
 
 func TestMeasureUnpacksNothing(t *testing.T) {
 	a, p := megabyte(0), Page{}
-	if n := testkit.Allocated(func() { p, _ = a.Measure(0, Limits{}, nil) }); n > 100_000 || p.Bytes != 1e6 || p.Unpacked < p.Bytes {
-		t.Errorf("%d bytes allocated for a page of %d bytes, %d unpacked", n, p.Bytes, p.Unpacked)
+	if n := testkit.Allocated(func() { p, _ = a.Measure(0, Limits{}, nil) }); n > 100_000 || p.Bytes != 1e6 || p.Uncompressed < p.Bytes {
+		t.Errorf("%d bytes allocated for a page of %d bytes, %d unpacked", n, p.Bytes, p.Uncompressed)
 	}
 }

@@ -67,8 +67,8 @@ func (t Tip) Reaches(offset uint64) error {
 	return ErrLost
 }
 
-// Answer is a leader's answer to a read, or one event of a subscription.
-type Answer struct {
+// Response is a leader's answer to a read, or one event of a subscription.
+type Response struct {
 	Tip
 	RawBatches [][]byte // as they are stored, and not verified yet
 	LogStart   uint64
@@ -78,7 +78,7 @@ type Answer struct {
 }
 
 // Read calls a leader, and calls again if it must first reserve memory. A refusal has the leader's Kind. options choose the memory for the batches.
-func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.CallOption) (Answer, error) {
+func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.CallOption) (Response, error) {
 	loan := rpc.LoanOf(options)
 	loan.Return()
 	in := &pb.ReadRequest{
@@ -95,18 +95,18 @@ func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.
 			space.Return() // it has the batch that was too large
 		}
 		if err := r.Large.Set(ctx, r.Large.From, BatchCopies*int64(out.NeedsBytes)); err != nil {
-			return Answer{}, ErrNoMemory
+			return Response{}, ErrNoMemory
 		}
 		in.MaxBatchBytes, in.Repeated = out.NeedsBytes, true
 		out, err = leader.Read(ctx, in, options...)
 	}
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	if out.Error != pb.ErrorKind_ERROR_KIND_NONE {
-		return Answer{}, LeaderError(out.Error, out.Detail, out.Reason)
+		return Response{}, LeaderError(out.Error, out.Detail, out.Reason)
 	}
-	a := Answer{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart, loan}
+	a := Response{Tip{out.HighWatermark, out.LastArrivalMs, out.Settling}, out.Batches, out.LogStart, out.LogStart, loan}
 	if len(out.Batches) == 0 {
 		a.goneTo = max(out.LogStart, out.HighWatermark)
 	}
@@ -151,15 +151,15 @@ func MeanRecordBytes(e *pb.TailEvent) int {
 // OfEvent returns the answer in an event of a subscription. An event without batches does not prove a hole
 // up to the high watermark, because a leader also sends it while it holds records back for the rate limit.
 // Open unpacks into the loan, which may be nil.
-func OfEvent(e *pb.TailEvent, loan *rpc.Loan) Answer {
-	return Answer{Tip{e.HighWatermark, e.LastArrivalMs, e.Settling}, e.Batches, e.LogStart, e.LogStart, loan}
+func OfEvent(e *pb.TailEvent, loan *rpc.Loan) Response {
+	return Response{Tip{e.HighWatermark, e.LastArrivalMs, e.Settling}, e.Batches, e.LogStart, e.LogStart, loan}
 }
 
 // IsEarly reports whether the answer has no batches, and the leader may have some once it has settled.
-func (a Answer) IsEarly() bool { return a.Settling && len(a.RawBatches) == 0 }
+func (a Response) IsEarly() bool { return a.Settling && len(a.RawBatches) == 0 }
 
 // Size returns the bytes of the stored batches.
-func (a Answer) Size() (bytes int) {
+func (a Response) Size() (bytes int) {
 	for _, raw := range a.RawBatches {
 		bytes += len(raw)
 	}

@@ -26,8 +26,8 @@ type batchCache struct {
 	isTimed bool // a timer will call forget
 }
 
-// unpack returns the records of a compressed batch. begins and ends report whether the page has its first and its last record.
-func (a Answer) unpack(b stream.Batch, begins, ends bool) (stream.Batch, error) {
+// decompress returns the records of a compressed batch. begins and ends report whether the page has its first and its last record.
+func (a Response) decompress(b stream.Batch, begins, ends bool) (stream.Batch, error) {
 	if !begins || !ends {
 		if plain := unfinished.find(header(b), ends); plain != nil {
 			return plain, nil

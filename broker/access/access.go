@@ -151,7 +151,7 @@ type serverTLS struct {
 }
 
 func (s serverTLS) ServerHandshake(socket net.Conn) (_ net.Conn, _ credentials.AuthInfo, err error) {
-	conn := s.id.Server(tcp.Quiet(socket), mtls.Roles...)
+	conn := s.id.Server(tcp.WithRawSyscalls(socket), mtls.Roles...)
 	var cert *x509.Certificate
 	if c, ok := conn.(*mtls.Conn); ok {
 		cert, err = c.Peer()

@@ -50,7 +50,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		c.Close()
 		return nil, err
 	}
-	q := &quickConn{socket: c, combiner: &combiningConn{Conn: tcp.Quiet(c)}, server: l.server}
+	q := &quickConn{socket: c, combiner: &combiningConn{Conn: tcp.WithRawSyscalls(c)}, server: l.server}
 	q.idle.start()
 	q.Conn = &boundedConn{Conn: q.combiner, release: func() { l.release(q) }}
 	l.mu.Lock() // the guard may close the connection at once, and release must find it

@@ -15,10 +15,10 @@ import (
 // goroutines should get the processor.
 const maxQuiet = 160 << 10
 
-// Quiet returns a connection that behaves like conn, but hides its system calls from Go's scheduler.
+// WithRawSyscalls returns a connection that behaves like conn, but hides its system calls from Go's scheduler.
 // That is safe because a socket never blocks. An ordinary system call wakes the runtime's monitor
 // thread, which then polls every 20 µs, and costs more than a small message does.
-func Quiet(conn net.Conn) net.Conn {
+func WithRawSyscalls(conn net.Conn) net.Conn {
 	socket, ok := conn.(*net.TCPConn)
 	if !ok {
 		return conn

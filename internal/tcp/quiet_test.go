@@ -35,7 +35,7 @@ func quietPair(t *testing.T) (net.Conn, *net.TCPConn) {
 	if err := near.SetWriteBuffer(4 << 10); err != nil {
 		t.Fatal(err)
 	}
-	return Quiet(near), far
+	return WithRawSyscalls(near), far
 }
 
 func TestQuietKeepsConcurrentWritesWhole(t *testing.T) {
@@ -56,7 +56,7 @@ func TestQuietKeepsConcurrentWritesWhole(t *testing.T) {
 			}
 		})
 	}
-	reader := Quiet(far)
+	reader := WithRawSyscalls(far)
 	for range writes * len(sizes) {
 		first := make([]byte, 1)
 		if _, err := io.ReadFull(reader, first); err != nil {
@@ -105,7 +105,7 @@ func TestQuietReturnsTheErrorsOfASocket(t *testing.T) {
 
 func TestQuietAllocatesNothing(t *testing.T) {
 	conn, far := quietPair(t)
-	other, b := Quiet(far), make([]byte, 1)
+	other, b := WithRawSyscalls(far), make([]byte, 1)
 	if n := testing.AllocsPerRun(100, func() {
 		_, _ = conn.Write(b)
 		_, _ = other.Read(b)

@@ -20,7 +20,7 @@ const (
 	deadAfter = 3 * time.Second
 )
 
-// Dial returns a Quiet connection to an address. The kernel closes it if the other machine does not
+// Dial returns a connection to an address (see WithRawSyscalls). The kernel closes it if the other machine does not
 // answer. If only the other process is paused, the connection stays open, because that machine's
 // kernel answers. Unlike gRPC's pings, this detection does not depend on the server's settings.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -33,5 +33,5 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Quiet(conn), nil
+	return WithRawSyscalls(conn), nil
 }

@@ -89,7 +89,7 @@ type functionEntry struct {
 	Concurrency yaml.Node `yaml:"concurrency"`
 	Stream      string    `yaml:"stream"`
 	Ordered     yaml.Node `yaml:"ordered"`
-	Place       yamlfile.Place
+	Place       yamlfile.Position
 }
 
 // addFunctions adds the functions of a valid role, and lists those that lack a value in s.Missing.

@@ -52,7 +52,7 @@ type entry struct {
 	Catalog        catalogEntry    `yaml:"catalog"`
 	Functions      []functionEntry `yaml:"functions"`
 	Kinesis        sourcesEntry    `yaml:"kinesis"`
-	Place          yamlfile.Place
+	Place          yamlfile.Position
 
 	flags string // see bucket.S3Config.Flags
 }

@@ -100,15 +100,15 @@ func decode(m Member, into reflect.Value) error {
 	return nil
 }
 
-// Place is where an entry stands in its file. Decode fills each exported field of this type.
-type Place struct {
+// Position is where an entry stands in its file. Decode fills each exported field of this type.
+type Position struct {
 	Line    int
 	members []Member
 }
 
 // LineOf returns the line of an item in a member of the entry. If the member lacks the item, it returns
 // the member's line. If the entry lacks the member, it returns the entry's line.
-func (p Place) LineOf(member, item string) int {
+func (p Position) LineOf(member, item string) int {
 	for _, m := range p.members {
 		if m.Name != member {
 			continue
@@ -126,10 +126,10 @@ func (p Place) LineOf(member, item string) int {
 var namesLine = regexp.MustCompile(`\bline \d+: `)
 
 // Wrap puts the entry's line before an error that names no line.
-func (p Place) Wrap(err error) error { return p.WrapAt("", "", err) }
+func (p Position) Wrap(err error) error { return p.WrapAt("", "", err) }
 
 // WrapAt is like Wrap, with the line that LineOf returns.
-func (p Place) WrapAt(member, item string, err error) error {
+func (p Position) WrapAt(member, item string, err error) error {
 	if err == nil || namesLine.MatchString(err.Error()) {
 		return err
 	}
@@ -142,8 +142,8 @@ func decodeStruct(line int, members []Member, into reflect.Value) error {
 	names := make([]string, len(fields))
 	for i := range names {
 		names[i], _, _ = strings.Cut(fields[i].Tag.Get("yaml"), ",")
-		if fields[i].Type == reflect.TypeFor[Place]() {
-			into.FieldByIndex(fields[i].Index).Set(reflect.ValueOf(Place{line, members}))
+		if fields[i].Type == reflect.TypeFor[Position]() {
+			into.FieldByIndex(fields[i].Index).Set(reflect.ValueOf(Position{line, members}))
 		}
 	}
 	for _, m := range members {

@@ -74,7 +74,7 @@ type rights struct {
 
 	actionsOn map[string][]string // by pattern of streams; nil if streams is a plain list
 	ofTenant  bool                // streams is the tenant's list
-	place     yamlfile.Place
+	place     yamlfile.Position
 }
 
 // Resource is the target of a call: a stream, a consumer, a queue, a channel, or the whole account.

@@ -20,7 +20,7 @@ type issuerEntry struct {
 	Audience yaml.Node `yaml:"audience"`
 	CAFile   yaml.Node `yaml:"ca-file"`
 	JWKSFile yaml.Node `yaml:"jwks-file"`
-	Place    yamlfile.Place
+	Place    yamlfile.Position
 }
 
 type identityEntry struct {

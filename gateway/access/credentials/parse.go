@@ -67,7 +67,7 @@ type tenantEntry struct {
 	Name    string    `yaml:"name"`
 	Streams yaml.Node `yaml:"streams"`
 	Quotas  yaml.Node `yaml:"quotas"`
-	Place   yamlfile.Place
+	Place   yamlfile.Position
 }
 
 // missingValue is a mistake that an operator can make by removing something from a valid file.

@@ -23,7 +23,7 @@ type rightsEntry struct {
 	Streams yaml.Node `yaml:"streams"`
 	Leases  yaml.Node `yaml:"leases"`
 	Roles   yaml.Node `yaml:"roles"`
-	Place   yamlfile.Place
+	Place   yamlfile.Position
 }
 
 func (e *rightsEntry) limits() members {

@@ -30,7 +30,7 @@ func (w *world) addMapping(id string, saved ...*pb.MappingCheckpoint) (m *pb.Map
 	m = &pb.Mapping{Id: id, Enabled: true, Settings: &pb.MappingSettings{Function: "charge"}}
 	orders.Mappings = append(orders.Mappings, m)
 	w.must(store.Create(ctx))
-	w.must(assignments.Store(store).Beat(ctx, "g"))
+	w.must(assignments.Store(store).Heartbeat(ctx, "g"))
 	epoch, err := assignments.Store(store).Take(ctx, id, "", "g")
 	w.must(err)
 	for _, c := range saved {
@@ -94,7 +94,7 @@ func TestProgressOfMapping(t *testing.T) {
 		}
 	}
 	check("with an assignment", "boom")
-	w.nowMs += assignments.BeatLife.Milliseconds()
+	w.nowMs += assignments.HeartbeatLife.Milliseconds()
 	m.ModifiedMs = time.Now().Add(time.Hour).UnixMilli()
 	check("just after a change", "boom")
 	m.ModifiedMs, want.Unattended = 0, true

@@ -32,7 +32,7 @@ func (l *loop) start(ctx context.Context, t Task, previous string) {
 	l.held[t.ID] = a
 	l.workers.Go(func() {
 		defer stop()
-		epoch, err := assignments.Store(a.Store()).TakeIn(ctx, t.Stream, t.ID, previous, l.cfg.Name)
+		epoch, err := assignments.Store(a.Store()).TakeWithStream(ctx, t.Stream, t.ID, previous, l.cfg.Name)
 		a.epoch.Store(&epoch)
 		switch {
 		case errors.Is(err, ownstore.ErrLost): // another gateway was faster

@@ -73,7 +73,7 @@ func Run(ctx context.Context, cfg Config) {
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		for wait.For(calling, time.Second) == nil {
-			_ = l.store.Beat(calling, cfg.Name) // keeps the assignments, and withdraws the offer
+			_ = l.store.Heartbeat(calling, cfg.Name) // keeps the assignments, and withdraws the offer
 		}
 	})
 	l.workers.Wait()
@@ -168,7 +168,7 @@ func (l *loop) beat(ctx context.Context, tasks map[string]Task) error {
 	if began.Sub(l.beatAt) < BeatEvery/2 {
 		return nil
 	}
-	if began.Sub(l.beatAt) >= assignments.BeatLife {
+	if began.Sub(l.beatAt) >= assignments.HeartbeatLife {
 		l.steadySince = began
 	}
 	offer := l.offer(tasks)

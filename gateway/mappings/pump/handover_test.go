@@ -156,7 +156,7 @@ func runPlannedSchedule(t *testing.T, seed uint64) {
 	f.takes = func(string) time.Duration { return time.Duration(f.Rand.IntN(2)*f.Rand.IntN(30)) * time.Second }
 	failedAt := time.Now()
 	f.fails = func(*pb.LeaseRequest) bool {
-		if time.Since(failedAt) < assignments.BeatLife || !f.Chance(20) { // a lapsed beat is no planned change
+		if time.Since(failedAt) < assignments.HeartbeatLife || !f.Chance(20) { // a lapsed beat is no planned change
 			return false
 		}
 		failedAt = time.Now()
@@ -354,7 +354,7 @@ func (f *fleet) besideOlder(d time.Duration) {
 	})
 	for range d / assign.BeatEvery {
 		f.after(assign.BeatEvery, func() {
-			err := assignments.Store(s).Beat(f.T.Context(), "older")
+			err := assignments.Store(s).Heartbeat(f.T.Context(), "older")
 			if c := f.assignments()[mappingID]; err == nil && c.Owner == "" {
 				_, err = assignments.Store(s).Take(f.T.Context(), mappingID, c.Epoch, "older")
 			}

@@ -201,7 +201,7 @@ func TestMirrorsSpreadBesideRelease110(t *testing.T) {
 		f.after(time.Second, func() { f.join("b") })
 		for range 20 {
 			f.after(3*time.Second, func() { // the copier of 1.1.0 offers nothing
-				if err := assignments.Store(f.store()).Beat(f.T.Context(), "older"); err != nil {
+				if err := assignments.Store(f.store()).Heartbeat(f.T.Context(), "older"); err != nil {
 					f.T.Error(err)
 				}
 			})

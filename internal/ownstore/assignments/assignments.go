@@ -1,5 +1,5 @@
 // Package assignments keeps in the lease store which gateway works on which mapping or mirror. It has the assignments,
-// the gateways' beats and the notices of running calls. One beat renews all assignments of a gateway.
+// the gateways' heartbeats and the notices of running calls. One heartbeat renews all assignments of a gateway.
 // Release 1.0.0 ignores offers and notices. gateway/assign has the loop that uses this package.
 package assignments
 
@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	// BeatLife is how long a gateway's assignments outlast its last beat.
-	BeatLife = 10 * time.Second
+	// HeartbeatLife is how long a gateway's assignments outlast its last heartbeat.
+	HeartbeatLife = 10 * time.Second
 	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping or mirror.
 	sweepAge = 10 * time.Minute
 
-	beatPrefix = "gateway/"
-	// noticePrefix sorts after assignments and beats. So a read in pages that finds an assignment free also finds its last notice.
+	heartbeatPrefix = "gateway/"
+	// noticePrefix sorts after assignments and heartbeats. So a read in pages that finds an assignment free also finds its last notice.
 	noticePrefix = "running/"
 )
 
-// Store is the view of an ownstore.Store that reads and writes assignments, beats and notices.
+// Store is the view of an ownstore.Store that reads and writes assignments, heartbeats and notices.
 type Store ownstore.Store
 
-// Offer is what a gateway tells the others with its beat.
+// Offer is what a gateway tells the others with its heartbeat.
 type Offer struct {
 	// Capabilities say which mappings or mirrors the gateway accepts from others. Those of mappings are the names of
 	// functions, which explains the name in JSON.
@@ -42,12 +42,14 @@ type Offer struct {
 	Refusals map[string]string `json:"refusals,omitempty"`
 }
 
-// Beat renews all assignments of a gateway, and offers nothing.
-func (s Store) Beat(ctx context.Context, gateway string) error { return s.Offer(ctx, gateway, Offer{}) }
+// Heartbeat renews all assignments of a gateway, and offers nothing.
+func (s Store) Heartbeat(ctx context.Context, gateway string) error {
+	return s.Offer(ctx, gateway, Offer{})
+}
 
 // Offer renews all assignments of a gateway.
 func (s Store) Offer(ctx context.Context, gateway string, o Offer) error {
-	return s.putJSON(ctx, beatPrefix+gateway, o)
+	return s.putJSON(ctx, heartbeatPrefix+gateway, o)
 }
 
 func (s Store) putJSON(ctx context.Context, name string, v any) error {
@@ -66,7 +68,7 @@ func (s Store) put(ctx context.Context, name string, condition *pb.Expression, a
 
 // Leave frees all assignments of a gateway.
 func (s Store) Leave(ctx context.Context, gateway string) error {
-	return ownstore.Store(s).Write(ctx, ownstore.Remove(ownstore.AssignmentsGroup, beatPrefix+gateway))
+	return ownstore.Store(s).Write(ctx, ownstore.Remove(ownstore.AssignmentsGroup, heartbeatPrefix+gateway))
 }
 
 // Notice lists the calls that still ran when a gateway gave up an assignment. Successors wait for them (E9).
@@ -108,8 +110,8 @@ func noticeIn(it ownstore.Item) (n Notice, ok bool) {
 // for a mapping or mirror that never had one.
 type Assignment struct {
 	Epoch   string // random, because a recovery of the store could make a counter repeat
-	Owner   string // a gateway that has a beat; empty if the assignment is free
-	Lapsed  bool   // the assignment is free only because its owner's beat is old
+	Owner   string // a gateway that has a heartbeat; empty if the assignment is free
+	Lapsed  bool   // the assignment is free only because its owner's heartbeat is old
 	Stream  uint64 // the id of the mapping's stream, if the owner has noted it
 	Refusal string // why the store refuses the mapping's writes, or empty
 }
@@ -117,25 +119,25 @@ type Assignment struct {
 // Roster shows who works on what.
 type Roster struct {
 	Assignments map[string]Assignment // by the id of the mapping or mirror
-	Gateways    map[string]*Offer     // those that have a beat; nil for release 1.0.0
+	Gateways    map[string]*Offer     // those that have a heartbeat; nil for release 1.0.0
 	Notices     map[string]Notice     // by epoch
 	skips       map[string]bool       // by skipName
 }
 
-// Roster reads all assignments, beats, notices and skip requests.
+// Roster reads all assignments, heartbeats, notices and skip requests.
 func (s Store) Roster(ctx context.Context) (Roster, error) {
 	items, err := ownstore.Store(s).Read(ctx, ownstore.AssignmentsGroup)
 	r := Roster{make(map[string]Assignment), make(map[string]*Offer), make(map[string]Notice), make(map[string]bool)}
 	lapsed := make(map[string]bool)
 	for _, it := range items {
-		gateway, isBeat := strings.CutPrefix(it.Get("name"), beatPrefix)
+		gateway, isHeartbeat := strings.CutPrefix(it.Get("name"), heartbeatPrefix)
 		switch n, isNotice := noticeIn(it); {
 		case isNotice:
 			r.Notices[strings.TrimPrefix(it.Get("name"), noticePrefix)] = n
 		case isSkipRequest(it):
 			r.skips[it.Get("name")] = true
-		case !isBeat:
-		case it.Age >= BeatLife:
+		case !isHeartbeat:
+		case it.Age >= HeartbeatLife:
 			lapsed[gateway] = true
 		default:
 			var o Offer
@@ -171,11 +173,11 @@ func (s Store) All(ctx context.Context) (map[string]Assignment, error) {
 // Take sets the owner of an assignment, with a new epoch. It fails with ownstore.ErrLost unless the assignment still has
 // the previous epoch. With an empty owner, any gateway may take the assignment again at once.
 func (s Store) Take(ctx context.Context, id, previous, owner string) (epoch string, err error) {
-	return s.TakeIn(ctx, 0, id, previous, owner)
+	return s.TakeWithStream(ctx, 0, id, previous, owner)
 }
 
-// TakeIn is like Take, and notes the mapping's stream.
-func (s Store) TakeIn(ctx context.Context, stream uint64, id, previous, owner string) (epoch string, err error) {
+// TakeWithStream is like Take, and notes the mapping's stream.
+func (s Store) TakeWithStream(ctx context.Context, stream uint64, id, previous, owner string) (epoch string, err error) {
 	epoch = rand.Text()
 	if strings.HasPrefix(previous, reservedPrefix) {
 		epoch = reservedPrefix + epoch
@@ -223,7 +225,7 @@ func Holds(id, epoch string) *pb.WriteItem {
 	return w
 }
 
-// Sweep deletes old beats, and the old assignments, checkpoints and statuses that nobody needs. needed is asked about
+// Sweep deletes old heartbeats, and the old assignments, checkpoints and statuses that nobody needs. needed is asked about
 // each checkpoint, and with the shard -1 about each assignment and each mirror's status.
 func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int) bool) error {
 	items, err := ownstore.Store(s).Read(ctx, "")
@@ -241,7 +243,7 @@ func (s Store) Sweep(ctx context.Context, needed func(mapping string, shard int)
 		if isSkipRequest(it) {
 			continue
 		}
-		if _, running := noticeIn(it); !running && it.Age > sweepAge && (strings.HasPrefix(name, beatPrefix) || !needed(mapping, shard)) {
+		if _, running := noticeIn(it); !running && it.Age > sweepAge && (strings.HasPrefix(name, heartbeatPrefix) || !needed(mapping, shard)) {
 			writes = append(writes, ownstore.Remove(group, name))
 		}
 	}
